@@ -1,7 +1,7 @@
 //! Authorisation: scopes, callers, the access mode of a ring, and the one function that decides.
 //!
-//! This module has only the values. The service identifies the caller (`service/caller.rs`), and
-//! its method table gives the scope that a call needs.
+//! This module has only the values. The service identifies the caller (`service/http/caller.rs`),
+//! and its method table gives the scope that a call needs.
 //!
 //! | caller | keyed | provisional | open |
 //! |---|---|---|---|

@@ -95,7 +95,8 @@ impl Id {
         }
     }
 
-    /// self lies in (a, b] going clockwise; a == b is the whole ring (ownership).
+    /// Whether this id lies in (a, b], going clockwise. If a == b, the interval is the whole ring.
+    /// Used to find the board that is responsible for a point.
     pub fn is_in_half_open(&self, a: &Id, b: &Id) -> bool {
         match a.cmp(b) {
             Ordering::Less => a < self && self <= b,
@@ -104,7 +105,8 @@ impl Id {
         }
     }
 
-    /// self lies in (a, b) going clockwise; a == b is all but a (notify and stabilise).
+    /// Whether this id lies in (a, b), going clockwise. If a == b, the interval is the whole ring
+    /// except a. Used by Chord's notify and stabilise.
     pub fn is_in_open(&self, a: &Id, b: &Id) -> bool {
         match a.cmp(b) {
             Ordering::Less => a < self && self < b,

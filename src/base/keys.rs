@@ -48,7 +48,9 @@ pub struct Digits(u32);
 impl Digits {
     /// The first eight bytes of a hash, big-endian, modulo a million.
     pub fn of(hash: &[u8; 32]) -> Self {
-        let first = hash.first_chunk().expect("it is longer");
+        let first = hash
+            .first_chunk()
+            .expect("a hash has more than eight bytes");
         Digits((u64::from_be_bytes(*first) % 1_000_000) as u32)
     }
 

@@ -29,28 +29,28 @@ impl std::fmt::Debug for Credential {
     }
 }
 
-/// Why the owner is not let in; each says what to do.
+/// The reason why the owner's request is refused. Each message also gives the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Attempts are used up; the client is to blame.
+    /// The rate limit on attempts is exceeded.
     #[error("too many attempts; try again in {seconds} s")]
     TooMany {
-        /// When there is one more.
+        /// The seconds until the next attempt is allowed.
         seconds: u64,
     },
-    /// There is no password yet.
+    /// No password has been set yet.
     #[error(
         "nobody has claimed this board yet; claim it on its page, or with the code from its \
          console (`roundel key owner-code` on the board prints it)"
     )]
     Unclaimed,
-    /// It is not the password.
+    /// The password is wrong.
     #[error(
         "the password is wrong; try again, or set a new one with the code that \
          `roundel key owner-code` prints on the board; a flashed card has it in owner-code.txt"
     )]
     WrongPassword,
-    /// It is not the code.
+    /// The code for setting a password is wrong or has expired.
     #[error(
         "the code is wrong or has run out; `roundel key owner-code` on the board prints the one \
          that holds; a flashed card has one in owner-code.txt"
@@ -63,13 +63,13 @@ pub enum Refused {
         max = limit::PASSWORD_BYTES_MAX
     )]
     Length {
-        /// Its bytes.
+        /// The password's length in bytes.
         got: usize,
     },
-    /// There is no such session.
+    /// The session does not exist or has ended.
     #[error("nobody is logged in here, or not any more; log in first")]
     NoSession,
-    /// The board took another ring's key while the request was being checked.
+    /// The board adopted another ring's cluster key while the request was being checked.
     #[error("this board has just joined another ring; log in with that ring's password")]
     OtherRing,
 }

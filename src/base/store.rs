@@ -211,7 +211,7 @@ pub enum StoreError {
         /// The bytes that must be free.
         needed_bytes: u64,
     },
-    /// Refused before anything was written: the store is not open, is read-only, or absent.
+    /// Refused before anything was written: the store is not open, is read-only, or does not exist.
     #[error("the store takes no writes: {0}")]
     ReadOnly(String),
     /// The store is not open yet, or has no disk; nothing was read or written.

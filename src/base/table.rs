@@ -217,7 +217,7 @@ impl<K: Ord, V> Index<&K> for Table<K, V> {
     type Output = V;
 
     fn index(&self, key: &K) -> &V {
-        self.get(key).expect("a line that is there")
+        self.get(key).expect("the key is in the table")
     }
 }
 

@@ -12,7 +12,7 @@ use super::failure::Failure;
 use super::output::out::{Out, escaped};
 use super::output::progress::Progress;
 
-/// Long, because the board fetches its key ranges before it replies.
+/// The reply timeout. It is long because the board fetches its key ranges before it replies.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Arguments of `roundel join`.

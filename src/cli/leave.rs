@@ -12,7 +12,8 @@ use super::failure::Failure;
 use super::output::out::Out;
 use super::output::progress::Progress;
 
-/// Long, because the handoff may take somewhat more than the board's leave timeout.
+/// The reply timeout. It exceeds the longest leave timeout of a board, which the handoff may
+/// overrun somewhat.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3_700);
 
 /// Arguments of `roundel leave`.

@@ -1,9 +1,9 @@
 //! L6: the command line, with one file for each verb (subcommand).
 //!
-//! A verb parses its arguments (clap), asks a board over JSON-RPC ([`client`]) and says the answer
-//! in words, or with `--json` as the board gave it. Results go to standard output ([`output`]),
-//! everything else to standard error; a failure says what was wrong and what to do
-//! ([`failure`]). No verb holds state of the ring: what it shows is what a board answered.
+//! A verb parses its arguments (clap), calls a board over JSON-RPC ([`client`]) and prints the
+//! result as text, or with `--json` as the board sent it. Results go to standard output
+//! ([`output`]), everything else to standard error. An error states the problem and the next step
+//! ([`failure`]). No verb holds state of the ring: it shows only what a board replied.
 //!
 //! `run` passes control to [`roundel_node`]. `demo` starts this executable several times. `lock`
 //! and `watch` start it as the supervisor of their command.

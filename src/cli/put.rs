@@ -82,8 +82,8 @@ pub(super) struct PutValue<'a> {
 }
 
 impl<'a> From<&'a EncodedValue> for PutValue<'a> {
-    fn from(sent: &'a EncodedValue) -> Self {
-        match sent {
+    fn from(encoded: &'a EncodedValue) -> Self {
+        match encoded {
             EncodedValue::Json(raw) => PutValue {
                 value: Some(raw),
                 value_base64: None,
@@ -101,15 +101,15 @@ impl<'a> From<&'a EncodedValue> for PutValue<'a> {
 /// # Errors
 /// Fails if the value is invalid, no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let reading = ReadOptions {
+    let options = ReadOptions {
         string: args.string,
         json: args.json_value,
     };
-    let sent = value::read(&args.value, reading)?;
+    let encoded = value::read(&args.value, options)?;
     let mut client = target::connect(&args.client).await?;
     let params = Params {
         key: &args.key,
-        value: PutValue::from(&sent),
+        value: PutValue::from(&encoded),
         consistency: args.consistency,
         expect: match args.new {
             true => Some(None),

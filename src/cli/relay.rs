@@ -254,7 +254,7 @@ fn unreachable_failure(host: &str, error: &std::io::Error) -> Failure {
     )
 }
 
-/// Generates a message of random letters, as pzog's client does.
+/// Generates a test message of random lower-case letters, for `relay send` without a text.
 fn random_message(rng: &mut Rng) -> String {
     let length = rng.random_range(RANDOM_LENGTH);
     let letters = (0..length).map(|_| char::from(rng.random_range(b'a'..=b'z')));

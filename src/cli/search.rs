@@ -58,7 +58,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     if args.json {
         for board in &found {
-            let line = serde_json::to_string(board).expect("a board that answered is JSON");
+            let line = serde_json::to_string(board).expect("a discovered board serializes to JSON");
             writeln!(out, "{line}")?;
         }
         return Ok(());
@@ -110,7 +110,7 @@ async fn run_all(args: &Args, out: &mut Out) -> Result<(), Failure> {
     devices.sort();
     if args.json {
         for device in &devices {
-            let line = serde_json::to_string(device).expect("a device is plain fields");
+            let line = serde_json::to_string(device).expect("a device has only string fields");
             writeln!(out, "{line}")?;
         }
         return Ok(());

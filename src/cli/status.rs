@@ -208,7 +208,8 @@ fn describe_state(state: &str) -> String {
 }
 
 fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
-    // A board that was out of its ring while the cluster key was replaced finds no neighbours.
+    // A board that was out of its ring while the cluster key was replaced finds no neighbours, so
+    // add a hint about the key.
     let key = match state.cluster.access.as_deref() {
         Some("keyed") => "; if its ring has another key by now, `roundel key show` says what to do",
         _ => "",

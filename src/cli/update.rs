@@ -27,7 +27,8 @@ use roundel_wire::update::{HEAD_BYTES, ROOT_BYTES_MAX, Signed};
 
 /// Timeout for each upload call. Long, because an SD card is slow to sync.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
-/// Covers the worst case: copying, a restart, a trial of ten minutes, and another restart.
+/// Timeout for the outcome of an update. Covers the worst case: copying, a restart, a trial of ten
+/// minutes, and another restart.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// Timeout for one poll of the board's state. After it the board counts as offline.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -67,7 +67,7 @@ fn parse_literal(argument: &str, options: ReadOptions) -> Result<EncodedValue, F
             }
             Ok(text(argument))
         }
-        sent => sent,
+        encoded => encoded,
     }
 }
 
@@ -85,7 +85,9 @@ fn not_json(why: String) -> Failure {
 }
 
 fn text(argument: &str) -> EncodedValue {
-    EncodedValue::Json(serde_json::value::to_raw_value(argument).expect("a text is JSON"))
+    EncodedValue::Json(
+        serde_json::value::to_raw_value(argument).expect("a string always serializes to JSON"),
+    )
 }
 
 fn unreadable(name: &str, error: &std::io::Error) -> Failure {

@@ -27,9 +27,9 @@ pub(super) struct Sources {
     pub(super) owner: Arc<Keeper>,
     pub(super) installer: Arc<Images>,
     pub(super) program: watch::Receiver<Arc<Program>>,
-    pub(super) entrance: AccessPolicy,
+    pub(super) access_policy: AccessPolicy,
     /// The file system that holds the store, if it is known.
-    pub(super) medium: Option<Mount>,
+    pub(super) store_mount: Option<Mount>,
 }
 
 /// Builds the environment of a board that is starting.
@@ -45,7 +45,7 @@ pub(super) fn build(config: &Config, info: &NodeInfo, sources: Sources) -> Envir
         config: RawValue::from_string(config.to_json().to_string())
             .expect("a configuration is written as JSON"),
         problems: config.problems.as_slice().into(),
-        medium: sources.medium,
+        medium: sources.store_mount,
         hosts: subject::hosts(config, &info.name),
         description_xml: Arc::new(move |_| description.clone()),
         config_id: info.description.config_id,
@@ -72,7 +72,7 @@ pub(super) fn build(config: &Config, info: &NodeInfo, sources: Sources) -> Envir
         },
         devices: Arc::new(Devices::new(config.interfaces.clone())),
         journal: Arc::default(),
-        entrance: sources.entrance,
+        entrance: sources.access_policy,
         has_vector_clock: config.vector_clock,
         reply_delay_mean_ms: config.reply_delay_mean.as_millis() as u64,
         seed: info.seed,

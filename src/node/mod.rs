@@ -284,8 +284,8 @@ impl Node {
             owner: owner.clone(),
             installer: images,
             program: handle.program(),
-            entrance: access::access_policy(&config, handle.keys(), &on_link, clock),
-            medium: mount,
+            access_policy: access::access_policy(&config, handle.keys(), &on_link, clock),
+            store_mount: mount,
         };
         let mut environment = environment::build(&config, &info, sources);
         let channels = part::Channels::new(&config);

@@ -16,7 +16,7 @@ impl Node {
         use std::io::Write;
         let (members, fingerprint) = self.ring_summary().await;
         let mut out = std::io::stdout();
-        // A closed standard output is no reason to stop.
+        // The write errors below are ignored: a closed standard output is no reason to stop.
         let keys = self.handle.keys().borrow().clone();
         let key = keys.keyring.as_ref().map(|keyring| keyring.current.kid());
         let key = key.map_or_else(|| "none".to_owned(), |kid| kid.to_string());

@@ -77,8 +77,8 @@ pub(super) fn advisors() -> (Advisors, Inbox) {
 impl Inbox {
     /// Runs the scripts for incoming queries, until all senders are dropped.
     pub(super) async fn serve<B: Backend>(mut self, service: Service<B>) {
-        while let Some(question) = self.0.recv().await {
-            match question {
+        while let Some(query) = self.0.recv().await {
+            match query {
                 Query::Structure(me, boards) => {
                     let params = json!({"me": me, "boards": boards});
                     let table = service.advise(STRUCTURE, &params).await;
@@ -200,14 +200,19 @@ impl Strategy for ScriptDetector {
         });
         lock(&self.advisors.results).verdicts.remove(board);
         let _ = self.advisors.queries.send(Query::Suspect(*board, params));
-        if !self.pending.iter().any(|(_, open)| open == board) {
+        if !self
+            .pending
+            .iter()
+            .any(|(_, pending_board)| pending_board == board)
+        {
             self.pending.push_back((now + VERDICT_TIMEOUT, *board));
         }
     }
 
     fn forget(&mut self, board: &Id) {
         self.history.remove(board);
-        self.pending.retain(|(_, open)| open != board);
+        self.pending
+            .retain(|(_, pending_board)| pending_board != board);
     }
 
     fn poll_suspect(&mut self, now: Time) -> Option<Id> {

@@ -5,7 +5,8 @@ pub fn resident_bytes() -> Option<u64> {
     parse_resident_bytes(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
-/// `status` counts in KiB. `statm` counts in pages, which have 16 KiB on a Raspberry Pi 5.
+/// Parses the resident bytes from `/proc/self/status`, which counts in KiB. `statm` counts in pages
+/// instead, which have 16 KiB on a Raspberry Pi 5.
 fn parse_resident_bytes(status: &str) -> Option<u64> {
     let line = status
         .lines()

@@ -1,7 +1,7 @@
 //! The message log: a broadcast that delivers each message to every board once.
 //!
 //! Boards are ordered by id. In a ring of exactly five, a message follows a fixed tree in which no
-//! board sends it more than twice:
+//! board sends it more than twice. Each arrow shows the message's [`Message::wrap`]:
 //!
 //! ```text
 //! origin ──2──▶ +1 ──0──▶ +3
@@ -13,8 +13,7 @@
 //! goes offline, each origin resends its messages of the last 30 seconds to all boards. Receivers
 //! drop duplicates by message number.
 //!
-//! The machine owns no clock, socket or file. Source: "Message Handling" in the project's original
-//! specification.
+//! The machine owns no clock, socket or file.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -155,9 +154,9 @@ impl Relay {
     }
 
     fn log(&mut self, message: Message) {
-        let name = (message.origin, message.number);
-        self.seen.insert(name);
-        self.order.push_back(name);
+        let message_id = (message.origin, message.number);
+        self.seen.insert(message_id);
+        self.order.push_back(message_id);
         if self.order.len() > SEEN_MAX
             && let Some(oldest) = self.order.pop_front()
         {

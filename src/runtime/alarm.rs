@@ -73,7 +73,7 @@ impl Alarm {
         let once = Expiration::OneShot(TimeSpec::from_duration(left));
         let timer = &self.fd.get_ref().0;
         let set = timer.set(once, TimerSetTimeFlags::empty());
-        set.expect("a timer that is open takes any time that is left");
+        set.expect("an open timerfd accepts any positive duration");
     }
 }
 

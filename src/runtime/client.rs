@@ -199,7 +199,7 @@ async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
     Ok(Link { sender, task })
 }
 
-/// Why [`receive`] has no response.
+/// The reason why [`receive`] failed.
 pub(crate) enum ReceiveError {
     /// The connection broke, or the peer does not speak HTTP.
     Broken(hyper::Error),

@@ -1,6 +1,6 @@
 //! The driver of UPnP eventing: supplies the publisher machine with time, values and connections.
 //!
-//! `proto/gena` manages the subscriptions and `service/device` defines the variables. Without
+//! `proto/gena` manages the subscriptions and `service/upnp/device` defines the variables. Without
 //! subscribers the task only waits for requests: it sets no timer and does not query the board.
 //! With a subscriber it queries the board after a change, at most as often as a variable may be
 //! evented. Each event is delivered by its own task, one at a time per subscription, which is
@@ -50,11 +50,11 @@ pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> se
         refreshed_at: None,
     };
     tokio::spawn(task.run());
-    std::sync::Arc::new(move |ask| {
+    std::sync::Arc::new(move |request| {
         let sender = sender.clone();
         Box::pin(async move {
             let (reply, granted) = oneshot::channel();
-            let sent = sender.send((ask, reply)).await;
+            let sent = sender.send((request, reply)).await;
             sent.map_err(|_| Refused::Stopping)?;
             granted.await.map_err(|_| Refused::Stopping)?
         })
@@ -136,9 +136,9 @@ impl<B: Backend> Task<B> {
         [machine, self.refresh_at].into_iter().flatten().min()
     }
 
-    fn handle_request(&mut self, (ask, reply): PendingRequest) {
+    fn handle_request(&mut self, (request, reply): PendingRequest) {
         let was_idle = self.publisher.is_idle();
-        let granted = self.publisher.handle_request(self.now(), ask);
+        let granted = self.publisher.handle_request(self.now(), request);
         if was_idle && granted.is_ok() {
             // The first query covers all earlier changes.
             self.changes.mark_unchanged();
@@ -193,7 +193,7 @@ async fn deliver(notify: Notify, done: mpsc::UnboundedSender<(Sid, u32, Outcome)
 }
 
 async fn send(notify: &Notify) -> Outcome {
-    let method = Method::from_bytes(b"NOTIFY").expect("a method of letters");
+    let method = Method::from_bytes(b"NOTIFY").expect("NOTIFY is a valid method name");
     let (sid, seq) = (notify.sid.to_string(), notify.seq.to_string());
     let fields = [
         ("Content-Type", "text/xml; charset=\"utf-8\""),

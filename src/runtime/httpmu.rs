@@ -90,7 +90,9 @@ impl<B: Backend> Worker<B> {
                     Some(addresses) => self.open(&addresses),
                     None => return,
                 },
-                (key, from, bytes) = receive(&self.sockets) => self.handle_datagram(key.0, from, &bytes),
+                (key, from, bytes) = receive(&self.sockets) => {
+                    self.handle_datagram(key.0, from, &bytes);
+                }
             }
         }
     }

@@ -37,7 +37,8 @@ const FILE_BYTES_MAX: u64 = 64 + limit::OWNER_HASH_BYTES_MAX as u64;
 /// The credential and the sessions of one board.
 pub struct Keeper {
     owner: Mutex<Owner>,
-    /// The board's generation of authority. It changes only while `owner` is locked.
+    /// The board's generation of authority, which changes when a new cluster key invalidates the
+    /// password. Written only while `owner` is locked.
     generation: AtomicU64,
     path: PathBuf,
     /// The generation in which the file was written; locked while the file is changed.

@@ -185,15 +185,18 @@ impl State {
         let victim = heaviest
             .filter(|it| is_eligible(it.source, most))
             .max_by_key(|it| (it.amount, Reverse(it.used_at)));
-        let Some(holder) = victim.map(|it| it.evicted.clone()) else {
+        let Some(consumer) = victim.map(|it| it.evicted.clone()) else {
             return false;
         };
         let charges = self.charges.iter();
-        let its = charges.filter(|(_, it)| Arc::ptr_eq(&it.evicted, &holder));
-        for number in its.map(|(number, _)| *number).collect::<Vec<_>>() {
+        let victim_charges = charges.filter(|(_, it)| Arc::ptr_eq(&it.evicted, &consumer));
+        for number in victim_charges
+            .map(|(number, _)| *number)
+            .collect::<Vec<_>>()
+        {
             self.release(number);
         }
-        holder.notify_one();
+        consumer.notify_one();
         true
     }
 
@@ -234,8 +237,8 @@ mod tests {
         [192, 0, 2, last].into()
     }
 
-    async fn is_evicted(holder: &Consumer) -> bool {
-        let evicted = tokio::time::timeout(Duration::ZERO, holder.evicted());
+    async fn is_evicted(consumer: &Consumer) -> bool {
+        let evicted = tokio::time::timeout(Duration::ZERO, consumer.evicted());
         evicted.await.is_ok()
     }
 

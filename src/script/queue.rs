@@ -118,8 +118,8 @@ impl<T> Queue<T> {
     }
 
     fn newest_of_heaviest(&self) -> Option<(usize, usize)> {
-        let open = self.lanes.iter().filter(|it| !it.source.is_authenticated);
-        let unauthenticated: usize = open.map(Lane::bytes).sum();
+        let unauthenticated_lanes = self.lanes.iter().filter(|it| !it.source.is_authenticated);
+        let unauthenticated: usize = unauthenticated_lanes.map(Lane::bytes).sum();
         let weight = |lane: &Lane<T>| match lane.source.is_authenticated {
             true => (lane.bytes(), 0),
             false => (unauthenticated, lane.bytes()),

@@ -105,7 +105,7 @@ impl Secret {
 pub fn seal_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) {
     let sealed =
         symmetric_key(key).seal_in_place_append_tag(counter_nonce(nonce), Aad::empty(), bytes);
-    sealed.expect("a message is shorter than what one key seals");
+    sealed.expect("a message is within the cipher's length limit");
 }
 
 /// Decrypts the output of [`seal_with`] in place. Returns false if it does not verify.
@@ -117,7 +117,7 @@ pub fn open_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) -> bool {
 
 fn symmetric_key(key: &[u8; 32]) -> LessSafeKey {
     let unbound = UnboundKey::new(&CHACHA20_POLY1305, key);
-    LessSafeKey::new(unbound.expect("a key of 32 bytes"))
+    LessSafeKey::new(unbound.expect("ChaCha20-Poly1305 takes a key of 32 bytes"))
 }
 
 impl std::fmt::Debug for Secret {

@@ -156,8 +156,8 @@ impl std::fmt::Debug for Agreed {
     }
 }
 
-/// Presents pre-generated random bytes as the generator that the library requires. It reads one
-/// scalar's worth.
+/// Presents pre-generated random bytes as the generator that the library requires. The library
+/// reads only the bytes for one scalar.
 struct FixedRng<'a>(&'a [u8]);
 
 impl RngCore for FixedRng<'_> {

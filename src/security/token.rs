@@ -71,8 +71,8 @@ impl Token {
         token
     }
 
-    /// Verifies a token against the board's keys and returns its scope. Unless the clock `is_set`,
-    /// the real time may be later than `now`.
+    /// Verifies a token against the board's keys and returns its scope. `is_set` is false if the
+    /// board's clock is not set; the real time may then be later than `now`.
     ///
     /// # Errors
     /// [`TokenError`].

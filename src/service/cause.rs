@@ -1,4 +1,4 @@
-//! The reason why a script runs, for the record of runs and for the script itself.
+//! The reason why a script runs, for the run log and for the script itself.
 
 use serde::{Serialize, Serializer};
 

@@ -75,7 +75,8 @@ impl From<Caller> for CallContext {
             rule: None,
             attempt: None,
             source: match caller {
-                // Until the forwarding board names the source, a read-only caller may be anybody.
+                // Until the forwarding board names the source, a caller with only the read scope
+                // counts as unauthenticated.
                 Caller::Relayed(scope) => Source::new(scope > Scope::Read, scope as u8),
                 _ => Source::BOARD,
             },

@@ -247,7 +247,7 @@ pub struct Answer {
 /// The state needed to sign the response to a signed request, once its bytes are final.
 #[derive(Debug)]
 pub struct Seal {
-    pub(super) awaited: ResponseSigner,
+    pub(super) signer: ResponseSigner,
     pub(super) credentials: Credentials,
 }
 
@@ -265,7 +265,7 @@ impl Seal {
 
     /// Returns the value of [`Seal::FIELD`] for a response as it is sent; `body` is empty for HEAD.
     pub fn proof(&self, status: u16, content_type: &str, body: &[u8]) -> String {
-        self.awaited.proof(status, content_type, body).to_string()
+        self.signer.proof(status, content_type, body).to_string()
     }
 
     /// Returns the session of the request.

@@ -11,18 +11,30 @@
 //! runs it) → `method/` (the table) → `call/`. A front end for another protocol enters at
 //! [`Service::execute`] instead, with typed values.
 //!
-//! | Module | |
+//! | Module | Purpose |
 //! |---|---|
 //! | [`http`] | authentication, checks and routing of requests; health and metrics |
-//! | `rpc/`, [`method`] | JSON-RPC documents and their destinations; the table of methods |
-//! | [`upnp`] | UPnP: its table of actions, SOAP, GENA |
-//! | [`web`], [`owner`], [`update`] | the page and its feed; its owner; updates of the image |
-//! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits per source |
-//! | [`program`], `cause`, `registry`, `dry` | scripts: their causes, memory and dry runs |
-//! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
-//! | `visitor`, `context` | the authenticated sender; the context of its calls |
-//! | `failure`, `words` | errors as JSON-RPC codes; messages for people |
-//! | [`journal`], [`relay`], [`zre`] | recent events; the message log; ZRE peers |
+//! | `rpc` | JSON-RPC documents, their destinations, and retries |
+//! | [`method`] | the table of JSON-RPC methods |
+//! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
+//! | [`quota`] | limits on memory and work, for each source address and in total |
+//! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
+//! | [`web`] | the web page and its event feed |
+//! | [`owner`] | claiming the board, and the owner's password and sessions |
+//! | [`update`] | the interface to the installer of image updates |
+//! | [`program`] | the owner's scripts, rules, routes, aliases and devices |
+//! | `cause` | the reason why a script runs |
+//! | `registry` | the in-memory key-value map for scripts |
+//! | `dry_run` | the changes that a dry run records instead of applying them |
+//! | [`exchange`] | HTTP requests and responses as plain values |
+//! | [`address`] | parsing of the addresses in requests |
+//! | `principal` | the authenticated sender of a request |
+//! | `context` | the context of a call: its caller, and the script runs that led to it |
+//! | `failure` | errors as JSON-RPC codes |
+//! | `words` | user-facing descriptions of a board's problems |
+//! | [`journal`] | the ring's recent events |
+//! | [`relay`] | the interface to the message log |
+//! | [`zre`] | the interface to the ZRE peers |
 
 pub mod address;
 pub mod call;
@@ -279,11 +291,11 @@ impl<B: Backend> Service<B> {
 }
 
 /// Returns the output of `work`, or `None` if `timeout` completes first.
-async fn race<T>(work: impl Future<Output = T>, bound: impl Future<Output = ()>) -> Option<T> {
-    let (mut work, mut bound) = (pin!(work), pin!(bound));
+async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()>) -> Option<T> {
+    let (mut work, mut timeout) = (pin!(work), pin!(timeout));
     poll_fn(|context| match work.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => bound.as_mut().poll(context).map(|()| None),
+        Poll::Pending => timeout.as_mut().poll(context).map(|()| None),
     })
     .await
 }

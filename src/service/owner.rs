@@ -331,7 +331,7 @@ impl<B: Backend> Service<B> {
             fingerprint: self.env().id,
             claimed_by: self.claimed_by(),
         };
-        let text = serde_json::to_string(&view).expect("a view is JSON");
+        let text = serde_json::to_string(&view).expect("a session view can be written as JSON");
         Answer::json(200, text)
     }
 

@@ -1,6 +1,7 @@
 //! The authenticated sender of a request, or the reason why the request is refused.
 //!
-//! The checks in `caller` and `guard` produce these values; `route` passes them to the handlers.
+//! The checks in `http/caller` and `http/guard` produce these values; `http/route` passes them to
+//! the handlers.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -52,8 +52,8 @@ fn names_unknown(lacking: &[(String, String)]) -> String {
 
 /// Describes a problem in one or more sentences.
 // Long function: one arm for each problem.
-pub(super) fn describe_problem(trouble: &HealthProblem) -> String {
-    match trouble {
+pub(super) fn describe_problem(problem: &HealthProblem) -> String {
+    match problem {
         HealthProblem::StoreUnusable(reason) => {
             format!("The store cannot be used: {reason}. Put it right and start the board again.")
         }
@@ -164,7 +164,7 @@ pub(super) fn describe_problem(trouble: &HealthProblem) -> String {
         | HealthProblem::NoRing
         | HealthProblem::NoRingToFound
         | HealthProblem::Left { .. }
-        | HealthProblem::Damaged { .. } => fixed_text(trouble).to_owned(),
+        | HealthProblem::Damaged { .. } => fixed_text(problem).to_owned(),
     }
 }
 
@@ -201,8 +201,8 @@ fn logs_offline(names: &[String]) -> String {
 }
 
 /// Describes the problems whose text is constant.
-fn fixed_text(trouble: &HealthProblem) -> &'static str {
-    match trouble {
+fn fixed_text(problem: &HealthProblem) -> &'static str {
+    match problem {
         HealthProblem::InDoubt => {
             "Its card was damaged, or put back from a copy: what it holds may be long overwritten. \
              It drops that and takes its share anew once it meets the others; if there are none, \

@@ -121,7 +121,7 @@ pub enum DescriptionError {
 
 impl Description {
     /// The basic description of a board: the RingNode root device with Round's device embedded.
-    /// `service/device` adds their services.
+    /// `service/upnp/device` adds their services.
     ///
     /// The document depends only on `node`, `name` and the software version.
     pub fn of_board(node: &Id, name: &Name) -> Self {

@@ -221,9 +221,14 @@ impl Message {
         if self.is_response {
             packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
         }
-        for asked in &self.questions {
-            let (kind, class) = (asked.kind.qtype(), QCLASS::CLASS(CLASS::IN));
-            let question = Question::new(to_dns_name(&asked.name)?, kind, class, asked.unicast);
+        for dns_question in &self.questions {
+            let (kind, class) = (dns_question.kind.qtype(), QCLASS::CLASS(CLASS::IN));
+            let question = Question::new(
+                to_dns_name(&dns_question.name)?,
+                kind,
+                class,
+                dns_question.unicast,
+            );
             packet.questions.push(question);
         }
         packet.answers = self
@@ -469,7 +474,8 @@ mod tests {
             others in prop::collection::vec(records(), 0..4),
         ) {
             let questions = questions.into_iter();
-            let questions = questions.map(|(name, kind, unicast)| DnsQuestion { name, kind, unicast });
+            let questions =
+                questions.map(|(name, kind, unicast)| DnsQuestion { name, kind, unicast });
             let message =
                 Message { id, is_response, questions: questions.collect(), answers, others };
             prop_assert_eq!(Message::parse(&message.emit()), Ok(message));
@@ -479,8 +485,8 @@ mod tests {
         fn parser_never_panics(bytes: Vec<u8>, at: prop::sample::Index, byte: u8) {
             let _ = Message::parse(&bytes);
             let name = vec!["a".into(), "local".into()];
-            let asked = DnsQuestion { name, kind: Kind::V4, unicast: false };
-            let mut valid = Message { questions: vec![asked], ..Message::default() }.emit();
+            let dns_question = DnsQuestion { name, kind: Kind::V4, unicast: false };
+            let mut valid = Message { questions: vec![dns_question], ..Message::default() }.emit();
             let at = at.index(valid.len());
             valid[at] = byte;
             let _ = Message::parse(&valid);

@@ -1,7 +1,7 @@
 //! Service descriptions (SCPD): a service's actions and state variables, written as XML.
 //!
 //! There is no parser, because roundel does not read other devices' service descriptions.
-//! `service/device` defines the services. Source: UDA 2.0 §2.5.
+//! `service/upnp/device` defines the services. Source: UDA 2.0 §2.5.
 
 use super::ssdp::ConfigId;
 use super::xml::Element;

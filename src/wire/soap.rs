@@ -2,8 +2,8 @@
 //!
 //! Names are compared by namespace, since prefixes vary. Responses use the prefixes that control
 //! points without a namespace parser look for. No header entry is understood: those marked
-//! `mustUnderstand` are refused, and others are skipped. `service/device` implements the actions.
-//! Source: UDA 2.0 §3.2, SOAP 1.1 §4.2.3.
+//! `mustUnderstand` are refused, and others are skipped. `service/upnp/device` implements the
+//! actions. Source: UDA 2.0 §3.2, SOAP 1.1 §4.2.3.
 
 use std::fmt::Write;
 

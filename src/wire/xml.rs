@@ -31,7 +31,8 @@ pub struct Element {
     /// Attributes with a namespace, in order: namespace, local name and value. Attributes with an
     /// undeclared prefix are dropped.
     pub qualified: Vec<(String, String, String)>,
-    /// The text content, trimmed at both ends. Empty if there are children.
+    /// The text content, trimmed at both ends except by [`Element::parse_verbatim`]. Empty if there
+    /// are children.
     pub text: String,
     /// The child elements, in order.
     pub children: Vec<Element>,

@@ -54,7 +54,7 @@ pub fn start_on_loopback(lab: &Lab) -> Node<'_> {
         interface: Some("lo"),
         ..StartOptions::on(0)
     };
-    let mut node = Node::exec(lab, 0, start);
+    let mut node = Node::spawn(lab, 0, start);
     node.wait_ready();
     node
 }

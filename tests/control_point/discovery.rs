@@ -171,7 +171,7 @@ fn gssdp(lab: &Lab, board: usize, interface: &str, address: &str) {
 fn board_without_a_route_is_found() {
     let lab = Lab::new(ROUNDEL, "cp-route", 2);
     lab.board(0).ip("route del default dev eth0\n");
-    let mut node = Node::exec(&lab, 0, StartOptions::on(0));
+    let mut node = Node::spawn(&lab, 0, StartOptions::on(0));
     node.wait_ready();
     let output = run_strict_client(
         lab.board(1),

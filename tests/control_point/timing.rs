@@ -49,7 +49,7 @@ fn alive_is_announced_soon_after_exec() {
             ..StartOptions::on(0)
         };
         start.cluster = "lab";
-        let mut node = Node::exec(&lab, 0, start);
+        let mut node = Node::spawn(&lab, 0, start);
         let deadline = Instant::now() + TIMEOUT;
         let is_received = std::iter::from_fn(|| receive(&socket, deadline))
             .any(|text| text.contains("NTS: ssdp:alive"));

@@ -17,7 +17,7 @@ use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
 use roundel_test_support::client::Client;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -78,7 +78,7 @@ fn file(path: &Path) -> &str {
 
 #[test]
 fn cli_authenticates_with_cluster_key_or_token() {
-    alone(|| {
+    isolated(|| {
         let fixture = Fixture::new();
         let mut board = fixture.board();
         let node = board.address.to_string();
@@ -103,15 +103,8 @@ fn cli_authenticates_with_cluster_key_or_token() {
         let named = [("ROUNDEL_KEY_FILE", file(&key_file))];
         assert_eq!(put(&[], &named), (Some(0), String::new()));
         let script = "put(., \"lamp\", 2); put a 1; remove a; get lamp";
-        let shell = [
-            "shell",
-            "-c",
-            script,
-            "--node",
-            &node,
-            "--key",
-            file(&key_file),
-        ];
+        let key = file(&key_file);
+        let shell = ["shell", "-c", script, "--node", &node, "--key", key];
         let printed = roundel(&shell, &[]);
         assert!(printed.status.success(), "{}", text(&printed.stderr));
 
@@ -211,7 +204,7 @@ fn collect_all_output(board: &Daemon) -> Vec<u8> {
 
 #[test]
 fn no_output_reveals_secrets() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let key_file = directory.path().join("cluster.key");
         fs::write(&key_file, key().to_text()).expect("it is ours");
@@ -250,7 +243,7 @@ fn no_output_reveals_secrets() {
 
 #[test]
 fn wrong_or_unneeded_cluster_key_is_rejected() {
-    alone(|| {
+    isolated(|| {
         let fixture = Fixture::new();
         let other = fixture.directory.path().join("other.key");
         fs::write(&other, ClusterKey::new(3, [1; 32]).to_text()).expect("it is ours");
@@ -278,7 +271,7 @@ fn wrong_or_unneeded_cluster_key_is_rejected() {
 
 #[test]
 fn cluster_key_with_open_setting_fails_to_start() {
-    alone(|| {
+    isolated(|| {
         let fixture = Fixture::new();
         fs::write(fixture.config(), "open = true\n").expect("it is ours");
         let data = fixture.directory.path().join("data");
@@ -443,7 +436,7 @@ fn authentication_and_rejection_are_cheap() {
     const CALLS: usize = 96_000;
     // Alternate between the two kinds, so that background load affects both equally.
     const TURN: usize = CALLS / 16;
-    alone(|| {
+    isolated(|| {
         let fixture = Fixture::new();
         let board = fixture.board();
         let mut client = session(board.address);

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
@@ -151,7 +151,7 @@ fn backup_without_secrets_lists_affected_devices() {
         );
         assert_eq!(probe_trigger(board), json!(["sent/alarm/probe"]));
     });
-    alone(|| {
+    isolated(|| {
         let config = directory.path().join("roundel.toml");
         std::fs::write(&config, "open = true\n").unwrap();
         let options = ["--config", config.to_str().unwrap()];

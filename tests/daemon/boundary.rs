@@ -7,7 +7,7 @@ use roundel::base::limit;
 use roundel::security::key::ClusterKey;
 use roundel::service::method::{Method, Param, Table, Takes};
 use roundel_test_support::client;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Map, Value, json};
 
@@ -150,7 +150,7 @@ fn requests(method: &Method) -> Vec<String> {
 
 #[test]
 fn boundary_parameters_get_result_or_error_with_reason() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().unwrap();
         let key = directory.path().join("cluster.key");
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();

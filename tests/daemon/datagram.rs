@@ -10,7 +10,7 @@ use roundel::base::rng::{RngExt, seeded};
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Message, RingCall};
 use roundel_test_support::client::{Client, Response};
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ fn assert_responds(socket: &UdpSocket, at: SocketAddr) {
 
 #[test]
 fn malformed_datagrams_are_dropped_silently() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
@@ -145,7 +145,7 @@ fn malformed_datagrams_are_dropped_silently() {
 
 #[test]
 fn bad_requests_get_error_in_one_small_datagram() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
@@ -226,7 +226,7 @@ fn members(at: SocketAddr) -> Value {
 
 #[test]
 fn forged_announcements_add_no_member_and_bounded_memory() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
@@ -247,7 +247,7 @@ fn forged_announcements_add_no_member_and_bounded_memory() {
 
 #[test]
 fn discovery_survives_malformed_datagrams() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();

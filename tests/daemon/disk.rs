@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::Path;
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::namespace::{isolated, run};
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ fn fill(path: &Path, mib: u64) {
 
 /// Runs a board on its own tmpfs, which is mounted only in the test's namespace.
 fn with_card(work: impl FnOnce(&mut Daemon, &Path) + Send) {
-    alone(|| {
+    isolated(|| {
         let card = tempfile::tempdir().expect("a directory");
         let path = card.path().display().to_string();
         let size = format!("size={CARD_MIB}m");

@@ -10,13 +10,13 @@ use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Message, RingCall, RosterDigest};
 use roundel_test_support::client::Response;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::peer::{Peer, handle, hello, install_key, new_identity};
 use crate::process::{DEADLINE, assert_healthy, assert_memory_bounded, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);

@@ -3,7 +3,7 @@
 use roundel::security::key::ClusterKey;
 use roundel_test_support::client::Client;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ pub fn keyed(test: impl FnOnce(&Daemon) + Send + 'static) {
 
 /// Like [`keyed`], but runs `setup` in the namespace before the board starts.
 pub fn keyed_with(setup: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send) {
-    alone(move || {
+    isolated(move || {
         setup();
         let directory = tempfile::tempdir().expect("a directory");
         let key = directory.path().join("cluster.key");

@@ -17,13 +17,13 @@ use roundel::wire::peer::{
     RosterDigest, RosterState, Suspicion, WriteResult,
 };
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::peer::{Peer, hello, install_key, new_identity};
 use crate::process::{CLUSTER, assert_healthy, assert_memory_bounded, id_of, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);

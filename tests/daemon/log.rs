@@ -1,6 +1,6 @@
 //! Filtering the log of a running board: each layer appears as a module of `roundel`.
 
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::peer::{Peer, install_key};
 use crate::process::start_logging;
@@ -15,7 +15,7 @@ fn filter_by_layer_passes_only_that_layer() {
         ("", " DEBUG roundel::proto::board::"),
         (as_json, r#""target":"roundel::proto::board::"#),
     ] {
-        alone(|| {
+        isolated(|| {
             let data = tempfile::tempdir().expect("a directory");
             install_key(data.path());
             let file = data.path().join("settings.toml");

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ fn cpu_ticks(daemon: &Daemon) -> u64 {
 
 #[test]
 fn console_code_claims_board_and_sets_owner_cookie() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         daemon.wait_for_log("nobody owns this board yet");
@@ -109,7 +109,7 @@ fn console_code_claims_board_and_sets_owner_cookie() {
 
 #[test]
 fn failed_logins_use_bounded_cpu_and_memory() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let jar = data.path().join("jar");

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::ROUNDEL;
 use crate::process::{assert_healthy, start_board};
@@ -24,7 +24,7 @@ fn thread_status(daemon: &Daemon, field: &str) -> Vec<String> {
 
 #[test]
 fn root_board_drops_all_capabilities() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         assert_healthy(&mut daemon);
@@ -46,7 +46,7 @@ fn root_board_drops_all_capabilities() {
 
 #[test]
 fn foreign_data_directory_keeps_file_capabilities() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let nobody = Some(65_534);
         std::os::unix::fs::chown(data.path(), nobody, nobody).expect("we are root");

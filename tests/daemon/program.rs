@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use roundel::security::key::ClusterKey;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
@@ -247,7 +247,7 @@ fn script_test_accepts_any_function_declaration() {
 
 #[test]
 fn round_style_routes_run_after_call_and_at_startup() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().unwrap();
         let (key, data) = (directory.path().join("key"), directory.path().join("data"));
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();

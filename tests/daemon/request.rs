@@ -3,13 +3,13 @@
 use base64::Engine;
 use roundel_test_support::client::{self, Response};
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use serde_json::{Value, json};
 
 use crate::process::{assert_healthy, assert_memory_bounded, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();

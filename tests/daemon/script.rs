@@ -10,7 +10,7 @@ use roundel::security::key::ClusterKey;
 use roundel::security::token::Token;
 use roundel_test_support::client::{self, Client};
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::{self, alone};
+use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -264,7 +264,7 @@ fn trigger_loop_is_stopped() {
 
 #[test]
 fn open_ring_rejects_definitions_and_jobs() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let config = directory.path().join("roundel.toml");
         std::fs::write(&config, "open = true\n").expect("it is ours");
@@ -428,7 +428,7 @@ fn exhausted_cpu_budget_blocks_method_and_skips_its_timer() {
 
 #[test]
 fn disabled_scripts_are_stored_and_listed_but_not_run() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
         let (key, config, data) = (path("cluster.key"), path("roundel.toml"), path("data"));
@@ -545,7 +545,7 @@ fn write_token_cannot_define_methods() {
 
 #[test]
 fn partial_mode_ring_rejects_definitions() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
         let (key, config, data) = (path("cluster.key"), path("roundel.toml"), path("data"));

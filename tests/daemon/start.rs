@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use roundel_test_support::client::Client;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::namespace::{isolated, run};
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::json;
@@ -54,7 +54,7 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn data_directory_in_use_is_rejected() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let exit = run_to_exit(command(data.path(), &[]));
@@ -66,7 +66,7 @@ fn data_directory_in_use_is_rejected() {
 
 #[test]
 fn exposed_or_damaged_identity_is_rejected_and_preserved() {
-    alone(|| {
+    isolated(|| {
         let data = used_data_dir();
         let path = data.path().join("identity.pk8");
         let whole = fs::read(&path).expect("the board has a key");
@@ -92,7 +92,7 @@ fn exposed_or_damaged_identity_is_rejected_and_preserved() {
 
 #[test]
 fn store_with_newer_format_is_left_untouched() {
-    alone(|| {
+    isolated(|| {
         let data = used_data_dir();
         let store = data.path().join("store");
         fs::write(store.join("format"), "roundel store 3\n").expect("our file");
@@ -115,7 +115,7 @@ fn store_with_newer_format_is_left_untouched() {
 
 #[test]
 fn busy_port_fails_if_explicit_and_is_skipped_if_default() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let _tcp = TcpListener::bind("0.0.0.0:38400").expect("a namespace of our own");
         let _udp = UdpSocket::bind("0.0.0.0:38401").expect("a namespace of our own");
@@ -132,7 +132,7 @@ fn busy_port_fails_if_explicit_and_is_skipped_if_default() {
 
 #[test]
 fn start_waits_for_port_in_time_wait() {
-    alone(|| {
+    isolated(|| {
         let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let to = server.local_addr().expect("it is bound");
         let client = TcpStream::connect(to).expect("it listens");
@@ -164,7 +164,7 @@ fn start_waits_for_port_in_time_wait() {
 
 #[test]
 fn invalid_configuration_is_usage_error() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("roundel.toml");
         let path = file.display().to_string();
@@ -215,7 +215,7 @@ fn status(daemon: &Daemon) -> String {
 
 #[test]
 fn read_only_data_directory_runs_diskless() {
-    alone(|| {
+    isolated(|| {
         // The size of /dev/shm on a small board.
         run(
             "mount",
@@ -285,7 +285,7 @@ fn read_only_data_directory_runs_diskless() {
 
 #[test]
 fn diskless_start_without_usable_tmpfs_reports_both_causes() {
-    alone(|| {
+    isolated(|| {
         let data = read_only_data_dir();
         let disk = tempfile::tempdir().expect("a directory");
         run(
@@ -312,7 +312,7 @@ fn diskless_start_without_usable_tmpfs_reports_both_causes() {
 
 #[test]
 fn missing_interface_is_awaited_while_serving_loopback() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &["--interface", "nosuch0"]);
         daemon.wait_for_log("waiting for a network interface");
@@ -337,7 +337,7 @@ fn missing_interface_is_awaited_while_serving_loopback() {
 
 #[test]
 fn ready_line_of_pairing_board_includes_fingerprint() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let first = start_board(&data.path().join("first"), &[]);
         assert!(!first.stdout().contains("fingerprint="), "it is alone");
@@ -353,7 +353,7 @@ fn ready_line_of_pairing_board_includes_fingerprint() {
 /// A shell does not expand `~` in a configuration file, or in an argument that is passed as here.
 #[test]
 fn tilde_expands_to_home_directory() {
-    alone(|| {
+    isolated(|| {
         let home = tempfile::tempdir().expect("a directory");
         let file = home.path().join("board.toml");
         fs::write(&file, "log_file = \"~/said.log\"\n").expect("our directory");
@@ -376,7 +376,7 @@ fn tilde_expands_to_home_directory() {
 
 #[test]
 fn foreign_bind_address_is_not_reported_as_port_error() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("board.toml");
         fs::write(&file, "bind_addr = \"192.0.2.77\"\n").expect("our directory");
@@ -392,7 +392,7 @@ fn foreign_bind_address_is_not_reported_as_port_error() {
 /// The default port may be taken, for example as the source port of another program's connection.
 #[test]
 fn fallback_to_other_port_is_reported() {
-    alone(|| {
+    isolated(|| {
         let holder = TcpListener::bind(("127.0.0.1", 38_400)).expect("a namespace of our own");
         let data = tempfile::tempdir().expect("a directory");
         let daemon = start_board(data.path(), &[]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use roundel::base::store::{Batch, Change, META_ROSTER};
 use roundel::runtime::store::{Options, Store, StoreReply};
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -14,7 +14,7 @@ use crate::process::{DEADLINE, assert_healthy, id_of, start_board};
 
 #[test]
 fn graceful_stop_exits_with_zero_and_restarts() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         for signal in [Signal::SIGTERM, Signal::SIGINT] {
             let mut daemon = start_board(data.path(), &[]);
@@ -29,7 +29,7 @@ fn graceful_stop_exits_with_zero_and_restarts() {
 
 #[test]
 fn acknowledged_writes_survive_sigkill() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut id = None;
         for round in 0..3 {
@@ -72,7 +72,7 @@ fn overwrite_roster(store: &Path, bytes: &'static [u8]) {
 
 #[test]
 fn unreadable_roster_is_not_treated_as_missing() {
-    alone(|| {
+    isolated(|| {
         for (bytes, reason) in [
             (&b"\x01\xff"[..], "damaged"),
             (b"\xc8\x01", "has layout 200"),

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use roundel::base::id::Id;
 use roundel_test_support::client::read_to_end;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::Value;
@@ -64,7 +64,7 @@ fn certificate(at: SocketAddr) -> Vec<u8> {
 
 #[test]
 fn third_party_clients_use_tls_1_3_with_identity_key() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let (at, id) = (daemon.address, id_of(&daemon));
@@ -111,7 +111,7 @@ fn third_party_clients_use_tls_1_3_with_identity_key() {
 
 #[test]
 fn certificate_is_stable_across_restart() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let daemon = start_board(data.path(), &[]);
         let before = certificate(daemon.address);
@@ -124,7 +124,7 @@ fn certificate_is_stable_across_restart() {
 
 #[test]
 fn curl_accepts_only_matching_pinned_key() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let at = daemon.address;
@@ -155,7 +155,7 @@ fn curl_accepts_only_matching_pinned_key() {
 
 #[test]
 fn cli_over_tls_requires_matching_pin() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let node = daemon.address.to_string();
@@ -190,7 +190,7 @@ fn cli_over_tls_requires_matching_pin() {
 
 #[test]
 fn slow_handshakes_time_out_without_blocking_others() {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();

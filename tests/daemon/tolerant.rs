@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::namespace::{isolated, run};
 use roundel_test_support::process;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
@@ -79,7 +79,7 @@ fn assert_reported(daemon: &Daemon, text: &str) {
 
 #[test]
 fn malformed_setting_is_reported_and_others_apply() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         let config = card.write("roundel.toml", "grace_time_s = 77\n\nport = \"x\"\n");
         card.assert_start_fails(&["--config", &config]);
@@ -98,7 +98,7 @@ fn malformed_setting_is_reported_and_others_apply() {
 
 #[test]
 fn configuration_with_errors_does_not_open_ring() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         let config = card.write("roundel.toml", "open = true\nkeyfile = \"/k\"\n");
         let daemon = card.start_tolerant(&["--config", &config]);
@@ -121,7 +121,7 @@ fn configuration_with_errors_does_not_open_ring() {
 
 #[test]
 fn invalid_key_file_admits_nobody_and_applies_once_fixed() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         let key = card.write("cluster.key", "# the kitchen's\nroundel-key-1 4 0123\n");
         card.assert_start_fails(&["--key-file", &key]);
@@ -156,7 +156,7 @@ fn invalid_key_file_admits_nobody_and_applies_once_fixed() {
 
 #[test]
 fn damaged_keyring_is_left_untouched() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         drop(card.start_tolerant(&[]));
         let keyring = card.data().join("keyring");
@@ -172,7 +172,7 @@ fn damaged_keyring_is_left_untouched() {
 
 #[test]
 fn start_script_problems_and_unopenable_log_are_reported() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         let found = card.write(
             "problem",
@@ -201,7 +201,7 @@ fn read_only(path: &Path) {
 
 #[test]
 fn diskless_board_does_not_pair_but_uses_key_file() {
-    alone(|| {
+    isolated(|| {
         let card = SdCard::new();
         read_only(&card.data());
         let daemon = card.start_tolerant(&[]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use roundel::security::key::ClusterKey;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
@@ -98,7 +98,7 @@ fn exercise(board: &mut Daemon) {
 
 #[test]
 fn unit_allows_all_syscalls_and_busy_script_gets_idle_priority() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name).display().to_string();
         fs::write(path("key"), ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();

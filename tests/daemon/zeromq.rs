@@ -8,7 +8,7 @@ use roundel::base::limit;
 use roundel::wire::zmtp::{self, OPENING, SocketType};
 use roundel_test_support::client::read_to_end;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::process::{assert_healthy, assert_memory_bounded, start_board};
 
@@ -20,7 +20,7 @@ fn greeting(socket: SocketType) -> Vec<u8> {
 }
 
 fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
-    alone(|| {
+    isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("roundel.toml");
         std::fs::write(&file, settings).expect("the settings are written");

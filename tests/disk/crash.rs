@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 
 use crate::board::{self, READY_TIME_MAX, StoreModel, kill_board, launch};
@@ -81,7 +81,7 @@ fn try_point(
 #[test]
 fn every_crash_point_of_workload_keeps_acknowledged_writes() {
     let first = tempfile::tempdir().expect("a directory");
-    let (points, first_run) = alone(|| {
+    let (points, first_run) = isolated(|| {
         let data = first.path().join("data");
         let mut model = StoreModel::default();
         let mut points = crash_points(&data, &mut model, false);

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::is_long;
 
 /// System calls that can change the disk. Writes to sockets and pipes match too, and are valid
@@ -88,7 +88,7 @@ pub fn try_all<P: Sync, T: Send>(
         for _ in 0..workers {
             scope.spawn(|| {
                 while let Some(point) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let result = alone(|| attempt(point));
+                    let result = isolated(|| attempt(point));
                     results
                         .lock()
                         .expect("no worker panics with it")

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use serde_json::json;
 
 use crate::board::{READY_TIME_MAX, kill_board, launch};
@@ -25,7 +25,7 @@ fn fill(directory: &Path) {
 
 #[test]
 fn board_on_full_card_starts_serves_reads_and_uses_reserve_for_removes() {
-    alone(|| {
+    isolated(|| {
         let card = Card::new(CARD_MIB);
         let reserve = card.data().join("store/reserve");
         for has_reserve in [true, false] {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ fn assert_reported(board: &Daemon, what: &str) {
 
 #[test]
 fn single_sync_failure_leaves_put_indeterminate_and_reopens_store() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
@@ -138,7 +138,7 @@ fn single_sync_failure_leaves_put_indeterminate_and_reopens_store() {
 
 #[test]
 fn repeated_sync_failure_makes_store_read_only_and_is_reported() {
-    alone(|| {
+    isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
@@ -162,7 +162,7 @@ fn repeated_sync_failure_makes_store_read_only_and_is_reported() {
 
 #[test]
 fn read_only_file_system_stops_puts_and_is_reported() {
-    alone(|| {
+    isolated(|| {
         let card = Card::new(512);
         let mut board = launch(&card.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");

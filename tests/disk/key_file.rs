@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -145,7 +145,7 @@ fn try_point(point: &CrashPoint) -> bool {
 
 #[test]
 fn every_crash_point_of_key_changes_leaves_old_or_new_keyring() {
-    let points = alone(|| {
+    let points = isolated(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let data = directory.path().join("data");
         crash_point::enumerate(|strace| ReportedState::default().run_workload(&data, strace))

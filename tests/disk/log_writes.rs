@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::namespace::{isolated, run};
 use serde_json::json;
 
 use crate::board;
@@ -240,7 +240,7 @@ fn try_all(
     };
     thread::scope(|scope| {
         for _ in 0..WORKERS {
-            scope.spawn(|| alone(work));
+            scope.spawn(|| isolated(work));
         }
     });
     outcomes.into_inner().expect("no worker has panicked")

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::is_long;
 use serde_json::json;
 
@@ -77,7 +77,7 @@ pub fn boot(data: &Path) -> (Daemon, Duration) {
 #[test]
 fn power_cuts_lose_no_acknowledged_write() {
     let cuts = if is_long() { 1_000 } else { 50 };
-    alone(|| {
+    isolated(|| {
         let card = Card::new(1_024);
         let mut model: Vec<StoreModel> = (0..CLIENTS).map(|_| StoreModel::default()).collect();
         let mut rng = Lcg(7);
@@ -124,7 +124,7 @@ fn power_cuts_lose_no_acknowledged_write() {
 
 #[test]
 fn power_cut_loses_writes_whose_sync_was_skipped() {
-    alone(|| {
+    isolated(|| {
         let card = Card::new(512);
         let (board, _) = boot(&card.data());
         let fake_sync = Fault::start(&board, "fdatasync:retval=0");
@@ -155,7 +155,7 @@ fn power_cut_loses_writes_whose_sync_was_skipped() {
 
 #[test]
 fn board_with_100_mb_recovers_quickly_from_power_cut() {
-    alone(|| {
+    isolated(|| {
         let card = Card::new(2_048);
         let (board, _) = boot(&card.data());
         let mut model = StoreModel::default();

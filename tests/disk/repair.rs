@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -171,7 +171,7 @@ fn restart_and_check(store: &DamagedStore, point: &CrashPoint, data: &Path) -> D
 #[test]
 fn every_crash_point_of_repairing_corrupt_journal_keeps_valid_records() {
     let counted = |stats: &str| stats.contains("logs_damaged");
-    let (mut store, points) = alone(|| {
+    let (mut store, points) = isolated(|| {
         let store = damaged_ring_of_one(damage);
         let points = store.points(counted);
         (store, points)
@@ -198,7 +198,7 @@ fn every_crash_point_of_repairing_corrupt_journal_keeps_valid_records() {
 #[test]
 fn every_crash_point_of_repairing_torn_journal_loses_only_torn_write() {
     let counted = |stats: &str| stats.contains("counters");
-    let (mut store, points) = alone(|| {
+    let (mut store, points) = isolated(|| {
         let store = damaged_ring_of_one(tear);
         let points = store.points(counted);
         (store, points)
@@ -242,7 +242,7 @@ fn damaged_ring_of_two() -> DamagedStore {
 #[test]
 fn every_crash_point_of_repair_leaves_board_quarantined() {
     let is_quarantined = |stats: &str| stats.contains(QUARANTINE_MESSAGE);
-    let (mut store, points) = alone(|| {
+    let (mut store, points) = isolated(|| {
         let store = damaged_ring_of_two();
         let points = store.points(is_quarantined);
         (store, points)

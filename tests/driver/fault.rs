@@ -78,7 +78,7 @@ impl World {
         self.cut.extend(to.iter().map(|to| (from, *to)));
     }
 
-    /// Draws whether the next datagram is lost.
+    /// Decides at random whether the next datagram is lost.
     pub(super) fn is_lost(&mut self) -> bool {
         let loss = self.loss.as_mut();
         loss.is_some_and(|(rng, percent)| rng.random_range(0..100) < *percent)

@@ -38,9 +38,10 @@ pub struct Node {
     /// The board has no storage for replicas.
     pub diskless: bool,
     pub election: Election,
-    /// The board does not list protocol 5.
+    /// The board acts as an older release that does not offer protocol version 5, and so does not
+    /// encrypt its links.
     pub is_outdated: bool,
-    /// The board lists only protocol 2, like the first release, and so has no strong keys.
+    /// The board offers only protocol version 2, like the first release, and so has no strong keys.
     pub is_first_release: bool,
     /// The generation of the board's keys that `storage` last saw. A change clears the owner's
     /// credential.

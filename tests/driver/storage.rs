@@ -1,6 +1,6 @@
 //! A board's persistent state, in memory: items, metas, keyring and boot count.
 //!
-//! A batch is applied atomically. The driver decides when, and thereby when it becomes durable.
+//! A batch is applied atomically, and is durable from then on. The driver decides when to apply it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -9,8 +9,8 @@ use crate::guest;
 /// Size goal for an image that includes the Wi-Fi firmware.
 const WIFI_BYTES_MAX: u64 = 64_000_000;
 
-/// Builds and verifies the image of one model. `drivers` are the modules that its SD card controller
-/// depends on, according to the kernel's device tree.
+/// Builds and verifies the image of one model. `drivers` are the modules that its SD card
+/// controller depends on, according to the kernel's device tree.
 fn check_image(board: &str, drivers: &[&str]) {
     let out = tempfile::tempdir().expect("a directory");
     let password = out.path().join("password");

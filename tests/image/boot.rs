@@ -289,7 +289,7 @@ fn image_boots_joins_ring_and_recovers_from_power_cut() {
     let lab = Lab::new(ROUNDEL, "image", 3);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
-        .map(|board| Node::exec(&lab, board, StartOptions::on(board)))
+        .map(|board| Node::spawn(&lab, board, StartOptions::on(board)))
         .collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     let card = guest::card(image, lab.directory());

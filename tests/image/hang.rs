@@ -104,7 +104,7 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
         "root's alone: {printed}"
     );
 
-    let mut node = Node::exec(&lab, 0, StartOptions::on(0));
+    let mut node = Node::spawn(&lab, 0, StartOptions::on(0));
     node.wait_ready();
     boot::wait_for_members(std::slice::from_ref(&node), &[&node.id, guest.id()]);
     wait_led(&mut guest, "trigger none 1");

@@ -18,7 +18,7 @@ fn boots_and_joins(board: &'static str) {
     let lab = Lab::new(ROUNDEL, board, 2);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
-        .map(|board| Node::exec(&lab, board, StartOptions::on(board)))
+        .map(|board| Node::spawn(&lab, board, StartOptions::on(board)))
         .collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     let card = guest::card(&image, lab.directory());

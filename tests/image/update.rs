@@ -162,7 +162,7 @@ pub fn neighbour(lab: &Lab) -> Node<'_> {
         cluster: "roundel",
         ..StartOptions::on(0)
     };
-    let mut node = Node::exec(lab, 0, start);
+    let mut node = Node::spawn(lab, 0, start);
     node.wait_ready();
     node
 }

@@ -240,7 +240,7 @@ fn duplicate_ip_address_loses_no_acknowledged_put() {
 fn ring_forms_with_80_percent_multicast_loss() {
     let lab = Lab::new(ROUNDEL, "loss80", 5);
     lab.lose_multicast(80);
-    let mut nodes = ring::exec(&lab, 0..5);
+    let mut nodes = ring::spawn(&lab, 0..5);
     nodes.iter_mut().for_each(Node::wait_ready);
     let formed = ring::wait_for_ring(&nodes, Duration::from_secs(60));
     println!("one ring {formed:?} after all were ready, with 80 % of multicast lost");

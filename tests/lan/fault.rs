@@ -149,7 +149,7 @@ fn data_directory_in_use_is_refused_with_advice() {
         name: "again".to_owned(),
         ..StartOptions::on(0)
     };
-    let mut second = Node::exec(&lab, 0, again);
+    let mut second = Node::spawn(&lab, 0, again);
     let status = second.wait_exit(Duration::from_secs(10));
     assert!(!status.success());
     let log = second.log();
@@ -174,7 +174,7 @@ fn cloned_card_is_refused_with_advice() {
     nodes[1] = Node::start(&lab, 1);
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     lab.expect_error("clone");
-    let mut clone = Node::exec(&lab, 3, StartOptions::on(3));
+    let mut clone = Node::spawn(&lab, 3, StartOptions::on(3));
     let status = clone.wait_exit(Duration::from_secs(30));
     assert!(!status.success());
     let log = clone.log();

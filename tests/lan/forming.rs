@@ -19,7 +19,7 @@ fn time_to_form(boards: usize, rounds: usize, deadline: Duration) -> Duration {
     for _ in 0..rounds {
         let lab = Lab::in_memory(ROUNDEL, "form", boards);
         let start = Instant::now();
-        let mut nodes = ring::exec(&lab, 0..boards);
+        let mut nodes = ring::spawn(&lab, 0..boards);
         nodes.iter_mut().for_each(Node::wait_ready);
         ring::wait_for_ring(&nodes, deadline);
         times.push(start.elapsed());
@@ -91,7 +91,7 @@ fn first_http_response_comes_soon_after_start() {
     let lab = Lab::new(ROUNDEL, "answer", 1);
     let mut times = Vec::new();
     for _ in 0..5 {
-        let mut node = Node::exec(&lab, 0, StartOptions::on(0));
+        let mut node = Node::spawn(&lab, 0, StartOptions::on(0));
         let to = (lab.board(0).address(), 38_400).into();
         let answer = wait::until("the first answer", Duration::from_secs(5), || {
             let request = move || Client::new(to, REQUEST_TIMEOUT).get("/healthz");

@@ -21,7 +21,7 @@ fn start(lab: &Lab, board: usize) -> Node<'_> {
         interface: None,
         ..StartOptions::on(board)
     };
-    let mut node = Node::exec(lab, board, start);
+    let mut node = Node::spawn(lab, board, start);
     node.wait_ready();
     let port = node.endpoint().port();
     node.set_endpoint(SocketAddr::from(([127, 0, 0, 1], port)));

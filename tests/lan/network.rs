@@ -16,7 +16,7 @@ fn interface_that_appears_later_is_used() {
     let lab = Lab::unplugged(ROUNDEL, "interface", 3);
     lab.plug(0..2);
     let mut nodes = ring::form(&lab, 0..2);
-    let mut third = Node::exec(&lab, 2, StartOptions::on(2));
+    let mut third = Node::spawn(&lab, 2, StartOptions::on(2));
     wait::until(
         "the third says that it waits",
         Duration::from_secs(5),
@@ -97,14 +97,14 @@ fn board_without_a_multicast_route_joins() {
     for board in [1, 2] {
         lab.board(board).ip("route del default dev eth0\n");
     }
-    let mut nodes = ring::exec(&lab, 0..2);
+    let mut nodes = ring::spawn(&lab, 0..2);
     // Of the two boards without a route, board 1 was given its interface and board 2 must find it.
     for board in [2, 3] {
         let start = StartOptions {
             interface: None,
             ..StartOptions::on(board)
         };
-        nodes.push(Node::exec(&lab, board, start));
+        nodes.push(Node::spawn(&lab, board, start));
     }
     nodes.iter_mut().for_each(Node::wait_ready);
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
@@ -118,7 +118,7 @@ fn clusters_with_different_names_stay_separate() {
     let lab = Lab::new(ROUNDEL, "apart", 5);
     let start = |board: usize| {
         let cluster = if board < 3 { "red" } else { "blue" };
-        Node::exec(
+        Node::spawn(
             &lab,
             board,
             StartOptions {

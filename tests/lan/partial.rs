@@ -22,7 +22,7 @@ fn start(lab: &Lab, board: usize) -> Node<'_> {
         ring_mode: Some("partial"),
         ..StartOptions::on(board)
     };
-    Node::exec(lab, board, start)
+    Node::spawn(lab, board, start)
 }
 
 /// Checks that the board knows exactly its neighbourhood, all online and settled, and that its

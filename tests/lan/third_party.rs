@@ -98,7 +98,7 @@ fn upnp_client_finds_every_board_by_search_and_advertisement() {
     assert_sees_all("upnp-client", &output, &nodes);
 
     // Two more boards announce themselves. The others repeat their advertisements only later.
-    let (advertisements, late) = listen_while(host, &bind, || ring::exec(&lab, 3..5));
+    let (advertisements, late) = listen_while(host, &bind, || ring::spawn(&lab, 3..5));
     assert_sees_all("upnp-client advertisements", &advertisements, &late);
 }
 
@@ -110,7 +110,7 @@ fn tools_on_loopback_find_every_board() {
             interface: Some("lo"),
             ..StartOptions::on(number)
         };
-        Node::exec(&lab, 0, start)
+        Node::spawn(&lab, 0, start)
     };
     let mut nodes: Vec<Node> = (0..3).map(exec).collect();
     nodes.iter_mut().for_each(Node::wait_ready);

@@ -98,7 +98,7 @@ fn leader(nodes: &[Node]) -> usize {
 fn cut_the_power<'a>(lab: &'a Lab, nodes: &mut Vec<Node<'a>>) {
     let boards: Vec<usize> = nodes.iter().map(Node::index).collect();
     nodes.iter_mut().for_each(|node| node.kill());
-    *nodes = ring::exec(lab, boards);
+    *nodes = ring::spawn(lab, boards);
     nodes.iter_mut().for_each(Node::wait_ready);
     ring::wait_for_ring(nodes, ring::SETTLE_TIMEOUT);
 }

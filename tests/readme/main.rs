@@ -30,7 +30,7 @@ use nix::sys::signal::Signal;
 use roundel::config::{Config, ConfigError, File};
 use roundel::service::method::Table;
 use roundel_test_support::daemon::{Daemon, Launch};
-use roundel_test_support::namespace::{self, alone};
+use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::process;
 use roundel_test_support::wait::until_true;
 use serde_json::Value;
@@ -293,7 +293,7 @@ fn check_sigterm(board: &mut Daemon, directory: &Path) {
 
 #[test]
 fn manual_commands_produce_documented_output() {
-    alone(run_all);
+    isolated(run_all);
 }
 
 #[test]

@@ -61,7 +61,10 @@ fn unreachable_board_is_not_admitted_and_reports_why() {
         }
         let (inside, outside) = (problems(&mut world, 0), problems(&mut world, 1));
         let there = world.nodes[1].endpoint;
-        let is_unreached = |it: &HealthProblem| matches!(it, HealthProblem::Unreached { endpoint, .. } if *endpoint == there);
+        let is_unreached = |it: &HealthProblem| match it {
+            HealthProblem::Unreached { endpoint, .. } => *endpoint == there,
+            _ => false,
+        };
         assert!(inside.iter().any(is_unreached), "{first}: {inside:?}");
         // Of two rings, the one with the higher id requests the merge.
         let [one, other] = [0, 1].map(|at| world.overview(at).cluster.unwrap().id);

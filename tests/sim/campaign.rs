@@ -318,8 +318,8 @@ pub fn run_many(seeds: &[u64], run: Run, mutant: Mutant, failures_max: usize) ->
 /// The message for a failing seed, with the command that replays it.
 pub fn failure_message(seed: u64, violation: &str) -> String {
     format!(
-        "seed {seed} {violation}\n  replay: ROUNDEL_SEED={seed} cargo test --release -p roundel-proto \
-         --test sim replay -- --nocapture"
+        "seed {seed} {violation}\n  replay: ROUNDEL_SEED={seed} cargo test --release \
+         -p roundel-proto --test sim replay -- --nocapture"
     )
 }
 

@@ -254,18 +254,6 @@ fn linearizable_transactions_are_accepted() {
 
 #[test]
 fn non_linearizable_transactions_are_rejected() {
-    let both = Operation {
-        then: vec![KeyOp::Get(0), KeyOp::Put(0, 1), KeyOp::Get(0)],
-        ..Operation::default()
-    };
-    let between = |before, after| {
-        let results = [
-            StepResult::Found(before),
-            StepResult::Put,
-            StepResult::Found(after),
-        ];
-        entry(1, 9, both.clone(), None, &results)
-    };
     assert_rejected(&[
         // A read sees part of a transaction: after it,
         vec![
@@ -313,7 +301,24 @@ fn non_linearizable_transactions_are_rejected() {
             get_all(3, 4, [None, Some(2), Some(2)]),
         ],
         vec![choose(1, 2, None, 2, true), get_all(3, 4, [None; 3])],
-        // Another operation ran between the steps.
+    ]);
+}
+
+#[test]
+fn operation_between_the_steps_of_a_transaction_is_rejected() {
+    let both = Operation {
+        then: vec![KeyOp::Get(0), KeyOp::Put(0, 1), KeyOp::Get(0)],
+        ..Operation::default()
+    };
+    let between = |before, after| {
+        let results = [
+            StepResult::Found(before),
+            StepResult::Put,
+            StepResult::Found(after),
+        ];
+        entry(1, 9, both.clone(), None, &results)
+    };
+    assert_rejected(&[
         vec![between(None, Some(7)), put(1, 9, 7)],
         vec![between(None, None), remove(1, 9, true)],
         vec![between(Some(1), Some(1))],

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-/// The client of one server. It connects from the network namespace of the calling thread.
+/// A client of one server. It connects from the network namespace of the calling thread.
 #[derive(Clone, Copy, Debug)]
 pub struct Client {
     to: SocketAddr,
@@ -24,7 +24,8 @@ impl Client {
         }
     }
 
-    /// Ends answers by their `Content-Length`, for a server that ignores `Connection: close`.
+    /// Reads each response only up to its `Content-Length`, for a server that ignores `Connection:
+    /// close`.
     pub fn without_waiting_for_close(self) -> Self {
         Client {
             server_closes: false,
@@ -43,7 +44,7 @@ impl Client {
         Ok(stream)
     }
 
-    /// Sends any bytes over a new connection and returns all that the server sends back.
+    /// Sends raw bytes over a new connection and returns everything that the server sends back.
     ///
     /// # Errors
     /// The connection fails or a read times out.
@@ -61,7 +62,7 @@ impl Client {
     /// `Content-Length`.
     ///
     /// # Errors
-    /// As for [`Client::exchange`], and `InvalidData` if the answer is not HTTP.
+    /// As for [`Client::exchange`], and `InvalidData` if the response is not HTTP.
     pub fn request(&self, line: &str, fields: &[&str], body: &[u8]) -> io::Result<Response> {
         let mut head = format!("{line} HTTP/1.1\r\nConnection: close\r\n");
         for field in fields {
@@ -93,7 +94,7 @@ impl Client {
     /// Posts a body to `/rpc`.
     ///
     /// # Panics
-    /// If there is no HTTP answer.
+    /// If there is no HTTP response.
     pub fn post(&self, body: &[u8]) -> Response {
         let response = self.send_json("POST", "/rpc", body);
         response.unwrap_or_else(|error| panic!("{} does not answer: {error}", self.to))
@@ -102,7 +103,7 @@ impl Client {
     /// Calls a method on a board that may be offline. The inner result is that of [`Client::call`].
     ///
     /// # Errors
-    /// There is no complete JSON-RPC answer.
+    /// There is no complete JSON-RPC response.
     pub fn try_call(&self, method: &str, params: Value) -> io::Result<Result<Value, Value>> {
         let body = request(method, params).to_string();
         let response = self.send_json("POST", "/rpc", body.as_bytes())?;
@@ -117,10 +118,10 @@ impl Client {
     /// Calls a method and returns its result.
     ///
     /// # Errors
-    /// The error object of the answer.
+    /// The error object of the response.
     ///
     /// # Panics
-    /// If there is no complete JSON-RPC answer.
+    /// If there is no complete JSON-RPC response.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
         let response = self.try_call(method, params);
         response.unwrap_or_else(|error| panic!("{} does not answer {method}: {error}", self.to))

@@ -13,7 +13,8 @@ use crate::client::Client;
 use crate::process::{KILL_WITH_PARENT, Process, bound_command};
 use crate::wait;
 
-/// The interval between checks for the `ready` line. Tests measure the start, so it is short.
+/// The interval between checks for the `ready` line. It is short because tests measure the startup
+/// time.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A builder of the command `roundel run`.
@@ -87,14 +88,15 @@ impl Launch {
         &self.arguments
     }
 
-    /// Builds the command. The board has default signal dispositions, and is killed when the
-    /// thread that spawns it ends.
+    /// Builds the command. The board has default signal dispositions, and is killed when the thread
+    /// that spawned it exits.
     pub fn command(&self) -> Command {
         let mut command = match self.wrapper.split_first() {
             None => bound_command(&self.program),
             Some((wrapper, options)) => {
                 let mut command = bound_command(wrapper);
-                // A traced process would survive its tracer.
+                // Kill the board with its wrapper too: a traced process would otherwise survive its
+                // tracer.
                 command.args(options).args(KILL_WITH_PARENT);
                 command.arg(&self.program);
                 command
@@ -131,8 +133,8 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Takes over a process that runs a [`Launch::command`]. `timeout` limits each wait for the
-    /// board and each step of a request to it.
+    /// Wraps a process that was spawned from a [`Launch::command`]. `timeout` limits each wait for
+    /// the board and each step of a request to it.
     pub fn new(process: Process, timeout: Duration) -> Self {
         Daemon {
             process,
@@ -144,7 +146,7 @@ impl Daemon {
     /// Waits for the `ready` line.
     ///
     /// # Panics
-    /// If the board ends first, and at the timeout.
+    /// If the board exits first, or the timeout elapses.
     pub fn wait_ready(&mut self) {
         self.wait_ready_or_exit();
         if let Some(status) = self.exit_status() {
@@ -152,7 +154,7 @@ impl Daemon {
         }
     }
 
-    /// Waits for the `ready` line. Returns `false` if the board ends without printing it.
+    /// Waits for the `ready` line. Returns `false` if the board exits without printing it.
     ///
     /// # Panics
     /// At the timeout.
@@ -202,7 +204,7 @@ impl Daemon {
     /// Calls a method with [`Client::call`].
     ///
     /// # Errors
-    /// The error object of the answer.
+    /// The error object of the response.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
         self.client().call(method, params)
     }

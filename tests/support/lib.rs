@@ -1,4 +1,4 @@
-//! Shared code of the tests and the bench that run the `roundel` program.
+//! Shared code of the tests and benchmarks that run the `roundel` program.
 //!
 //! Cargo gives the path of the program only to test targets, as `CARGO_BIN_EXE_roundel`. Each
 //! target keeps it in a constant `ROUNDEL` and passes it to the functions here.

@@ -1,8 +1,8 @@
 //! Namespaces that keep a test's traffic and mounts away from the host.
 //!
-//! [`alone`] runs a test on a thread with its own network namespace, which has only `lo`, and its
-//! own mount namespace. [`Lan`] joins several network namespaces with a bridge. Both need root and
-//! iproute2.
+//! [`isolated`] runs a test on a thread with its own network namespace, which has only `lo`, and
+//! its own mount namespace. [`Lan`] joins several network namespaces with a bridge. Both need root
+//! and iproute2.
 
 use std::fs::File;
 use std::process::{Command, Output};
@@ -18,8 +18,8 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 /// Runs `work` in isolated network and mount namespaces, which its child processes inherit.
 ///
 /// # Panics
-/// Without root, and when `work` does.
-pub fn alone<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+/// If not run as root, or if `work` panics.
+pub fn isolated<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     assert_root();
     let run = || {
         let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
@@ -33,14 +33,14 @@ pub fn alone<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Like [`alone`], but one test at a time, for tests that measure time.
+/// Like [`isolated`], but one test at a time, for tests that measure time.
 pub fn exclusive<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    alone(work)
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    isolated(work)
 }
 
-/// Keeps clients in the calling thread's network namespace off the ports that boards listen on,
-/// which lie in Linux's range of ephemeral ports.
+/// Reserves the boards' ports in the calling thread's network namespace. They lie in Linux's
+/// ephemeral range, so a client could otherwise take one as its source port.
 pub fn reserve_board_ports() {
     let list = "/proc/sys/net/ipv4/ip_local_reserved_ports";
     std::fs::write(list, "38400-38431,55551").expect("root may configure its own namespace");
@@ -54,7 +54,7 @@ pub fn run(program: &str, arguments: &[&str]) {
     assert!(output.status.success(), "{program} {arguments:?}: {errors}");
 }
 
-/// Hosts `0..hosts` with `eth0` = 192.0.2.(host+1)/24 on one bridge.
+/// A LAN of network namespaces on one bridge. Host `n` has the address 192.0.2.(n+1)/24 on `eth0`.
 pub struct Lan {
     name: String,
     hosts: usize,

@@ -1,4 +1,4 @@
-//! Child processes of tests: their signal dispositions, output, resource usage and end.
+//! Child processes of tests: their signal dispositions, output, resource usage and termination.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::wait;
 
-/// A prefix for a command line: the program is killed when the thread that started it ends.
+/// A prefix for a command line: the program is killed when the thread that started it exits.
 pub const KILL_WITH_PARENT: [&str; 3] = ["setpriv", "--pdeathsig", "KILL"];
 /// Lines of a temporary log that are printed when a test fails.
 const LOG_LINES_SHOWN: usize = 20;
@@ -120,13 +120,13 @@ impl Process {
         kill(self.pid(), signal).expect("the process is our child");
     }
 
-    /// Kills the process, as a power cut would, and waits for its end.
+    /// Kills the process with SIGKILL, which allows it no cleanup, and waits for it to exit.
     pub fn kill(&mut self) {
         self.child.kill().expect("the process is our child");
         self.wait();
     }
 
-    /// Waits without a deadline for a process that is known to be ending.
+    /// Waits without a deadline for a process that is known to be exiting.
     pub fn wait(&mut self) -> ExitStatus {
         self.child.wait().expect("the process is our child")
     }
@@ -141,7 +141,7 @@ impl Process {
         self.exit_status().is_none()
     }
 
-    /// Waits until the process has ended by itself.
+    /// Waits until the process has exited by itself.
     ///
     /// # Panics
     /// At the deadline.

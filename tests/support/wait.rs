@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Calls `look` until it returns a value. Its errors describe what is still missing.
+/// Polls `check` until it returns a value. Its errors describe what is still missing.
 ///
 /// # Panics
 /// At the deadline, with the last error.
@@ -30,7 +30,7 @@ pub fn until_true(what: &str, deadline: Duration, mut condition: impl FnMut() ->
     until_timed(what, deadline, check).1
 }
 
-/// Calls `look` every `interval`, and at least once, until it returns a value.
+/// Calls `check` every `interval`, and at least once, until it returns a value.
 ///
 /// # Errors
 /// The first error after the deadline.
@@ -66,7 +66,7 @@ pub fn holds(
     }
 }
 
-/// Returns whether full-length campaigns were requested with ROUNDEL_LONG.
+/// Returns whether ROUNDEL_LONG is set, which requests the full-length versions of long tests.
 pub fn is_long() -> bool {
     std::env::var_os("ROUNDEL_LONG").is_some()
 }

@@ -1,6 +1,6 @@
 //! `roundel lock` as a job of a shell: in the foreground, in the background and in a pipeline.
 
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 
 use crate::ROUNDEL;
 use crate::board::Board;
@@ -13,7 +13,7 @@ const PROMPT: &str = "sh -c 'echo in-$((6*7)) >/dev/tty; read a </dev/tty; echo 
 /// Types `line` into a shell with job control and runs `test` once the command has started. Then
 /// checks that the lock is free.
 fn with_job(line: &str, test: impl FnOnce(&mut Pty) + Send) {
-    alone(|| {
+    isolated(|| {
         let _board = Board::start("attic", 38_400);
         let variables = [("R", ROUNDEL), ("HISTFILE", "")];
         let mut shell = Pty::start_program("bash", &["--norc", "-i"], (200, 30), &variables);

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use serde_json::Value;
 
 use crate::board::{Board, ring, roundel};
@@ -12,7 +12,7 @@ use crate::pty::Pty;
 
 #[test]
 fn shell_works_with_scripts_and_interactively() {
-    alone(|| {
+    isolated(|| {
         let _boards = ring();
         check_scripts();
         check_prompt();
@@ -22,7 +22,7 @@ fn shell_works_with_scripts_and_interactively() {
 /// A signal ends the shell while a line is being typed, and the terminal settings are restored.
 #[test]
 fn shell_restores_terminal_after_signal() {
-    alone(|| {
+    isolated(|| {
         let _board = Board::start("attic", 38_400);
         let state = tempfile::tempdir().expect("there is room");
         let path = state.path().to_str().expect("a plain path");

@@ -1,7 +1,7 @@
 //! `roundel top`: its view of a ring, and restoring the terminal on exit.
 
 use nix::sys::signal::Signal;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ fn assert_terminal_restored(shown: &str) {
 
 #[test]
 fn top_shows_ring_live_and_restores_terminal() {
-    alone(|| {
+    isolated(|| {
         let mut boards = ring();
         let mut top = Pty::start(&["top"], (110, 36), &[]);
         top.wait_for_screen(&[
@@ -59,7 +59,7 @@ fn top_shows_ring_live_and_restores_terminal() {
 
 #[test]
 fn top_lists_voters_and_reports_lost_quorum() {
-    alone(|| {
+    isolated(|| {
         let mut boards = ring();
         let (code, _, errors) = roundel(&["put", "strong/door", "1"]);
         assert_eq!(code, 0, "{errors}");
@@ -91,7 +91,7 @@ fn top_lists_voters_and_reports_lost_quorum() {
 
 #[test]
 fn top_fails_over_to_another_board() {
-    alone(|| {
+    isolated(|| {
         let mut boards = ring();
         let mut top = Pty::start(&["top"], (110, 36), &[]);
         top.wait_for_screen(&[
@@ -120,7 +120,7 @@ fn top_fails_over_to_another_board() {
 
 #[test]
 fn top_handles_signals_small_screens_and_json() {
-    alone(|| {
+    isolated(|| {
         let _boards = ring();
         for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
             let top = Pty::start(&["top"], (40, 12), &[("NO_COLOR", "1")]);

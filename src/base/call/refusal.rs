@@ -78,19 +78,19 @@ pub enum Unavailability {
     /// An immediate leave replaced the orderly one.
     #[error("this board was told to leave at once meanwhile")]
     LeftImmediately,
-    /// The items of this board were not handed over in time.
+    /// The handoff of this board's items did not finish in time.
     #[error(
         "not everything was taken over in time; this board stays a member: see `roundel status`"
     )]
-    HandoverTimedOut,
-    /// The boards of these names are offline and cannot confirm the handover.
+    HandoffTimedOut,
+    /// The boards of these names are offline and cannot confirm the handoff.
     #[error(
         "absent boards cannot confirm what they are to take over, so this board stays a member. \
          Absent: {}. Wait for them, strike them off with `roundel nodes --forget ID`, or go \
          without handing over: `roundel leave --immediate`",
         .0.join(", ")
     )]
-    HandoverBlocked(Vec<String>),
+    HandoffBlocked(Vec<String>),
     /// The keyring was changed in memory, and could not be stored for this reason.
     #[error(
         "it is in force, but this board could not keep it and forgets it at its next start: {0}; \

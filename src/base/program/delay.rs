@@ -1,14 +1,16 @@
-//! Named delays: one call of a method, later, that a run can start, restart and cancel.
+//! Named delays: each schedules one later call of a method. A script can start, restart and cancel
+//! them.
 
 use serde::{Deserialize, Serialize};
 
 /// Precedes the name of a delay in firings and misfires. No definition has such a name.
 pub const PREFIX: &str = "delay:";
-/// Delays that are pending at a time: every board keeps all of them in memory.
+/// The maximum number of pending delays. Every board holds all of them in memory.
 pub const PENDING_MAX: usize = 256;
-/// Bytes of a delay's parameters: the delays of two rings that merge fit one message.
+/// The maximum bytes of a delay's parameters, so that the delays of two merging rings fit one
+/// message.
 pub const PARAMS_BYTES_MAX: usize = 1_024;
-/// Bytes of a delay's name, and of its method's.
+/// The maximum bytes of a delay's name, and of its method's name.
 pub const NAME_BYTES_MAX: usize = 64;
 /// Milliseconds of the shortest delay, which bounds how fast one can restart itself.
 pub const DURATION_MS_MIN: u64 = 100;
@@ -27,7 +29,7 @@ pub struct Delay {
 }
 
 impl Delay {
-    /// Whether it is within the limits of this module.
+    /// Whether the duration, the method's name and the parameters are within their limits.
     pub fn is_valid(&self) -> bool {
         (DURATION_MS_MIN..=DURATION_MS_MAX).contains(&self.duration_ms)
             && self.method.len() <= NAME_BYTES_MAX
@@ -42,6 +44,6 @@ pub struct DelayView {
     pub name: String,
     /// The delay's duration and call.
     pub delay: Delay,
-    /// Milliseconds until the call; 0 while that waits or runs.
+    /// Milliseconds until the call; 0 while the call is queued or running.
     pub left_ms: u64,
 }

@@ -9,18 +9,18 @@ use std::time::Duration;
 use super::request::{Condition, LeaseBinding, Step, Transaction};
 use crate::limit;
 
-/// Steps of a transaction, conditions among them.
+/// The maximum number of steps and conditions in a transaction.
 pub const STEPS_MAX: usize = 64;
-/// Seconds that a key stays: up to thirty days.
+/// The range of a key's time to live in seconds: up to thirty days.
 pub const TTL_S: RangeInclusive<u64> = 1..=30 * 86_400;
-/// Seconds that a lock is taken for.
+/// The range of a lock's lease time in seconds.
 pub const LOCK_TTL_S: RangeInclusive<u64> = 5..=3_600;
 const LOCK_TTL_S_DEFAULT: u32 = 15;
-/// Seconds that a lock is waited for.
+/// The range of the time for which a call waits for a lock, in seconds.
 pub const LOCK_WAIT_S: RangeInclusive<u64> = 0..=30;
-/// Seconds that a change is waited for.
+/// The range of the time for which a watch waits for a change, in seconds.
 pub const WATCH_WAIT_S: RangeInclusive<u64> = 0..=60;
-const WATCH_WAIT_S_USUAL: u64 = 30;
+const WATCH_WAIT_S_DEFAULT: u64 = 30;
 
 /// A number of seconds lies outside its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,9 +41,9 @@ pub struct OutOfRange {
     kib = limit::VALUE_BYTES_MAX / 1_024
 )]
 pub struct TransactionTooLarge {
-    /// Its steps and conditions.
+    /// The number of steps and conditions.
     pub steps: usize,
-    /// The bytes of its values.
+    /// The total bytes of the values.
     pub bytes: usize,
 }
 
@@ -113,7 +113,12 @@ pub fn lock_wait(wait_s: Option<u64>) -> Result<Duration, OutOfRange> {
 /// # Errors
 /// When `wait_s` lies outside [`WATCH_WAIT_S`].
 pub fn watch_wait(wait_s: Option<u64>) -> Result<Duration, OutOfRange> {
-    check("wait_s", wait_s.unwrap_or(WATCH_WAIT_S_USUAL), WATCH_WAIT_S).map(Duration::from_secs)
+    check(
+        "wait_s",
+        wait_s.unwrap_or(WATCH_WAIT_S_DEFAULT),
+        WATCH_WAIT_S,
+    )
+    .map(Duration::from_secs)
 }
 
 fn check(name: &'static str, value: u64, range: RangeInclusive<u64>) -> Result<u64, OutOfRange> {

@@ -12,7 +12,7 @@ const WARNING_PERCENT: u64 = 80;
 pub enum Limit {
     /// The number of keys.
     Keys,
-    /// The bytes of their names and values.
+    /// The total bytes of all keys and values.
     Bytes,
     /// The number of leases. Each key with a time to live has one.
     Leases,
@@ -22,7 +22,8 @@ impl Limit {
     /// All limits.
     pub const ALL: [Limit; 3] = [Limit::Keys, Limit::Bytes, Limit::Leases];
 
-    /// The maximum. It decides the result of log entries, so every release must have the same.
+    /// The limit's value. It affects the results of log entries, so it must be the same in every
+    /// release.
     pub const fn max(self) -> u64 {
         match self {
             Limit::Keys => 16_384,
@@ -67,12 +68,12 @@ impl fmt::Display for Limit {
     }
 }
 
-/// An amount of each thing that is limited.
+/// A number of keys, bytes and leases, as they count against each [`Limit`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// The number of keys.
     pub keys: u64,
-    /// Bytes of names and values.
+    /// The total bytes of the keys and values.
     pub bytes: u64,
     /// The number of leases.
     pub leases: u64,

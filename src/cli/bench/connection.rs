@@ -1,5 +1,5 @@
-//! A kept connection to a board over which calls go that were written beforehand: what
-//! [`crate::client::rpc::Client`] does, without what costs a loader time.
+//! A persistent connection to a board for JSON-RPC requests that are already serialized. It does
+//! the job of [`crate::client::rpc::Client`] with less overhead for the load generator.
 //!
 //! With the cluster key, each request is signed and each response verified, as in that client.
 

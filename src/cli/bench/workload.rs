@@ -167,14 +167,14 @@ impl Client {
              \"params\":{{\"key\":\"{prefix}{key:0digits$}\"",
             self.calls,
         )
-        .expect("memory takes all bytes");
+        .expect("writing to a Vec cannot fail");
     }
 
     /// Finishes the request and sends it.
     async fn send_request(&mut self) -> Result<(), RpcError> {
         if let Some(consistency) = self.plan.consistency {
             write!(self.document, ",\"consistency\":\"{consistency}\"")
-                .expect("memory takes all bytes");
+                .expect("writing to a Vec cannot fail");
         }
         self.document.extend_from_slice(b"}}");
         self.connection.call(&self.document).await

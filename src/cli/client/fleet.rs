@@ -220,7 +220,7 @@ impl Fleet {
                 () = sleep(delay.unwrap_or_default()), if delay.is_some() => continue,
             };
             let Some(finished) = finished else {
-                return Err(failed.expect("a board was asked"));
+                return Err(failed.expect("at least one call was made and has failed"));
             };
             let (answer, client) = finished.expect("a call does not panic");
             let is_own = client.address() == current;
@@ -232,7 +232,8 @@ impl Fleet {
                     return Err(failure);
                 }
                 Err(failure) if is_own && is_invalid => return Err(failure),
-                // Another board may refuse a client that its own board accepts.
+                // Prefer the current board's error: another board may refuse a client that the
+                // current one accepts.
                 Err(failure) if is_own => failed = Some(failure),
                 Err(failure) => failed = failed.or(Some(failure)),
                 Ok(result) => {

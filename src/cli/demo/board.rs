@@ -165,7 +165,10 @@ impl LocalRing {
             mut lines,
             process,
             ..
-        } = self.starting.pop_front().expect("it is still the first");
+        } = self
+            .starting
+            .pop_front()
+            .expect("the board was at the front of the queue above");
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         if self.boards.len() <= index {
             self.boards.resize_with(index + 1, || None);
@@ -188,7 +191,7 @@ impl LocalRing {
     pub fn board(&mut self, index: usize) -> &mut Board {
         self.boards[index]
             .as_mut()
-            .expect("the story asks only boards that run")
+            .expect("the scenario only uses running boards")
     }
 
     /// Sends SIGTERM to every board, and kills those that have not exited after `timeout`.

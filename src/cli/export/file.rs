@@ -67,7 +67,8 @@ impl PendingExport {
             return Ok(SaveOutcome::Beside(beside));
         }
         let mut outcome = SaveOutcome::AtDestination;
-        // A nightly export of a board with a new SD card would wipe the only backup.
+        // Keep the previous file. Otherwise a nightly export of a board with a new SD card would
+        // wipe the only backup.
         if items == 0 && has_items(destination) {
             let previous = suffixed(destination, "previous");
             fs::rename(destination, &previous)?;

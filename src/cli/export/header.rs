@@ -39,23 +39,23 @@ pub(super) async fn fetch(
     let mut exported = fetch_masked(client).await?;
     let mut omitted: Vec<String> = ALWAYS_OMITTED.map(str::to_owned).into();
     let devices = backup::entries(&exported.program, "devices").into_iter();
-    let secret: Vec<String> = devices
+    let masked_devices: Vec<String> = devices
         .filter(|it| it.get().contains(MASK))
         .map(name_of)
         .collect();
     let mut has_secrets = false;
-    if !secret.is_empty() {
-        let reason = match wants_secrets {
+    if !masked_devices.is_empty() {
+        let unmasked = match wants_secrets {
             true => fetch_unmasked(client)
                 .await
                 .map_err(|error| format!(" ({error})")),
             false => Err(String::new()),
         };
-        match reason {
+        match unmasked {
             Ok(whole) => (exported, has_secrets) = (whole, true),
             Err(why) => omitted.push(format!(
                 "the secrets of devices: {}{why}",
-                secret.join(", ")
+                masked_devices.join(", ")
             )),
         }
     }
@@ -99,7 +99,7 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
             for entry in &mut entries {
                 entry.retain(|member, _| !METADATA.contains(&member.as_str()));
             }
-            *list = to_raw_value(&entries).expect("it was JSON");
+            *list = to_raw_value(&entries).expect("the entries were parsed from JSON");
         }
     }
     Ok(Exported {

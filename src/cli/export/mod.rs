@@ -137,7 +137,8 @@ impl Export {
         }
         let mut progress = Progress::new("exporting", "items", None);
         while let Some(mut items) = self.pages.next(&mut self.client).await? {
-            // A restored lock would have no holder, and would end the lease of the next one.
+            // Locks are skipped. A restored lock would have no holder, and would end the lease of
+            // the next holder.
             items.retain(|item| !item.locked);
             for item in &items {
                 writeln!(writer, "{}", item.to_line())?;
@@ -176,6 +177,7 @@ impl Export {
 /// Serializes to one line of JSON. A raw value may have line breaks between tokens, where a space
 /// is equivalent.
 fn line(value: &impl serde::Serialize) -> String {
-    let text = serde_json::to_string(value).expect("it has only text keys");
+    let text =
+        serde_json::to_string(value).expect("the header and the trailer have only string keys");
     text.replace(['\n', '\r'], " ")
 }

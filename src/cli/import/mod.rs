@@ -28,7 +28,7 @@ mod program;
 
 use lines::Content;
 
-/// The number of concurrent puts; enough to share an SD card's fsyncs well.
+/// The number of concurrent puts; enough for several to share each fsync of an SD card.
 const PUTS_MAX: usize = 16;
 /// The number of skipped lines that are reported individually; the rest are only counted.
 const REPORTED_MAX: u64 = 20;

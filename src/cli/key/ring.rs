@@ -21,7 +21,7 @@ const KEY_STATE: &str = "get_key_state";
 const CONFIRM: &str = "confirm_cluster";
 const JOIN_REQUEST_REMEDY: &str =
     "`roundel key show` lists those that ask; give the whole id of one that will";
-/// Long enough for a rotation, which waits for all online boards.
+/// The reply timeout. It is long enough for a key rotation, which waits for all online boards.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Arguments of the verbs that name no board.

@@ -74,7 +74,7 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
                 .unwrap_or_default(),
         )?,
     };
-    let scope = Scope::from_word(&args.scope).expect("clap takes the words of scopes alone");
+    let scope = Scope::from_word(&args.scope).expect("clap accepts only valid scope names");
     let expires = match args.expires {
         Expiry::Never => None,
         Expiry::After(time) => Some((now()? + time).as_secs()),

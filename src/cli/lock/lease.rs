@@ -15,8 +15,8 @@ use crate::supervisor::{Deadline, GRACE};
 
 /// The longest that a board waits for a lock in one call, in seconds.
 const WAIT_S_MAX: u64 = 30;
-/// With `--once-per`, the minimum wait for the lock. It gives a holder that started at the same
-/// moment time to record its run.
+/// With `--once-per`, the minimum wait for the lock. If another client has just acquired the lock,
+/// this gives it time to record its run.
 const RECORD_WAIT: Duration = Duration::from_secs(2);
 /// The delay before retrying a renewal that no board could serve.
 const RENEW_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -136,14 +136,14 @@ impl Lease {
 
     /// Records this run, unless a previous holder has already recorded one for the period.
     async fn begin_period(&mut self) -> Result<Option<String>, Failure> {
-        let last = self.deadline().at;
-        let last_run = timeout_at(last, self.last_run()).await;
+        let deadline = self.deadline().at;
+        let last_run = timeout_at(deadline, self.last_run()).await;
         let last_run = last_run.unwrap_or_else(|_| Err(unconfirmed()))?;
         let (None, Some(period)) = (&last_run, &self.period) else {
             return Ok(last_run);
         };
         let recorded = period.begin(&mut self.fleet, self.number, holder());
-        let recorded = timeout_at(last, recorded).await;
+        let recorded = timeout_at(deadline, recorded).await;
         let recorded = recorded.unwrap_or_else(|_| Err(unconfirmed()));
         if recorded.is_err() {
             self.cancel_period().await;
@@ -178,17 +178,17 @@ impl Lease {
     /// Renews the lease until that fails, and passes each new deadline to `renewed`.
     pub(super) async fn keep_alive(&mut self, renewed: impl Fn(Deadline)) {
         loop {
-            let last = self.deadline().at;
-            let due = last - self.ttl / 3;
+            let deadline = self.deadline().at;
+            let due = deadline - self.ttl / 3;
             if Instant::now() < due {
                 let _ = timeout_at(due, self.fleet.refresh()).await;
                 sleep_until(due).await;
             }
-            match timeout_at(last, self.renew()).await {
+            match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(())) => renewed(self.deadline()),
                 Ok(Err(failure)) if failure.kind() != Kind::NotFound => {
-                    sleep_until(last.min(Instant::now() + RENEW_RETRY_DELAY)).await;
-                    if Instant::now() >= last {
+                    sleep_until(deadline.min(Instant::now() + RENEW_RETRY_DELAY)).await;
+                    if Instant::now() >= deadline {
                         return;
                     }
                 }

@@ -38,7 +38,8 @@ impl Unshared {
     pub(super) fn open() -> Option<Self> {
         let device = File::open("/dev/tty").ok()?;
         let catch = |signal: Signal| unix::signal(SignalKind::from_raw(signal as i32)).ok();
-        // Another process in the pipeline may cause these. The handlers stay installed permanently.
+        // Another process in the pipeline may cause SIGTTIN or SIGTTOU. The handlers stay installed
+        // permanently.
         catch(Signal::SIGTTIN);
         catch(Signal::SIGTTOU);
         // SIGTTOU must be blocked to take the terminal back while in the background.

@@ -18,7 +18,7 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 /// The progress line of one operation. Dropping it clears the line.
 #[derive(Debug)]
 pub struct Progress {
-    what: &'static str,
+    label: &'static str,
     unit: &'static str,
     total: Option<u64>,
     done: u64,
@@ -28,11 +28,11 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Creates a progress line with the label `what` ("scanning"), counted in `unit` ("keys") up to
+    /// Creates a progress line with a `label` ("scanning"), counted in `unit` ("keys") up to
     /// `total`, if that is known.
-    pub fn new(what: &'static str, unit: &'static str, total: Option<u64>) -> Self {
+    pub fn new(label: &'static str, unit: &'static str, total: Option<u64>) -> Self {
         Progress {
-            what,
+            label,
             unit,
             total,
             done: 0,
@@ -78,19 +78,19 @@ impl Progress {
 
     fn line(&self, elapsed: Duration) -> String {
         let Progress {
-            what, unit, done, ..
+            label, unit, done, ..
         } = self;
         match self.total.filter(|total| *total > 0) {
             Some(total) => {
                 let full = (done * BAR_WIDTH / total).min(BAR_WIDTH) as usize;
                 let (full, left) = ("#".repeat(full), "-".repeat(BAR_WIDTH as usize - full));
-                format!("{what} {full}{left} {done}/{total} {unit}")
+                format!("{label} {full}{left} {done}/{total} {unit}")
             }
             None if unit.is_empty() => {
                 let elapsed = format_ms(elapsed.as_secs() * 1_000);
-                format!("{what}, {elapsed}")
+                format!("{label}, {elapsed}")
             }
-            None => format!("{what}, {done} {unit}"),
+            None => format!("{label}, {done} {unit}"),
         }
     }
 

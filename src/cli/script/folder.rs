@@ -38,7 +38,7 @@ pub(super) async fn pull(
     let mut count = 0;
     for row in program.rows().filter(|row| row.kind.is_method()) {
         let code = row.json["code"].as_str().unwrap_or_default();
-        let path = script_path(directory, &row.name)?;
+        let path = script_path(directory, row.name)?;
         std::fs::write(&path, code).map_err(|error| unwritable(&path, &error))?;
         count += 1;
     }

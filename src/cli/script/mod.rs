@@ -357,8 +357,8 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
         )?,
         _ => write!(out, "{}", table(&rows, out.paint))?,
     }
-    for remark in program.remarks().into_iter().chain(records.missing) {
-        writeln!(out, "{remark}")?;
+    for text in program.remarks().into_iter().chain(records.missing) {
+        writeln!(out, "{text}")?;
     }
     Ok(())
 }
@@ -409,7 +409,7 @@ async fn test(
 fn append_call(code: String, stem: &str) -> String {
     let name = stem.replace('-', "_");
     let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '$');
-    let words: Vec<&str> = words.filter(|remark| !remark.is_empty()).collect();
+    let words: Vec<&str> = words.filter(|text| !text.is_empty()).collect();
     let declares =
         |it: &[&str]| matches!(it[0], "function" | "const" | "let" | "var") && it[1] == name;
     if !words.windows(2).any(declares) {

@@ -93,7 +93,7 @@ impl<'a> Cursor<'a> {
         let mut call = Call {
             method: method.to_owned(),
             object: None,
-            params: RawValue::from_string("{}".to_owned()).expect("it is JSON"),
+            params: RawValue::from_string("{}".to_owned()).expect("an empty object is valid JSON"),
             bare: None,
         };
         self.skip_whitespace();

@@ -104,8 +104,8 @@ impl Prompt {
     /// # Errors
     /// Any I/O error from the terminal.
     pub fn read(&mut self, prompt: &str, names: Vec<String>) -> Result<Input, io::Error> {
-        if let Some(words) = self.editor.helper_mut() {
-            words.names = names
+        if let Some(completions) = self.editor.helper_mut() {
+            completions.names = names
                 .into_iter()
                 .filter(|name| *name == escaped(name))
                 .collect();
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn words() -> Completions {
+    fn completions() -> Completions {
         Completions {
             methods: vec!["get_node_state", "get_node_stats", "put"],
             names: vec!["attic".to_owned(), "cellar".to_owned()],
@@ -289,7 +289,7 @@ mod tests {
             ("put(attic, ", 11, &[]),
             ("put k va", 8, &[]),
         ] {
-            let (at, found) = words().candidates(before);
+            let (at, found) = completions().candidates(before);
             assert_eq!(
                 (at, found),
                 (start, candidates.iter().map(|&c| c.into()).collect())
@@ -315,7 +315,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_line_can_be_completed(line in "\\PC{0,30}") {
-            let (at, _) = words().candidates(&line);
+            let (at, _) = completions().candidates(&line);
             prop_assert!(line.is_char_boundary(at));
         }
     }

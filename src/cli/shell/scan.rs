@@ -299,7 +299,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn commands_and_words_are_substrings_of_the_input(text in "[-a \n;#'\"\\\\(){}\\[\\]é]{0,60}") {
+        fn commands_and_words_are_substrings(text in "[-a \n;#'\"\\\\(){}\\[\\]é]{0,60}") {
             let mut splitter = Splitter::default();
             let mut commands = splitter.push(&text);
             commands.extend(splitter.finish().ok().flatten());

@@ -171,12 +171,15 @@ impl Session {
         if self.client.is_none() {
             self.client = Some(target::connect(&self.args).await?);
         }
-        Ok(self.client.as_mut().expect("it was just put there"))
+        Ok(self
+            .client
+            .as_mut()
+            .expect("the client was connected above"))
     }
 
     async fn call(&mut self, mut call: Call, out: &mut Out) -> Result<(), Failure> {
-        // A script takes a single value unwrapped. So does `echo` when the board is named by index,
-        // as in Round.
+        // A method that is not built in, and so is a script, takes a single value without the
+        // enclosing array. So does `echo` when the board is named by index, as in Round.
         let takes_bare = match self.methods.find(&call.method) {
             Some(method) => {
                 method.name == "echo" && call.object.as_deref().and_then(list_index).is_some()
@@ -295,7 +298,8 @@ impl Session {
         }
         if self.args.json {
             for board in &found {
-                let line = serde_json::to_string(board).expect("a board that answered is JSON");
+                let line =
+                    serde_json::to_string(board).expect("a discovered board serializes to JSON");
                 writeln!(out, "{line}")?;
             }
             return Ok(());

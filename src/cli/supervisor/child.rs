@@ -25,8 +25,8 @@ use super::tree::{Tree, next_status};
 /// that killing by that name leaves the supervisor alive to terminate the command.
 pub(crate) const NAME: &str = "job-supervisor";
 
-/// The time from SIGTERM to SIGKILL after the parent has died. A lease that is still being renewed
-/// lasts longer.
+/// The time from SIGTERM to SIGKILL after the parent has died. It is shorter than the remaining
+/// time of a lease that was still being renewed.
 pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(1);
 
 enum Input {
@@ -67,7 +67,10 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
     // While SIGCHLD is ignored, the kernel discards exit statuses.
     restore_default(Signal::SIGCHLD);
     let mut tree = Tree::adopt();
-    let (program, arguments) = start.command.split_first().expect("there is a command");
+    let (program, arguments) = start
+        .command
+        .split_first()
+        .expect("the command is not empty");
     let spawned = Command::new(program)
         .args(arguments)
         .process_group(start.group.unwrap_or(0))

@@ -98,7 +98,7 @@ impl Supervisor {
     /// Starts the supervisor, but not yet the command. The command will ignore the signals that
     /// this process ignores now.
     pub(crate) fn spawn(launch: Launch<'_>) -> Result<Self, Failure> {
-        let program = launch.command.first().expect("there is a command");
+        let program = launch.command.first().expect("the command is not empty");
         Supervisor::try_spawn(launch).map_err(|error| {
             Failure::new(
                 Kind::Failed,
@@ -126,7 +126,7 @@ impl Supervisor {
         }
         let tree = Tree::adopt();
         let process = command.spawn()?;
-        let id = process.id().expect("nobody has waited for it yet");
+        let id = process.id().expect("a child has an id until it is awaited");
         Ok(Supervisor {
             process,
             start: Start {

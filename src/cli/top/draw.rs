@@ -48,8 +48,8 @@ pub fn draw(canvas: &mut Canvas, view: &View, screen: &mut Screen) {
     let (body, footer) = below.split_rows(below.height.saturating_sub(1));
     canvas.print(top, &header);
     let (picture, table, log) = layout(view, body);
-    if let Some(place) = picture {
-        draw_picture(canvas, view, place);
+    if let Some(region) = picture {
+        draw_picture(canvas, view, region);
     }
     draw_table(canvas, view, table, screen);
     draw_log(canvas, view, log);
@@ -139,8 +139,8 @@ fn wrap(span: &Span, width: usize, lines: &mut Vec<Line>) {
     }
 }
 
-fn draw_picture(canvas: &mut Canvas, view: &View, place: Area) {
-    let rows = cells(&view.ring, &view.centre, place.width, place.height);
+fn draw_picture(canvas: &mut Canvas, view: &View, region: Area) {
+    let rows = cells(&view.ring, &view.centre, region.width, region.height);
     let lines = rows.into_iter().map(|row| {
         let spans = row.into_iter().map(|cell| match cell {
             Ink::Blank => plain(" "),
@@ -150,15 +150,15 @@ fn draw_picture(canvas: &mut Canvas, view: &View, place: Area) {
         });
         spans.collect()
     });
-    canvas.print(place, &lines.collect::<Vec<_>>());
+    canvas.print(region, &lines.collect::<Vec<_>>());
 }
 
-fn draw_table(canvas: &mut Canvas, view: &View, place: Area, screen: &mut Screen) {
-    screen.page = place.height.saturating_sub(1);
+fn draw_table(canvas: &mut Canvas, view: &View, region: Area, screen: &mut Screen) {
+    screen.page = region.height.saturating_sub(1);
     screen.scroll = screen
         .scroll
         .min(view.rows.len().saturating_sub(screen.page));
-    let widths = widths(view, place.width);
+    let widths = widths(view, region.width);
     let text = |cells: &mut dyn Iterator<Item = &str>| -> String {
         let padded = cells.zip(&widths).map(|(cell, width)| {
             let cell = shortened(cell, *width);
@@ -180,7 +180,7 @@ fn draw_table(canvas: &mut Canvas, view: &View, place: Area, screen: &mut Screen
         let cells = text(&mut row.cells.iter().map(String::as_str));
         lines.push(vec![sign(row.mark), plain("  "), Span::new(tone, cells)]);
     }
-    canvas.print(place, &lines);
+    canvas.print(region, &lines);
 }
 
 /// Returns the widths of the leading columns that fit next to the markers. The name column is
@@ -207,37 +207,37 @@ fn widths(view: &View, room: usize) -> Vec<usize> {
     widths
 }
 
-fn draw_log(canvas: &mut Canvas, view: &View, place: Area) {
+fn draw_log(canvas: &mut Canvas, view: &View, region: Area) {
     let mut lines = Vec::new();
-    if place.height >= 3 {
+    if region.height >= 3 {
         let header = "CHANGES, the newest first";
         lines.push(vec![Span::new(Tone::Faint, header)]);
     }
-    let room = place.height.saturating_sub(lines.len());
+    let room = region.height.saturating_sub(lines.len());
     for (ago, span) in view.log.iter().take(room) {
         let ago = format!("{ago:>10}  ");
-        let left = place.width.saturating_sub(ago.chars().count());
+        let left = region.width.saturating_sub(ago.chars().count());
         let text = shortened(&span.text, left);
         lines.push(vec![
             Span::new(Tone::Faint, ago),
             Span::new(span.tone, text),
         ]);
     }
-    canvas.print(place, &lines);
+    canvas.print(region, &lines);
 }
 
 fn draw_help(canvas: &mut Canvas, area: Area) {
     let widest = HELP.iter().map(|line| line.len()).max().unwrap_or(0);
     let width = (widest + 4).min(area.width);
     let height = HELP.len().min(area.height);
-    let place = Area {
+    let region = Area {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
         width,
         height,
     };
     let line = |text: &&str| vec![Span::new(Tone::Overlay, format!("  {text:<width$}"))];
-    canvas.print(place, &HELP.iter().map(line).collect::<Vec<_>>());
+    canvas.print(region, &HELP.iter().map(line).collect::<Vec<_>>());
 }
 
 fn plain(text: impl Into<String>) -> Span {

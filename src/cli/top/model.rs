@@ -69,10 +69,10 @@ impl Model {
     pub fn on_poll(&mut self, now: Duration, poll: Poll) {
         match std::mem::replace(&mut self.link, Link::Up) {
             Link::Lost { .. } => {
-                self.note(now, Span::new(Tone::Good, "the board answers again"));
+                self.add_log_entry(now, Span::new(Tone::Good, "the board answers again"));
             }
             Link::Waiting => {
-                self.note(now, Span::new(Tone::Plain, "began to watch"));
+                self.add_log_entry(now, Span::new(Tone::Plain, "began to watch"));
             }
             Link::Up => {}
         }
@@ -80,7 +80,7 @@ impl Model {
         if previous.is_some_and(|previous| *previous != poll.node.hash) {
             let name = escaped(poll.node.name.as_deref().unwrap_or("another board"));
             let text = format!("{name} answers at this address");
-            self.note(now, Span::new(Tone::Warn, text));
+            self.add_log_entry(now, Span::new(Tone::Warn, text));
         }
         self.apply(now, poll);
     }
@@ -88,7 +88,7 @@ impl Model {
     fn apply(&mut self, now: Duration, poll: Poll) {
         if let Some(before) = &self.poll {
             for span in change::between(before, &poll) {
-                self.note(now, span);
+                self.add_log_entry(now, span);
             }
         }
         self.rates.push(now, &poll.boards);
@@ -99,7 +99,7 @@ impl Model {
     pub fn on_failover(&mut self, now: Duration, address: String, poll: Poll) {
         let name = poll.node.name.clone().unwrap_or_else(|| address.clone());
         let text = format!("asking {} from now on", escaped(&name));
-        self.note(now, Span::new(Tone::Warn, text));
+        self.add_log_entry(now, Span::new(Tone::Warn, text));
         self.address = address;
         self.link = Link::Up;
         self.apply(now, poll);
@@ -112,7 +112,7 @@ impl Model {
             *previous = why;
             return;
         }
-        self.note(now, Span::new(Tone::Bad, format!("no answer: {why}")));
+        self.add_log_entry(now, Span::new(Tone::Bad, format!("no answer: {why}")));
         self.link = Link::Lost { since: now, why };
     }
 
@@ -127,7 +127,7 @@ impl Model {
         };
     }
 
-    fn note(&mut self, now: Duration, span: Span) {
+    fn add_log_entry(&mut self, now: Duration, span: Span) {
         self.log.push_front((now, span));
         self.log.truncate(LOG_MAX);
     }

@@ -74,7 +74,10 @@ impl Poller {
         for _ in 0..self.others.len().min(OTHERS_MAX) {
             // Rotate through the candidates, also across polls.
             self.others.rotate_left(1);
-            let address = *self.others.last().expect("it was counted");
+            let address = *self
+                .others
+                .last()
+                .expect("the loop only runs if `others` is not empty");
             let mut client = self
                 .client
                 .of_member(address)

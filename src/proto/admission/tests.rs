@@ -159,12 +159,12 @@ fn restart_invalidates_recorded_requests() {
 fn unauthenticated_clients_leave_no_state() {
     let mut board = board();
     for own in 0..=255 {
-        let mut stranger = Client::new(key(2), board.challenge(at(10)), own);
+        let mut unauthenticated = Client::new(key(2), board.challenge(at(10)), own);
         assert!(
-            !admits(&mut board, at(11), &stranger.sign_next()),
+            !admits(&mut board, at(11), &unauthenticated.sign_next()),
             "a foreign key"
         );
-        let mut named = stranger.sign_next();
+        let mut named = unauthenticated.sign_next();
         named.kid = key(1).kid();
         assert!(
             !admits(&mut board, at(11), &named),

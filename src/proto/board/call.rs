@@ -27,7 +27,7 @@ pub(super) type FinishedCall = (Id, CallPurpose, Option<RingReply>);
 pub(super) struct Calls {
     pending: BTreeMap<u64, PendingCall>,
     /// Requests forwarded to this board's service, by token: the sender and its call number.
-    relayed: BTreeMap<u64, (Id, u64)>,
+    forwarded: BTreeMap<u64, (Id, u64)>,
     last_token: u64,
 }
 
@@ -87,11 +87,11 @@ impl Calls {
         request: bytes::Bytes,
     ) {
         self.last_token += 1;
-        if self.relayed.len() >= limit::OPERATIONS_MAX {
-            self.relayed.pop_first();
+        if self.forwarded.len() >= limit::OPERATIONS_MAX {
+            self.forwarded.pop_first();
         }
         let token = self.last_token;
-        self.relayed.insert(token, (from, call));
+        self.forwarded.insert(token, (from, call));
         cx.out.relayed.push_back(RelayedRequest { token, request });
     }
 
@@ -100,12 +100,12 @@ impl Calls {
         &mut self,
         cx: &mut Context,
         token: u64,
-        answer: Option<bytes::Bytes>,
+        response: Option<bytes::Bytes>,
     ) {
-        let Some((from, call)) = self.relayed.remove(&token) else {
+        let Some((from, call)) = self.forwarded.remove(&token) else {
             return;
         };
-        let body = RingReply::Relayed(answer);
+        let body = RingReply::Relayed(response);
         cx.send(&from, &Message::RingReply { call, body });
     }
 }

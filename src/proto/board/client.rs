@@ -29,15 +29,15 @@ impl Board {
             | Call::Get { ref key, .. }
                 if is_strong(key) && !self.strong.keys_are_ordinary(&self.cx) =>
             {
-                let called = self.strong.handle_key_call(&mut self.cx, id, &call);
-                called.map(|()| None)
+                let result = self.strong.handle_key_call(&mut self.cx, id, &call);
+                result.map(|()| None)
             }
             Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => {
                 self.call_ordinary(id, call)
             }
             Call::Strong(call) => {
-                let called = self.strong.handle_strong_call(&mut self.cx, id, call);
-                called.map(|()| None)
+                let result = self.strong.handle_strong_call(&mut self.cx, id, call);
+                result.map(|()| None)
             }
             Call::ListItems(page) => self.bucket.list(&mut self.cx, id, page),
             Call::ScanItems(page) => self.scan(id, page),
@@ -89,7 +89,7 @@ impl Board {
             | Call::Raised { .. }
             | Call::Ran { .. }
             | Call::Duties => {
-                self.scheduler.call(&mut self.cx, id, call);
+                self.scheduler.handle_call(&mut self.cx, id, call);
                 Ok(None)
             }
             Call::Relay { dest, request } => self.forward(id, dest, request),

@@ -215,9 +215,9 @@ impl Board {
     }
 
     fn arm_code(&mut self) {
-        let trying = self.join_code.attempt.as_ref();
-        let trying = trying.map(|_| self.cx.now.time + POLL_PERIOD);
-        let due = self.keys.codes.poll_timeout().into_iter().chain(trying);
+        let next_poll = self.join_code.attempt.as_ref();
+        let next_poll = next_poll.map(|_| self.cx.now.time + POLL_PERIOD);
+        let due = self.keys.codes.poll_timeout().into_iter().chain(next_poll);
         if let Some(due) = due.min() {
             self.cx.rearm(due, Timer::Code);
         }
@@ -229,7 +229,7 @@ impl Board {
         };
         let waited = |since: Time| self.cx.now.time.since(since) >= VERDICT_TIMEOUT;
         let proved = self.keys.codes.proved().is_some();
-        let over = self.cx.now.time >= attempt.deadline
+        let is_over = self.cx.now.time >= attempt.deadline
             || (!proved && attempt.rejected.is_some_and(waited));
         if !self.cx.is_alone() {
             let reply = match proved {
@@ -237,7 +237,7 @@ impl Board {
                 false => Err(Rejection::JoinedWithoutCode.into()),
             };
             self.end_code_attempt(reply);
-        } else if over {
+        } else if is_over {
             self.end_code_attempt(Err(self.code_error(proved)));
         } else if !proved {
             self.connect_for_code();

@@ -24,7 +24,7 @@ impl Board {
     pub(super) fn settle_fingerprint(&mut self) {
         let basis = self.needs_fingerprint().then(|| Basis {
             // This digest includes diskless boards, which also receive the key.
-            roster: self.cx.knowledge(),
+            roster: self.cx.gossip_digest(),
             kid: self.keys.keyring().current.kid(),
         });
         if basis != self.fingerprint_basis {

@@ -62,7 +62,7 @@ impl Board {
             established_ms: self.member.membership.established_ms(self.cx.now.time),
             high_water: self.cx.clock.high_water(),
             wall_ms: self.cx.now.wall.0,
-            knowledge: self.cx.knowledge(),
+            knowledge: self.cx.gossip_digest(),
             doubtful: self.member.has_outdated_store(),
             kids: self.kids(),
             share: self.keys.secret().share(),
@@ -118,9 +118,9 @@ impl Board {
             Message::Hello(hello) => Some(hello.clone()),
             _ => None,
         };
-        let door = handshake.mine().door;
-        let room = self.has_room_for_code();
-        let proving = Cell::new(false);
+        let pairing_state = handshake.mine().door;
+        let has_room = self.has_room_for_code();
+        let is_code_link = Cell::new(false);
         let step = handshake.handle(
             message,
             &HandshakeContext {
@@ -128,13 +128,14 @@ impl Board {
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
                     let member = self.cx.is_member(&hello.contact.id);
-                    let admission = self.keys.admission(hello, key, door, member);
-                    proving.set(room && admission == Some(Admission::Code));
-                    proving.get() || admission.is_some_and(|admission| admission != Admission::Code)
+                    let admission = self.keys.admission(hello, key, pairing_state, member);
+                    is_code_link.set(has_room && admission == Some(Admission::Code));
+                    is_code_link.get()
+                        || admission.is_some_and(|admission| admission != Admission::Code)
                 },
             },
         );
-        if proving.get() {
+        if is_code_link.get() {
             self.note_code_link(id);
         }
         if let (Err(HandshakeError::Key), Some(hello)) = (&step, &hello) {
@@ -170,8 +171,8 @@ impl Board {
         }
     }
 
-    /// Completes the handshake. The link is then up, or in pairing state if the boards share no key
-    /// yet.
+    /// Completes the handshake. The link is then up, or becomes a pairing link if the boards share
+    /// no key yet.
     pub(super) fn complete_handshake(&mut self, id: LinkId, verified: AuthenticatedPeer) {
         let AuthenticatedPeer {
             hello,
@@ -186,12 +187,12 @@ impl Board {
             return;
         };
         let endpoint = SocketAddr::new(link.remote.ip(), hello.contact.endpoint.port());
-        let door = handshake.mine().door;
+        let pairing_state = handshake.mine().door;
         let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
         let kid = keys.as_ref().map(LinkKeys::kid);
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
         let member = self.cx.is_member(&peer);
-        let Some(admission) = self.keys.admission(&hello, key, door, member) else {
+        let Some(admission) = self.keys.admission(&hello, key, pairing_state, member) else {
             // The keyring has changed since the peer's hello.
             return self.links.drop_link(&mut self.cx, id, true);
         };
@@ -210,11 +211,11 @@ impl Board {
                 current: hello.kids.first().copied(),
                 sent: 0,
                 received: 0,
-                settled: false,
+                was_in_ring: false,
                 last_key_sent: None,
                 revoked: 0,
                 endpoint,
-                owner: None,
+                credential: None,
                 can_encrypt,
                 is_untrusted: kid.is_some_and(|kid| self.keys.is_compromised(&kid)),
                 privacy_sent: None,
@@ -224,7 +225,7 @@ impl Board {
             }
         }
         self.start_link(id, hello, kid);
-        self.begin_code(id, door);
+        self.begin_code(id, pairing_state);
     }
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
@@ -300,7 +301,7 @@ impl Board {
             {
                 PairingState::Closed
             }
-            door => door,
+            pairing_state => pairing_state,
         }
     }
 }

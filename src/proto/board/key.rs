@@ -259,7 +259,7 @@ impl Board {
         {
             return;
         }
-        session.settled = settled;
+        session.was_in_ring = settled;
         session.last_key_sent = state;
         session.revoked = revoked;
         let offer = self.keys.offer(settled, next);
@@ -269,8 +269,8 @@ impl Board {
         };
         if session.keys.is_some() && !next {
             session.kids.push(kid);
-            // The peer may adopt this key or keep its own. It reports its choice only if no other
-            // board has.
+            // The peer may adopt this key or keep its own, and does not always report which. Its
+            // current key is therefore unknown.
             session.current = None;
         }
         self.cx.out.transmits.push_back(Transmit {
@@ -283,12 +283,8 @@ impl Board {
     /// Handles a sealed key from another board.
     pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
         self.upgrade_link(id);
-        let Some(session) = self
-            .links
-            .links
-            .get_mut(&id)
-            .and_then(|l| l.session.as_mut())
-        else {
+        let link = self.links.links.get_mut(&id);
+        let Some(session) = link.and_then(|link| link.session.as_mut()) else {
             return;
         };
         let secret = self.keys.secret();
@@ -297,42 +293,42 @@ impl Board {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        let (how, settled) = (session.admission, session.settled);
+        let (admission, settled) = (session.admission, session.was_in_ring);
         let proved = session.keys.as_ref().map(LinkKeys::kid);
-        let settled = settled || how == Admission::Member && self.cx.phase == Phase::Joined;
+        let settled = settled || admission == Admission::Member && self.cx.phase == Phase::Joined;
         let next = self.keys.keyring().next.as_ref().map(ClusterKey::kid);
         let confirmed = self.keys.is_confirmed();
         let roster = self.cx.roster.as_ref();
-        let giver = OfferSender {
-            how,
+        let sender = OfferSender {
+            how: admission,
             proved,
             settled,
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
         let generation = self.keys.generation();
-        let Some(taken) = self.keys.handle_offer(self.cx.now.time, &offer, &giver) else {
+        let Some(outcome) = self.keys.handle_offer(self.cx.now.time, &offer, &sender) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        let kid = taken.kid;
+        let kid = outcome.kid;
         if let Some(session) = self
             .links
             .links
             .get_mut(&id)
             .and_then(|l| l.session.as_mut())
         {
-            session.note_key(&taken);
+            session.note_key(&outcome);
         }
         if self.keys.generation() != generation {
             self.clear_credential(id);
         }
-        if taken.revokes && !taken.is_next {
+        if outcome.revokes && !outcome.is_next {
             let by = self.links.links.get(&id).and_then(Link::peer);
             self.verify_unknown_members(by);
         }
-        if taken.is_news {
+        if outcome.is_news {
             self.cx.counters.count("keys_taken");
-            self.on_key_adopted(how);
+            self.on_key_adopted(admission);
             // The initiator of a rotation informs all members itself. But no other board knows if
             // this board has reverted to its previous key.
             let rotates = next == Some(kid) || self.keys.keyring().current.kid() != kid;
@@ -340,14 +336,14 @@ impl Board {
                 true => self.keys_changed_quietly(),
                 false => self.keys_changed(),
             }
-        } else if taken.revokes {
+        } else if outcome.revokes {
             self.keys_changed();
         }
         if self.keys.keyring().find(&kid).is_some() {
             self.key_store.unacked.push_back((id, kid.0));
             self.send_key_acks();
         }
-        if taken.is_news {
+        if outcome.is_news {
             return;
         }
         if self.close_if_paired(id) && self.key_store.is_idle() {
@@ -357,11 +353,11 @@ impl Board {
 
     /// Handles the adoption of a key, either from a ring that this board is joining or from its own
     /// ring.
-    fn on_key_adopted(&mut self, how: Admission) {
-        if how == Admission::Asked {
+    fn on_key_adopted(&mut self, admission: Admission) {
+        if admission == Admission::Asked {
             self.member.yield_cluster(&mut self.cx);
         }
-        if how != Admission::Member {
+        if admission != Admission::Member {
             // Admitting a board must not admit the scripts that it brings along.
             self.program.drop_all(&mut self.cx);
             self.scheduler.drop_delays(&mut self.cx);
@@ -399,8 +395,8 @@ impl Board {
             let link = self.links.links.get(&id);
             // Another board's next key may have replaced this one before the write. A key that a
             // revoked board knows is never persisted.
-            let holds = self.keys.client_keyring().find(&Kid(kid)).is_some();
-            if holds && matches!(link.map(|link| &link.state), Some(State::Up(_))) {
+            let has_key = self.keys.client_keyring().find(&Kid(kid)).is_some();
+            if has_key && matches!(link.map(|link| &link.state), Some(State::Up(_))) {
                 self.cx.out.transmits.push_back(Transmit {
                     to: Route::Link(id),
                     bytes: Message::Rekeyed { kid }.encode(),

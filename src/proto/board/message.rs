@@ -68,8 +68,8 @@ impl Board {
             Notice::VersionsDiffer { key, one, other } => {
                 self.member.check_conflict(&mut self.cx, &key, one, other)
             }
-            Notice::ReplicaLags { replica: copy, key } => {
-                self.repair.on_replica_lag(&mut self.cx, copy, &key);
+            Notice::ReplicaLags { replica, key } => {
+                self.repair.on_replica_lag(&mut self.cx, replica, &key);
             }
             Notice::HandoffWanted => self.repair.request_handoff(&mut self.cx),
             Notice::HandoffUrgent => self.repair.hurry_handoff(&mut self.cx),
@@ -225,10 +225,10 @@ impl Board {
     }
 
     fn handle_program_message(&mut self, from: Id, message: Program) {
-        let is_ours = self.cx.is_member(&from) && self.cx.is_ring(&message.ring);
+        let is_ours = self.cx.is_member(&from) && self.cx.is_own_ring(&message.ring);
         match message.body {
             _ if !is_ours || self.cx.is_partial() => {}
-            Body::Duty(duty) => self.scheduler.handle(&mut self.cx, from, *duty),
+            Body::Duty(duty) => self.scheduler.handle_message(&mut self.cx, from, *duty),
             body => self.program.handle(&mut self.cx, from, body),
         }
     }
@@ -293,10 +293,10 @@ impl Board {
             (CallPurpose::List { scan }, reply) => {
                 self.bucket.on_remote_page(&mut self.cx, from, scan, reply)
             }
-            (CallPurpose::Forward(call), Some(RingReply::Relayed(answer))) => {
+            (CallPurpose::Forward(call), Some(RingReply::Relayed(response))) => {
                 self.cx
                     .out
-                    .answer(call, Ok(roundel_base::call::Reply::Relayed(answer)));
+                    .answer(call, Ok(roundel_base::call::Reply::Relayed(response)));
             }
             (CallPurpose::Forward(call), Some(RingReply::Refused(reason))) => {
                 self.cx
@@ -308,7 +308,7 @@ impl Board {
                 self.cx.out.answer(call, Err(reason.into()));
             }
             (CallPurpose::Walk { scan }, reply) => self.on_walk_reply(from, scan, reply),
-            (CallPurpose::Pointers(ask), reply) => self.on_pointer_reply(ask, reply),
+            (CallPurpose::Pointers(query), reply) => self.on_pointer_reply(query, reply),
             (CallPurpose::Delegate(operation), reply) => {
                 self.bucket
                     .on_delegated_reply(&mut self.cx, operation, reply)
@@ -472,9 +472,9 @@ impl Board {
     }
 
     /// Handles the service's response to a request that another board forwarded.
-    pub fn handle_relayed(&mut self, now: Now, token: u64, answer: Option<bytes::Bytes>) {
+    pub fn handle_relayed(&mut self, now: Now, token: u64, response: Option<bytes::Bytes>) {
         self.cx.now = now;
-        self.calls.reply_to_forwarded(&mut self.cx, token, answer);
+        self.calls.reply_to_forwarded(&mut self.cx, token, response);
         self.settle();
     }
 }

@@ -22,8 +22,10 @@
 //! A part never calls another part. It reads shared state from the [`context::Context`] and queues
 //! a [`context::Notice`] for the others. The files next to the parts implement `Board` itself.
 //! `client` and `storage` dispatch client calls and store results, and `message` dispatches peer
-//! messages and notices. `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint`
-//! manage the cluster keys. `routing`, `pointers` and `walk` maintain the ring pointers.
+//! messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
+//! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`
+//! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
+//! the output queues.
 //!
 //! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
 //! With a stored roster it resumes its membership at once and reconnects to the other members.
@@ -200,8 +202,8 @@ impl Board {
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
         let vote = metas.remove(META_VOTE);
-        let is_void = damage.is_some() && had_others;
-        self.strong.open(&mut self.cx, vote.as_ref(), is_void);
+        let is_vote_lost = damage.is_some() && had_others;
+        self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
         if let Some(mark) = metas.remove(META_RECONCILED) {
             self.strong.restore_stray_mark(&mark);
         }
@@ -338,13 +340,13 @@ impl Board {
                 Timer::Connect(id) => self.member.connect_hinted(&mut self.cx, id),
                 Timer::Reconnect => self.member.reconnect(&mut self.cx),
                 Timer::Gossip => self.member.gossip_round(&mut self.cx),
-                Timer::Flush => self.member.flush_changes(&mut self.cx),
+                Timer::FlushGossip => self.member.flush_changes(&mut self.cx),
                 Timer::Handoff => self.repair.start_handoff(&mut self.cx),
                 Timer::RequestRanges => self.member.request_ranges(&mut self.cx),
                 Timer::LeaveDeadline => self.member.on_leave_deadline(&mut self.cx),
-                Timer::Persist => self.member.persist_roster(&mut self.cx),
-                Timer::Tick => self.tick_ring(),
-                Timer::Enter => self.enter_ring(),
+                Timer::PersistRoster => self.member.persist_roster(&mut self.cx),
+                Timer::RingTick => self.tick_ring(),
+                Timer::EnterRing => self.enter_ring(),
                 Timer::Removal => self.member.on_removal_timer(&mut self.cx),
                 Timer::Pace => self.repair.advance_pass(&mut self.cx),
                 Timer::HintReview => self.repair.request_handoff(&mut self.cx),
@@ -361,8 +363,8 @@ impl Board {
                 Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),
                 Timer::Code => self.on_code_timer(),
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
-                Timer::Program => self.program.timeout(&mut self.cx),
-                Timer::Schedule => self.scheduler.timeout(&mut self.cx),
+                Timer::Program => self.program.handle_timeout(&mut self.cx),
+                Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
                 // Only a wake-up: `settle` loads the next page.
                 Timer::Sweep => {}
             }
@@ -507,10 +509,10 @@ impl Board {
         loop {
             self.dispatch_notices();
             while let Some(finding) = self.cx.detector.poll_finding() {
-                let digest_before = self.cx.roster_digest();
+                let digest_before = self.cx.placement_digest();
                 self.member.handle_finding(&mut self.cx, finding);
                 assert_eq!(
-                    self.cx.roster_digest(),
+                    self.cx.placement_digest(),
                     digest_before,
                     "liveness never changes the roster"
                 );
@@ -525,13 +527,13 @@ impl Board {
                 self.scheduler.program_changed(&mut self.cx, &program);
                 self.changed_program = Some(program);
             }
-            self.scheduler.work(&mut self.cx);
+            self.scheduler.process_outputs(&mut self.cx);
             if self.cx.notices.is_empty() {
                 break;
             }
         }
         while let Some((id, to, packet)) = self.cx.detector.poll_transmit() {
-            let knowledge = self.cx.knowledge();
+            let knowledge = self.cx.gossip_digest();
             let wall_ms = self.cx.now.wall.0;
             let bytes = Message::Swim {
                 knowledge,

@@ -114,16 +114,16 @@ impl Board {
     fn health(&self, members: &[MemberView], settled: bool) -> Health {
         let now = self.cx.now;
         let (handover_pending, under_replicated) = self.repair.handoff.pending();
-        let absent: Vec<String> = members
+        let offline_boards: Vec<String> = members
             .iter()
             .filter(|m| !m.alive)
             .map(|m| self.cx.name_of(&m.id))
             .collect();
-        let mut troubles = self.phase_problems();
-        if !absent.is_empty() {
+        let mut problems = self.phase_problems();
+        if !offline_boards.is_empty() {
             let offline = members.iter().filter(|m| !m.alive);
-            troubles.push(HealthProblem::Absent {
-                names: absent,
+            problems.push(HealthProblem::Absent {
+                names: offline_boards,
                 alone: self.cx.may_write_alone(),
                 giving_up: offline
                     .filter_map(|m| m.giving_up)
@@ -134,25 +134,25 @@ impl Board {
                     .count(),
             });
         }
-        troubles.extend(self.strong.troubles(&self.cx));
-        troubles.extend(self.program.problem(&self.cx));
-        troubles.extend(self.scheduler.problems(now));
-        troubles.extend(self.member.diskless_problems(&self.cx, members));
-        troubles.extend(self.links.unreachable_problems(&self.cx));
-        troubles.extend(self.unencrypted_problem());
+        problems.extend(self.strong.problems(&self.cx));
+        problems.extend(self.program.problem(&self.cx));
+        problems.extend(self.scheduler.problems(now));
+        problems.extend(self.member.diskless_problems(&self.cx, members));
+        problems.extend(self.links.unreachable_problems(&self.cx));
+        problems.extend(self.unencrypted_problem());
         let refused = self.member.membership.recent_refusal(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
-        troubles.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));
-        troubles.extend(
+        problems.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));
+        problems.extend(
             self.cx
                 .counters
                 .clone_at(now.time)
                 .map(HealthProblem::Clone),
         );
         let roster = self.cx.counters.roster_problem.clone();
-        troubles.extend(roster.map(HealthProblem::RosterNotStored));
+        problems.extend(roster.map(HealthProblem::RosterNotStored));
         let keys = self.key_store.problem().map(ToString::to_string);
-        troubles.extend(keys.map(HealthProblem::KeysNotStored));
+        problems.extend(keys.map(HealthProblem::KeysNotStored));
         let mut health = Health {
             items: 0,
             tombstones: 0,
@@ -161,7 +161,7 @@ impl Board {
             under_replicated,
             filling: self.resyncing(),
             risk: self.risk(members, settled),
-            troubles,
+            troubles: problems,
             store: match self.cx.is_diskless() {
                 true => "diskless".to_owned(),
                 false => String::new(),
@@ -179,9 +179,9 @@ impl Board {
         let lacks = |id: &Id| {
             self.repair.handoff.is_requested_by(id) || self.member.membership.is_resyncing(id)
         };
-        let asking = others.into_iter().filter(lacks);
+        let lacking = others.into_iter().filter(lacks);
         me.into_iter()
-            .chain(asking)
+            .chain(lacking)
             .map(|id| self.cx.name_of(&id))
             .collect()
     }
@@ -197,16 +197,16 @@ impl Board {
             Phase::Joined => {}
             _ => return Some(Risk::NoRing),
         }
-        let holders = members.iter().filter(|m| m.standing.is_storage_member());
-        let absent = holders.clone().filter(|m| !m.alive);
-        let absent: Vec<String> = absent.map(|m| self.cx.name_of(&m.id)).collect();
+        let storage_members = members.iter().filter(|m| m.standing.is_storage_member());
+        let offline_boards = storage_members.clone().filter(|m| !m.alive);
+        let offline_boards: Vec<String> = offline_boards.map(|m| self.cx.name_of(&m.id)).collect();
         let resyncing = self.resyncing();
         let (handover_pending, under_replicated) = self.repair.handoff.pending();
         let left = handover_pending.saturating_add(under_replicated);
-        if holders.count() < 2 {
+        if storage_members.count() < 2 {
             Some(Risk::OnlyHolder)
-        } else if !absent.is_empty() {
-            Some(Risk::Absent(absent))
+        } else if !offline_boards.is_empty() {
+            Some(Risk::Absent(offline_boards))
         } else if !settled {
             Some(Risk::Unsettled)
         } else if !resyncing.is_empty() {

@@ -32,20 +32,20 @@ impl Board {
         self.settle();
     }
 
-    /// Discards the credential after this board's authority has become void. `giver` is the link
-    /// that delivered the new key.
-    pub(super) fn clear_credential(&mut self, giver: LinkId) {
+    /// Discards the credential after this board has adopted another ring's key. `key_link` is the
+    /// link that delivered that key.
+    pub(super) fn clear_credential(&mut self, key_link: LinkId) {
         self.owner = None;
         let events = &mut self.cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
         for link in self.links.links.values_mut() {
             if let Some(session) = &mut link.session {
                 session.is_untrusted = true;
-                session.owner = None;
+                session.credential = None;
             }
         }
         // The ring's credential needs a link under the new key. A pairing link is reopened anyway.
-        let state = self.links.links.get(&giver).map(|link| &link.state);
+        let state = self.links.links.get(&key_link).map(|link| &link.state);
         if let Some(&State::Up(peer)) = state {
             self.connect(&peer);
         }
@@ -88,7 +88,7 @@ impl Board {
         let links: Vec<LinkId> = members.filter_map(|id| self.cx.link_to(&id)).collect();
         let received = links
             .into_iter()
-            .filter_map(|id| self.links.session(id)?.owner.clone());
+            .filter_map(|id| self.links.session(id)?.credential.clone());
         let newest = received.max().filter(|it| self.owner.as_ref() < Some(it));
         if let Some(theirs) = newest {
             self.owner = Some(theirs.clone());
@@ -117,12 +117,12 @@ impl Board {
         let Some(session) = self.links.session(id) else {
             return;
         };
-        if session.is_untrusted || session.owner.as_ref() == Some(credential) {
+        if session.is_untrusted || session.credential.as_ref() == Some(credential) {
             return;
         }
-        session.owner = Some(credential.clone());
+        session.credential = Some(credential.clone());
         let plain = zeroize::Zeroizing::new(
-            postcard::to_allocvec(credential).expect("a credential has a layout"),
+            postcard::to_allocvec(credential).expect("postcard can encode every credential"),
         );
         let Some((number, sealed)) = session.seal(self.keys.secret(), &plain) else {
             return self.cx.counters.count("shares_refused");
@@ -152,7 +152,7 @@ impl Board {
         if session.is_untrusted {
             return;
         }
-        session.owner = Some(theirs.clone());
+        session.credential = Some(theirs.clone());
         if self.cx.phase != Phase::Joined || !self.cx.is_member(&peer) {
             return;
         }

@@ -31,7 +31,7 @@ impl Board {
     /// Builds the reply to a successful join call.
     pub(super) fn joined_reply(&mut self) -> Reply {
         let (mut predecessor, mut successors) = self.own_pointers();
-        if !self.cx.is_in_ring() {
+        if !self.cx.is_in_pointer_ring() {
             // The pointers are set up shortly. Until then the roster yields the same boards.
             let near = self.cx.pointers();
             predecessor = near.predecessor();

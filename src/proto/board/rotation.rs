@@ -55,7 +55,7 @@ enum Purpose {
     Confirm(Vec<Id>),
 }
 
-fn name(key: &ClusterKey) -> KeyName {
+fn key_name(key: &ClusterKey) -> KeyName {
     KeyName {
         kid: key.kid().to_string(),
         epoch: key.epoch(),
@@ -83,9 +83,9 @@ impl Board {
                 (false, false) => Access::Provisional,
             },
             is_private: self.keys.is_private(),
-            current: name(&keyring.current),
-            previous: keyring.previous.as_ref().map(name),
-            next: keyring.next.as_ref().map(name),
+            current: key_name(&keyring.current),
+            previous: keyring.previous.as_ref().map(key_name),
+            next: keyring.next.as_ref().map(key_name),
             window: self.keys.window_left(self.cx.now.time),
             members: self.cx.member_ids().len(),
             fingerprint: self.fingerprint_view(),

@@ -123,7 +123,7 @@ impl Board {
     pub(super) fn found_ring(&mut self) {
         if self.cx.is_partial() {
             self.routing.ring.found();
-            self.cx.rearm(self.cx.now.time, Timer::Tick);
+            self.cx.rearm(self.cx.now.time, Timer::RingTick);
         }
     }
 
@@ -142,7 +142,7 @@ impl Board {
             true => ring.found(),
             false => ring.resume(others.last().copied(), others),
         }
-        self.cx.rearm(self.cx.now.time, Timer::Tick);
+        self.cx.rearm(self.cx.now.time, Timer::RingTick);
     }
 
     /// Enters the pointer ring after admission by `sponsor`, this board's predecessor.
@@ -157,7 +157,7 @@ impl Board {
         // A board that is admitted twice keeps its pointers.
         if self.cx.is_partial() && (anew || !self.routing.ring.is_member()) {
             self.routing.ring.join(sponsor);
-            self.cx.rearm(self.cx.now.time, Timer::Tick);
+            self.cx.rearm(self.cx.now.time, Timer::RingTick);
         }
     }
 
@@ -174,7 +174,7 @@ impl Board {
         let before = self.cx.pointers().predecessor();
         if before == self.cx.me {
             let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-            self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
+            self.cx.rearm(self.cx.now.time + wait, Timer::EnterRing);
         } else if isolated {
             self.routing.ring.handle_hint(before);
         } else {
@@ -196,7 +196,7 @@ impl Board {
             self.cx.compare_rosters(&id);
         }
         let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-        self.cx.rearm(self.cx.now.time + wait, Timer::Tick);
+        self.cx.rearm(self.cx.now.time + wait, Timer::RingTick);
     }
 
     /// Returns a board's contact from the roster, or as learned from a hello or another board.
@@ -229,9 +229,9 @@ impl Board {
     }
 
     /// Handles the reply to a pointer request, or its timeout.
-    pub(super) fn on_pointer_reply(&mut self, ask: QueryId, reply: Option<RingReply>) {
+    pub(super) fn on_pointer_reply(&mut self, query: QueryId, reply: Option<RingReply>) {
         let reply = self.learn_contacts(reply);
-        self.routing.ring.handle_reply(ask, reply);
+        self.routing.ring.handle_reply(query, reply);
     }
 
     /// Caches the contacts in a reply, and returns the pointer reply itself.
@@ -265,7 +265,7 @@ impl Board {
                 Event::Joined => self.member.check_coverage(&mut self.cx),
                 Event::JoinFailed | Event::Isolated => {
                     let wait = self.cx.jitter_ms(ENTER_MS.0, ENTER_MS.1);
-                    self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
+                    self.cx.rearm(self.cx.now.time + wait, Timer::EnterRing);
                 }
                 Event::Lookup(number, found) => self.on_lookup_done(number, found),
             }
@@ -276,8 +276,8 @@ impl Board {
     }
 
     pub(super) fn send_pointer_requests(&mut self) {
-        while let Some((ask, to, request)) = self.routing.ring.poll_ask() {
-            self.send_pointer_request(&to, request, CallPurpose::Pointers(ask));
+        while let Some((query, to, request)) = self.routing.ring.poll_ask() {
+            self.send_pointer_request(&to, request, CallPurpose::Pointers(query));
         }
     }
 
@@ -358,37 +358,37 @@ impl Board {
             Target::Id(id) => (id, None),
             Target::Key(key) => (key.point(), Some(key)),
         };
-        let wanted = LookupPurpose::Client {
+        let purpose = LookupPurpose::Client {
             call,
             key,
             successor,
         };
-        self.start_lookup(point, wanted)?;
+        self.start_lookup(point, purpose)?;
         Ok(None)
     }
 
-    fn start_lookup(&mut self, point: Id, wanted: LookupPurpose) -> Result<(), CallError> {
+    fn start_lookup(&mut self, point: Id, purpose: LookupPurpose) -> Result<(), CallError> {
         let number = self
             .routing
             .ring
             .find(point)
             .ok_or(Unavailability::NoSuccessorYet)?;
-        self.routing.lookups.insert(number, wanted);
+        self.routing.lookups.insert(number, purpose);
         Ok(())
     }
 
     /// Starts a lookup of an operation's coordinator. Returns false if lookups are not possible
     /// yet.
     pub(super) fn look_up_coordinator(&mut self, operation: u64, key: &Key) -> bool {
-        let wanted = LookupPurpose::Operation(operation);
-        self.start_lookup(key.point(), wanted).is_ok()
+        let purpose = LookupPurpose::Operation(operation);
+        self.start_lookup(key.point(), purpose).is_ok()
     }
 
     fn on_lookup_done(&mut self, number: u64, found: Option<Found>) {
-        let Some(wanted) = self.routing.lookups.remove(&number) else {
+        let Some(purpose) = self.routing.lookups.remove(&number) else {
             return;
         };
-        match (wanted, found) {
+        match (purpose, found) {
             (LookupPurpose::Operation(operation), found) => {
                 self.bucket.on_primary_found(
                     &mut self.cx,

@@ -27,10 +27,10 @@ impl Board {
             LoadPurpose::PeerDiffering {
                 from,
                 call,
-                peer_page: held,
+                peer_page,
             } => self
                 .bucket
-                .on_heads_loaded(&mut self.cx, from, call, held, result),
+                .on_heads_loaded(&mut self.cx, from, call, peer_page, result),
             LoadPurpose::PeerValue {
                 task,
                 position,
@@ -44,7 +44,7 @@ impl Board {
                 self.repair.on_handoff_item(&mut self.cx, operation, result)
             }
             LoadPurpose::Discard => self.repair.discard_page(&mut self.cx, result),
-            LoadPurpose::Compare { task, position } => {
+            LoadPurpose::VersionCheck { task, position } => {
                 self.bucket
                     .on_version_loaded(&mut self.cx, task, position, result)
             }
@@ -115,13 +115,13 @@ impl Board {
             StorePurpose::Discarded => self.repair.on_page_discarded(&mut self.cx, outcome.is_ok()),
             StorePurpose::Collected
             | StorePurpose::DamageMark
-            | StorePurpose::StrongNote
+            | StorePurpose::StrongMeta
             | StorePurpose::Schedule => {}
             StorePurpose::Strong(ticket) => {
                 self.strong
                     .handle_log_stored(&mut self.cx, ticket, outcome.is_ok())
             }
-            StorePurpose::StrongPromise(to) => {
+            StorePurpose::StrongGrant(to) => {
                 self.strong
                     .handle_grant_stored(&mut self.cx, to, outcome.is_ok())
             }

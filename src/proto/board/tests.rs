@@ -37,9 +37,9 @@ fn older_release_is_reported_once_strong_keys_exist() {
     world.converge(&[0, 1, 2], SECOND * 4);
     world.run_for(SECOND * 10);
     let older = world.nodes[2].id;
-    let problems = |world: &mut World, knows_heads| {
+    let problems = |world: &mut World, supports_heads| {
         let linked = world.board_mut(0).cx.linked.get_mut(&older);
-        linked.unwrap().supports_heads = knows_heads;
+        linked.unwrap().supports_heads = supports_heads;
         world.overview(0).health.troubles
     };
     assert_eq!(problems(&mut world, false), []);

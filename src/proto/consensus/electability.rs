@@ -38,10 +38,10 @@ impl Logs<'_> {
     /// intact one. Among equal logs the last leader's wins: it may still append entries, and boards
     /// that query at different times must choose the same log.
     pub fn best(&self) -> Option<Id> {
-        let has_whole =
+        let has_intact =
             |log: &LogSummary| log.voters.now.iter().any(|it| self.log_of(it).is_some());
         let logs = self.0.iter();
-        let logs = logs.filter(|(_, log)| log.name.is_some() || !has_whole(log));
+        let logs = logs.filter(|(_, log)| log.name.is_some() || !has_intact(log));
         let logs = logs.filter(|(_, log)| !log.voters.now.is_empty());
         let rank = |(board, log): &(&Id, &&LogSummary)| {
             let has_led = log.end.ballot.board == **board;

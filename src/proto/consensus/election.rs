@@ -167,7 +167,7 @@ impl Group {
     /// Returns all other boards that may have a replica of the log.
     pub(super) fn others(&self) -> Vec<Id> {
         let voters = self.log.voters().0.boards();
-        let mut others: Vec<_> = voters.chain(self.boards.iter().copied()).collect();
+        let mut others: Vec<_> = voters.chain(self.learners.iter().copied()).collect();
         others.retain(|board| *board != self.me);
         others.sort_unstable();
         others.dedup();

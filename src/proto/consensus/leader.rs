@@ -90,13 +90,13 @@ impl Group {
     /// state may be read. Returns false if this board is not the leader. A leader that steps down
     /// drops its pending reads.
     pub fn read(&mut self, number: u64) -> bool {
-        let Role::Leader(lead) = &mut self.role else {
+        let Role::Leader(leader) = &mut self.role else {
             return false;
         };
-        lead.reads.push_back((lead.round + 1, number));
+        leader.reads.push_back((leader.round + 1, number));
         self.confirm_reads();
-        if let Role::Leader(lead) = &mut self.role {
-            lead.needs_heartbeat |= !lead.reads.is_empty();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.needs_heartbeat |= !leader.reads.is_empty();
         }
         true
     }
@@ -104,11 +104,11 @@ impl Group {
     /// Returns the logs that have caught up with the commit index and so may be given a vote. For a
     /// board that has lost a log, only the new one counts.
     pub fn eligible_voters(&self) -> Vec<Voter> {
-        let Role::Leader(lead) = &self.role else {
+        let Role::Leader(leader) = &self.role else {
             return Vec::new();
         };
-        let is_latest = |voter: &Voter| lead.logs.get(&voter.board) == Some(&voter.log);
-        let matched = lead.matched.iter();
+        let is_latest = |voter: &Voter| leader.logs.get(&voter.board) == Some(&voter.log);
+        let matched = leader.matched.iter();
         let has_all = matched
             .filter(|(voter, index)| **index + LAG_MAX >= self.commit_index && is_latest(voter));
         let others = has_all.map(|(voter, _)| *voter);
@@ -118,11 +118,11 @@ impl Group {
     /// Returns the voters that could take over at once: those with the complete log, while every
     /// entry is committed.
     pub fn transfer_targets(&self) -> Vec<Id> {
-        let Role::Leader(lead) = &self.role else {
+        let Role::Leader(leader) = &self.role else {
             return Vec::new();
         };
         let (end, voters) = (self.log.end().place, &self.log.voters().0.now);
-        let matched = |voter: &&Voter| lead.matched.get(voter) == Some(&end);
+        let matched = |voter: &&Voter| leader.matched.get(voter) == Some(&end);
         match self.commit_index == end {
             true => voters.iter().filter(matched).map(|it| it.board).collect(),
             false => Vec::new(),
@@ -133,13 +133,13 @@ impl Group {
     /// board cannot change them now, or if a new voter has not caught up.
     pub fn change_voters(&mut self, now: Vec<Voter>) -> bool {
         let (voters, _) = self.log.voters();
-        let Role::Leader(lead) = &self.role else {
+        let Role::Leader(leader) = &self.role else {
             return false;
         };
         // The entry that ends a change is appended once the change is committed.
         let is_settled = voters.before.is_empty();
         // A new leader's commit index may be stale, so no new voter is eligible yet.
-        let eligible = match self.commit_index > lead.start_index {
+        let eligible = match self.commit_index > leader.start_index {
             true => self.eligible_voters(),
             false => Vec::new(),
         };
@@ -170,23 +170,23 @@ impl Group {
     /// Whether this board is the leader and has committed an entry of its own, so that it knows all
     /// earlier commits.
     pub fn is_current(&self) -> bool {
-        matches!(&self.role, Role::Leader(lead) if self.commit_index > lead.start_index)
+        matches!(&self.role, Role::Leader(leader) if self.commit_index > leader.start_index)
     }
 
     /// Returns the number of logs that are durable up to `index`, as far as the leader knows.
     pub fn copies(&self, index: u64) -> usize {
-        let Role::Leader(lead) = &self.role else {
+        let Role::Leader(leader) = &self.role else {
             return 0;
         };
-        let others = lead.matched.values().filter(|matched| **matched >= index);
+        let others = leader.matched.values().filter(|matched| **matched >= index);
         others.count() + usize::from(self.writes.end().place >= index)
     }
 
     /// Whether replies are outstanding: to entries, reads, vote requests or the check-in.
     pub fn is_waiting(&self) -> bool {
         match &self.role {
-            Role::Leader(lead) => {
-                self.log.end().place > self.commit_index || !lead.reads.is_empty()
+            Role::Leader(leader) => {
+                self.log.end().place > self.commit_index || !leader.reads.is_empty()
             }
             Role::Candidate(_) => true,
             Role::Follower => self.check_in.is_some(),
@@ -196,30 +196,30 @@ impl Group {
     /// Schedules a heartbeat, so that a board that has just started learns of the leader and does
     /// not campaign.
     pub(super) fn request_heartbeat(&mut self) {
-        if let Role::Leader(lead) = &mut self.role {
-            lead.needs_heartbeat = true;
+        if let Role::Leader(leader) = &mut self.role {
+            leader.needs_heartbeat = true;
         }
     }
 
     /// Resends everything that is unacknowledged. The caller calls this when replies are overdue.
     pub fn retransmit(&mut self) {
-        if let Role::Leader(lead) = &mut self.role {
-            lead.sent.clear();
-            for (voter, index) in &lead.matched {
-                let sent = lead.sent.entry(voter.board).or_default();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.sent.clear();
+            for (voter, index) in &leader.matched {
+                let sent = leader.sent.entry(voter.board).or_default();
                 *sent = (*sent).max(*index);
             }
-            lead.needs_heartbeat = true;
+            leader.needs_heartbeat = true;
         }
     }
 
     /// Sends a snapshot of the committed state to a board that lacks compacted entries.
     pub fn install(&mut self, board: Id, state: Bytes) {
         let snapshot = self.log.snapshot(self.commit_index);
-        let (Role::Leader(lead), Some(snapshot)) = (&mut self.role, snapshot) else {
+        let (Role::Leader(leader), Some(snapshot)) = (&mut self.role, snapshot) else {
             return;
         };
-        lead.sent.insert(board, snapshot.end.place);
+        leader.sent.insert(board, snapshot.end.place);
         let message = Consensus::Install {
             ballot: self.promised,
             voter: Voter {
@@ -228,7 +228,7 @@ impl Group {
             },
             snapshot,
             state,
-            round: lead.round,
+            round: leader.round,
         };
         self.send(board, message);
     }
@@ -244,21 +244,21 @@ impl Group {
     /// Sends each board the entries that it has not been sent yet, if there are any.
     pub fn replicate(&mut self) {
         let (end, others, voter) = (self.log.end().place, self.others(), self.voter());
-        let Role::Leader(lead) = &mut self.role else {
+        let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        if lead.needs_heartbeat {
-            lead.round += 1;
+        if leader.needs_heartbeat {
+            leader.round += 1;
         }
         // The last message of a burst announces the commit index.
-        let must_send = lead.needs_heartbeat
-            || self.commit_index > lead.announced_commit && self.commit_index == end;
-        (lead.needs_heartbeat, lead.announced_commit) = (false, self.commit_index);
+        let must_send = leader.needs_heartbeat
+            || self.commit_index > leader.announced_commit && self.commit_index == end;
+        (leader.needs_heartbeat, leader.announced_commit) = (false, self.commit_index);
         for board in others {
-            let sent = *lead.sent.entry(board).or_insert(lead.start_index);
+            let sent = *leader.sent.entry(board).or_insert(leader.start_index);
             // While a follower is still storing entries, later ones accumulate and are sent as one
             // batch.
-            let is_busy = sent > lead.match_index(&board);
+            let is_busy = sent > leader.match_index(&board);
             if (sent >= end || is_busy) && !must_send {
                 continue;
             }
@@ -270,7 +270,7 @@ impl Group {
                 true => Vec::new(),
                 false => self.log.part(sent, PART_BYTES_MAX),
             };
-            lead.sent.insert(board, sent + entries.len() as u64);
+            leader.sent.insert(board, sent + entries.len() as u64);
             let message = Consensus::Append {
                 ballot: self.promised,
                 voter,
@@ -278,7 +278,7 @@ impl Group {
                 before,
                 entries,
                 decided: self.commit_index,
-                round: lead.round,
+                round: leader.round,
             };
             self.sends.push_back(super::Send {
                 to: board,
@@ -299,21 +299,21 @@ impl Group {
         let index = matched.map(|index| index.min(end));
         let acked = index.and_then(|index| self.log.end_at(index));
         self.remember(voter, self.promised, acked.unwrap_or_default());
-        let Role::Leader(lead) = &mut self.role else {
+        let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        lead.logs.insert(voter.board, voter.log);
-        let answered = lead.acked_rounds.entry(voter).or_default();
-        *answered = (*answered).max(round.min(lead.round));
+        leader.logs.insert(voter.board, voter.log);
+        let answered = leader.acked_rounds.entry(voter).or_default();
+        *answered = (*answered).max(round.min(leader.round));
         match index {
             Some(index) => {
-                let known = lead.matched.entry(voter).or_default();
+                let known = leader.matched.entry(voter).or_default();
                 *known = (*known).max(index);
-                let sent = lead.sent.entry(voter.board).or_default();
+                let sent = leader.sent.entry(voter.board).or_default();
                 *sent = (*sent).max(index);
             }
             None => {
-                lead.sent.insert(voter.board, hint.min(end));
+                leader.sent.insert(voter.board, hint.min(end));
             }
         }
         self.confirm_reads();
@@ -323,7 +323,7 @@ impl Group {
     /// Commits the entries that a quorum has, provided that the last of them is of the leader's own
     /// ballot.
     pub(super) fn advance_commit(&mut self) {
-        let Role::Leader(lead) = &self.role else {
+        let Role::Leader(leader) = &self.role else {
             return;
         };
         let me = self.voter();
@@ -337,13 +337,13 @@ impl Group {
         };
         let copies = |voter: &Voter| match *voter == me {
             true => own,
-            false => lead.matched.get(voter).copied().unwrap_or_default(),
+            false => leader.matched.get(voter).copied().unwrap_or_default(),
         };
         let (voters, since) = self.log.voters();
         let is_change = !voters.before.is_empty();
-        let mut indexes: Vec<_> = lead.matched.values().copied().chain([own]).collect();
+        let mut indexes: Vec<_> = leader.matched.values().copied().chain([own]).collect();
         indexes.sort_unstable_by(|a, b| b.cmp(a));
-        let decided = indexes.into_iter().find(|index| {
+        let committed = indexes.into_iter().find(|index| {
             let has = |voter: &Voter| copies(voter) >= *index;
             // An entry of an older ballot can still be overwritten by a later ballot.
             let is_own = self.log.ballot(*index) == Some(self.promised);
@@ -353,15 +353,15 @@ impl Group {
                 && voters.is_quorum(has)
                 && voters.is_redundant(has)
         });
-        let Some(decided) = decided else {
+        let Some(committed) = committed else {
             return;
         };
-        self.commit_index = decided;
-        if since <= decided && is_change {
+        self.commit_index = committed;
+        if since <= committed && is_change {
             let now = voters.now.clone();
             let before = Vec::new();
             self.append_command(Command::Voters(Voters { before, now }));
-        } else if since <= decided && !voters.includes(&me) {
+        } else if since <= committed && !voters.includes(&me) {
             // The others learn from the next leader that this entry is committed.
             self.replicate();
             self.role = Role::Follower;
@@ -373,18 +373,18 @@ impl Group {
     /// until it has committed an entry of its own.
     fn confirm_reads(&mut self) {
         let me = self.voter();
-        let Role::Leader(lead) = &mut self.role else {
+        let Role::Leader(leader) = &mut self.role else {
             return;
         };
         let voters = self.log.voters().0;
-        while let Some((round, number)) = lead.reads.front().copied() {
-            let answered = |voter: &Voter| lead.acked_rounds.get(voter) >= Some(&round);
+        while let Some((round, number)) = leader.reads.front().copied() {
+            let answered = |voter: &Voter| leader.acked_rounds.get(voter) >= Some(&round);
             let is_confirmed = voters.is_quorum(|voter| *voter == me || answered(voter));
-            let is_current = self.commit_index > lead.start_index && is_confirmed;
+            let is_current = self.commit_index > leader.start_index && is_confirmed;
             if !is_current && is_enforced(SafetyRule::ReadsConfirmed) {
                 break;
             }
-            lead.reads.pop_front();
+            leader.reads.pop_front();
             self.events.push_back(Event::Read(number));
         }
     }

@@ -168,7 +168,7 @@ impl Log {
     /// When `index` is before the snapshot, whose entries are committed.
     pub fn cut(&mut self, index: u64) {
         let left = index.checked_sub(self.start.end.place);
-        let left = left.expect("what is decided is never cut off");
+        let left = left.expect("committed entries are never truncated");
         let dropped = self.entries.drain(self.entries.len().min(left as usize)..);
         self.bytes -= dropped.map(|entry| size(&entry)).sum::<usize>();
         while self.changes.back().is_some_and(|at| *at > index) {

@@ -11,9 +11,9 @@
 //! In the steady state the leader appends entries, the followers persist and acknowledge them, and
 //! an entry that a quorum has is committed. An idle group sends and writes nothing.
 //!
-//! A board that misses the leader calls [`Group::campaign`]. The log with the later last position
-//! is more up to date. A candidate that meets a more up-to-date log adopts it (Paxos) or withdraws
-//! (Raft). That is the only difference, and boards of both kinds can vote together.
+//! A board that gets no response from the leader calls [`Group::campaign`]. The log with the later
+//! last position is more up to date. A candidate that meets a more up-to-date log adopts it (Paxos)
+//! or withdraws (Raft). That is the only difference, and boards of both kinds can vote together.
 //!
 //! The machine has no clock. Its caller reports when a reply is overdue.
 
@@ -165,21 +165,21 @@ pub struct Group {
     /// An `Append` received during the check-in. It is saved because the leader may not send
     /// another.
     early_append: Option<(Id, Consensus)>,
-    /// The other storage members, whether they vote or not.
-    boards: BTreeSet<Id>,
+    /// The other boards that receive the log, whether they vote or not.
+    learners: BTreeSet<Id>,
     rng: Rng,
     sends: VecDeque<Send>,
     events: VecDeque<Event>,
 }
 
 impl Group {
-    /// Creates the machine from a board's durable state. `boards` are all storage members. The
-    /// check-in goes to `voters` and to the voters in the board's own log.
+    /// Creates the machine from a board's durable state. `learners` receive the log in addition to
+    /// the voters. The check-in goes to `voters` and to the voters in the board's own log.
     pub fn new(
         me: Id,
         election: Election,
         durable: DurableState,
-        boards: impl IntoIterator<Item = Id>,
+        learners: impl IntoIterator<Item = Id>,
         voters: impl IntoIterator<Item = Id>,
         rng: Rng,
     ) -> Self {
@@ -198,7 +198,7 @@ impl Group {
             check_in: Some(CheckInState::default()),
             floor: LogPosition::default(),
             early_append: None,
-            boards: boards.into_iter().filter(|board| *board != me).collect(),
+            learners: learners.into_iter().filter(|board| *board != me).collect(),
             rng,
             sends: VecDeque::new(),
             events: VecDeque::new(),
@@ -243,8 +243,8 @@ impl Group {
     }
 
     /// Sets the boards that receive the log in addition to the voters.
-    pub fn set_learners(&mut self, boards: impl IntoIterator<Item = Id>) {
-        self.boards = boards
+    pub fn set_learners(&mut self, learners: impl IntoIterator<Item = Id>) {
+        self.learners = learners
             .into_iter()
             .filter(|board| *board != self.me)
             .collect();
@@ -458,8 +458,8 @@ impl Group {
     }
 
     #[doc(hidden)]
-    pub fn invite(&mut self, boards: impl IntoIterator<Item = Id>) {
-        self.set_learners(boards)
+    pub fn invite(&mut self, learners: impl IntoIterator<Item = Id>) {
+        self.set_learners(learners)
     }
 }
 

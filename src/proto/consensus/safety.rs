@@ -26,7 +26,8 @@ pub(super) const fn is_enforced(_: SafetyRule) -> bool {
 #[cfg(test)]
 thread_local! {
     /// The rule that is disabled on this thread.
-    pub(super) static BROKEN: std::cell::Cell<Option<SafetyRule>> = const { std::cell::Cell::new(None) };
+    pub(super) static BROKEN: std::cell::Cell<Option<SafetyRule>> =
+        const { std::cell::Cell::new(None) };
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ pub enum Finding {
     Down(Id),
     /// This board was declared down and renewed its identity. Carries the new renewal count.
     Renewed(u32),
-    /// Enough boards have voted that this board is suspect.
+    /// Enough boards have voted that the given board is suspect.
     Suspected(Id),
     /// This board voted, or declared down a board that it had voted on. Send this to the members.
     Voted(Suspicion),
@@ -256,15 +256,15 @@ impl Detector {
     }
 
     /// Handles a SWIM packet from a member, but applies only the updates about boards for which
-    /// `concern` holds. In mode `partial` these are the neighbours.
+    /// `is_relevant` holds. In mode `partial` these are the neighbours.
     pub fn handle_packet_about(
         &mut self,
         now: Time,
         from: &Id,
         packet: &[u8],
-        concern: impl Fn(&Id) -> bool,
+        is_relevant: impl Fn(&Id) -> bool,
     ) {
-        if let Some(packet) = filter_updates(packet, |id| *id == self.me().id || concern(id)) {
+        if let Some(packet) = filter_updates(packet, |id| *id == self.me().id || is_relevant(id)) {
             self.handle_packet(now, from, &packet);
         }
     }
@@ -337,8 +337,8 @@ impl Detector {
         for (id, subject) in due {
             self.pending_suspicions.remove(&id);
             self.votes.mark_timed_out(&id, subject);
-            let lacks = self.votes.count(&id) < self.votes_needed(&id);
-            if lacks && self.votes.timed_out(&id) == Some(subject) {
+            let lacks_votes = self.votes.count(&id) < self.votes_needed(&id);
+            if lacks_votes && self.votes.timed_out(&id) == Some(subject) {
                 self.findings
                     .push_back(Finding::Voted(suspicion(id, subject, None)));
             }

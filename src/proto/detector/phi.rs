@@ -224,9 +224,9 @@ mod tests {
         assert!(silence(&regular, last) < Duration::from_millis(1_000));
         let mut rng = seeded([7; 32], 1);
         let (irregular, last) = with_arrivals((0..100).map(|_| rng.random_range(100..=900)));
-        let patient = silence(&irregular, last);
-        assert!(patient > Duration::from_millis(1_500), "{patient:?}");
-        assert!(patient < Duration::from_millis(3_000), "{patient:?}");
+        let timeout = silence(&irregular, last);
+        assert!(timeout > Duration::from_millis(1_500), "{timeout:?}");
+        assert!(timeout < Duration::from_millis(3_000), "{timeout:?}");
     }
 
     #[test]
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn bursts_do_not_shorten_the_timeout() {
-        let (apart, last) = with_arrivals([300; 50]);
+        let (spaced, last) = with_arrivals([300; 50]);
         let mut bursts = Phi::default();
         let mut now = Time(0);
         for _ in 0..51 {
@@ -262,7 +262,7 @@ mod tests {
             now = now + Duration::from_millis(300);
         }
         let of_bursts = silence(&bursts, Time(now.0 - 296_000));
-        let difference = of_bursts.abs_diff(silence(&apart, last));
+        let difference = of_bursts.abs_diff(silence(&spaced, last));
         assert!(difference < Duration::from_millis(50), "{difference:?}");
     }
 

@@ -107,9 +107,9 @@ impl Detector {
         let subject = self.votes.subject(id).map_or(known, |open| open.max(known));
         let me = self.me().id;
         self.votes.cast(now, *id, subject, me);
-        let ripening = self.pending_suspicions.entry(*id).or_insert((subject, now));
-        if ripening.0 < subject {
-            *ripening = (subject, now);
+        let pending = self.pending_suspicions.entry(*id).or_insert((subject, now));
+        if pending.0 < subject {
+            *pending = (subject, now);
         }
         self.findings
             .push_back(Finding::Voted(suspicion(*id, subject, None)));

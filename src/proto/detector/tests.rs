@@ -260,7 +260,7 @@ fn thirty_boards_detect_a_crash_in_the_measured_time() {
 fn single_vote_takes_no_board_down() {
     let mut world = World::new(5);
     world.run(seconds(3));
-    // Nothing of board 1 reaches board 0, neither direct nor through the others.
+    // Board 1's packets to board 0 are dropped, and board 0 alone votes against it.
     let (zero, suspect) = (world.endpoint(0), world.id(1));
     let one = world.endpoint(1);
     world.lost.insert((one, zero));

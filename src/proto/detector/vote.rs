@@ -1,4 +1,5 @@
-//! Failure votes (from Round): a board becomes suspect only when enough boards vote so.
+//! Failure votes, an idea from the Round project: a board becomes suspect only when enough boards
+//! vote against it.
 //!
 //! Any board may vote against another or against itself. In a healthy ring there are no votes and
 //! no state. With [`needed`] votes the suspicion counts for the whole ring. Votes end when a newer

@@ -410,7 +410,10 @@ impl Fingerprint {
     /// Builds this board's message for the current round.
     fn note(&self, want: bool) -> Note {
         let (group, set) = self.group.as_ref().expect("a round has a group");
-        let round = self.round.as_ref().expect("it is in a round");
+        let round = self
+            .round
+            .as_ref()
+            .expect("messages are built only during a round");
         Note {
             set: *set,
             kid: group.kid.0,

@@ -183,8 +183,8 @@ impl Variable {
     /// Returns when the change may be sent, or `None` if there is no change.
     fn due(&self) -> Option<Time> {
         self.changed().then(|| {
-            let told = self.published.as_ref();
-            told.map_or(Time::ZERO, |(_, at)| *at + limit::GENA_EVENT_INTERVAL_MIN)
+            let notified = self.published.as_ref();
+            notified.map_or(Time::ZERO, |(_, at)| *at + limit::GENA_EVENT_INTERVAL_MIN)
         })
     }
 }
@@ -283,9 +283,9 @@ impl Publisher {
         if callbacks.is_empty() {
             return Err(Refused::Stranger);
         }
-        let taken = self.subscriptions.values();
-        let taken = taken.filter(|known| known.source == own).count();
-        if taken >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX {
+        let per_source = self.subscriptions.values();
+        let per_source = per_source.filter(|known| known.source == own).count();
+        if per_source >= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX {
             return Err(Refused::Crowded);
         }
         if self.subscriptions.len() >= limit::GENA_SUBSCRIPTIONS_MAX {
@@ -395,17 +395,20 @@ impl Publisher {
         }
         let mut values = Vec::with_capacity(due.len());
         for variable in due {
-            let value = variable.value.clone().expect("what is due has a value");
+            let value = variable
+                .value
+                .clone()
+                .expect("a variable that is due has a value");
             variable.published = Some((value.clone(), now));
             values.push((variable.name, value));
         }
         let body = Bytes::from(property_set(
             values.iter().map(|(name, value)| (*name, value.as_str())),
         ));
-        let told = self.subscriptions.values_mut().filter(|subscription| {
+        let notified = self.subscriptions.values_mut().filter(|subscription| {
             subscription.topic == topic && subscription.initial_at.is_none()
         });
-        told.for_each(|subscription| subscription.push(body.clone()));
+        notified.for_each(|subscription| subscription.push(body.clone()));
     }
 
     fn queue_initial_events(&mut self, now: Time) {
@@ -475,9 +478,9 @@ impl Publisher {
     /// Panics if a limit is exceeded or a subscription is inconsistent.
     pub fn check_invariants(&self) {
         assert!(self.subscriptions.len() <= limit::GENA_SUBSCRIPTIONS_MAX);
-        let mut taken = BTreeMap::<IpAddr, usize>::new();
+        let mut per_source = BTreeMap::<IpAddr, usize>::new();
         for subscription in self.subscriptions.values() {
-            *taken.entry(subscription.source).or_default() += 1;
+            *per_source.entry(subscription.source).or_default() += 1;
             assert!((1..=limit::GENA_CALLBACKS_MAX).contains(&subscription.callbacks.len()));
             assert!(subscription.queue.len() <= limit::GENA_QUEUE_MAX);
             assert!(subscription.failures < limit::GENA_FAILURES_MAX);
@@ -485,7 +488,7 @@ impl Publisher {
                 assert!(subscription.seq == 0 && subscription.queue.is_empty());
             }
         }
-        let most = taken.values().max().copied().unwrap_or_default();
+        let most = per_source.values().max().copied().unwrap_or_default();
         assert!(most <= limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX);
     }
 }

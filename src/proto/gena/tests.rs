@@ -44,12 +44,12 @@ impl Harness {
         request: Request,
     ) -> Result<Granted, Refused> {
         let from = from.parse().unwrap();
-        let ask = SubscribeRequest {
+        let incoming = SubscribeRequest {
             topic,
             from,
             request,
         };
-        let granted = self.publisher.handle_request(self.now, ask);
+        let granted = self.publisher.handle_request(self.now, incoming);
         self.drain();
         granted
     }
@@ -295,14 +295,14 @@ fn callback_keeps_the_zone_and_unmaps_ipv4() {
             callback: Some(callback),
             ..Fields::default()
         });
-        let ask = SubscribeRequest {
+        let incoming = SubscribeRequest {
             topic: BUCKET,
             from: from.parse().unwrap(),
             request: request.unwrap(),
         };
         let sid = harness
             .publisher
-            .handle_request(harness.now, ask)
+            .handle_request(harness.now, incoming)
             .unwrap()
             .sid;
         harness.sample();
@@ -509,7 +509,8 @@ proptest! {
                     }
                 }
             }
-            prop_assert_eq!(harness.publisher.poll_timeout().is_none(), harness.publisher.is_idle());
+            let publisher = &harness.publisher;
+            prop_assert_eq!(publisher.poll_timeout().is_none(), publisher.is_idle());
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The authority that a board loses when it leaves the control of whoever administered it.
 //!
-//! Anybody on the LAN can claim a fresh card, and a stolen board can administer a board that was
-//! offline when the theft was reported. Nothing that they granted may enter the owner's ring. So
-//! the owner's password, sessions, invitations and join codes become void when a board
+//! Anybody on the LAN can claim a board with a fresh SD card, and a stolen board can administer a
+//! board that was offline when the theft was reported. Nothing that they granted may enter the
+//! owner's ring. The owner's password, sessions, invitations and join codes therefore become void
+//! when a board
 //!
 //! - takes the key of another ring, from a board of that ring or from a board it had paired with,
 //! - starts with a key file that differs from its stored key, or
@@ -30,20 +31,20 @@ impl Keys {
 
     /// Returns whether an offered key belongs to another ring than this board's.
     ///
-    /// A board that this one had paired with passes such a key on as a member. Its signature shows
-    /// that no member generated it.
+    /// A board that this one had paired with counts as a member, and may pass on such a key. The
+    /// key's signature then shows that no member generated it.
     pub(super) fn is_foreign(
         &self,
         key: &ClusterKey,
         lineage: &Lineage,
-        giver: &OfferSender<'_>,
+        sender: &OfferSender<'_>,
     ) -> bool {
         let is_from_member = || {
             lineage
                 .creator(key)
-                .is_some_and(|id| (giver.is_member)(&id))
+                .is_some_and(|id| (sender.is_member)(&id))
         };
-        giver.how != Admission::Member || !(self.confirmed || is_from_member())
+        sender.how != Admission::Member || !(self.confirmed || is_from_member())
     }
 
     /// Voids what was granted on this board. A private board stays private until its ring sends

@@ -135,8 +135,7 @@ impl StoredKeyring {
 
     /// Parses the output of [`StoredKeyring::to_text`].
     ///
-    /// # Errors
-    /// [`KeyringFileError`], which never quotes the content of a line.
+    /// # Errors [`KeyringFormatError`], which never quotes the content of a line.
     pub fn from_text(text: &str) -> Result<Self, KeyringFormatError> {
         let mut lines = (1..).zip(text.lines());
         if lines.next().map(|(_, line)| line) != Some(MARK) {
@@ -231,7 +230,7 @@ fn read_lineage(lineage: &mut Lineage, rest: &str) -> Option<()> {
 mod tests {
     use super::*;
 
-    fn kept() -> StoredKeyring {
+    fn stored() -> StoredKeyring {
         let [previous, current, next] = [1, 2, 3].map(|n| ClusterKey::new(n, [n as u8; 32]));
         StoredKeyring {
             keyring: Keyring {
@@ -248,7 +247,7 @@ mod tests {
 
     #[test]
     fn keyring_round_trips() {
-        let whole = kept();
+        let whole = stored();
         assert_eq!(
             StoredKeyring::from_text(&whole.to_text()),
             Ok(whole.clone())
@@ -272,15 +271,15 @@ mod tests {
     #[test]
     fn privacy_is_read_back_even_from_a_damaged_file() {
         for (version, is_on) in [(0, true), (1, true), (u64::MAX, false)] {
-            let mut kept = kept();
-            kept.lineage = Some(Lineage::default());
-            kept.privacy = Privacy { version, is_on };
-            let text = kept.to_text();
-            assert_eq!(StoredKeyring::from_text(&text), Ok(kept.clone()));
+            let mut stored = stored();
+            stored.lineage = Some(Lineage::default());
+            stored.privacy = Privacy { version, is_on };
+            let text = stored.to_text();
+            assert_eq!(StoredKeyring::from_text(&text), Ok(stored.clone()));
             assert_eq!(text.lines().nth(2), Some("confirmed lineage"));
             let damaged = text.replace("current", "curr\0nt");
             assert!(StoredKeyring::from_text(&damaged).is_err());
-            assert_eq!(StoredKeyring::privacy_in(&damaged), kept.privacy);
+            assert_eq!(StoredKeyring::privacy_in(&damaged), stored.privacy);
         }
     }
 
@@ -289,14 +288,14 @@ mod tests {
     #[test]
     fn releases_before_lineages_read_the_same_keys() {
         for confirmed in [true, false] {
-            let mut kept = kept();
-            kept.confirmed = confirmed;
-            kept.lineage = Some(Lineage {
+            let mut stored = stored();
+            stored.confirmed = confirmed;
+            stored.lineage = Some(Lineage {
                 past: vec![[8; 32]],
                 known: Some([Id::of(b"a")].into()),
                 ..Lineage::default()
             });
-            let text = kept.to_text();
+            let text = stored.to_text();
             let words = text
                 .lines()
                 .skip(1)
@@ -313,7 +312,7 @@ mod tests {
 
     #[test]
     fn truncated_or_damaged_keyring_is_refused() {
-        let text = kept().to_text();
+        let text = stored().to_text();
         let two: Vec<&str> = text.lines().take(2).collect();
         assert_eq!(
             StoredKeyring::from_text(&two.join("\n")),

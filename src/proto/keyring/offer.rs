@@ -76,7 +76,7 @@ impl Keys {
         };
         // Releases without lineages ignore the bytes after the offer.
         let theirs = (&offer, self.lineage.for_offer(key));
-        Zeroizing::new(postcard::to_allocvec(&theirs).expect("an offer's lengths are known"))
+        Zeroizing::new(postcard::to_allocvec(&theirs).expect("postcard can encode every offer"))
     }
 
     /// Handles another board's offer. Returns `None` if it is malformed.

@@ -128,8 +128,8 @@ fn unreadable_key_admits_nobody_and_is_never_persisted() {
         withheld: true,
         ..Origin::default()
     };
-    let drawn = [[3; 32], [4; 32]];
-    let mut keys = Keys::new(origin(None), Time::ZERO, drawn);
+    let random = [[3; 32], [4; 32]];
+    let mut keys = Keys::new(origin(None), Time::ZERO, random);
     assert!(keys.is_confirmed() && !keys.is_open());
     assert_eq!(
         keys.pairing_state(Time::ZERO, true),
@@ -141,7 +141,7 @@ fn unreadable_key_admits_nobody_and_is_never_persisted() {
     assert!(!keys.needs_persist() && keys.poll_persist().is_none());
     // A key from a key file is not persisted either while the other is unreadable.
     let given = ClusterKey::new(7, [9; 32]);
-    let mut keys = Keys::new(origin(Some(given.clone())), Time::ZERO, drawn);
+    let mut keys = Keys::new(origin(Some(given.clone())), Time::ZERO, random);
     assert_eq!(keys.keyring().current, given);
     assert!(keys.poll_persist().is_none());
 }
@@ -208,7 +208,7 @@ fn key_that_the_ring_never_adopted_expires_early() {
     let mut left = pairing(1);
     ring.confirm();
     left.confirm();
-    // It leaves in the middle of a rotation, which it ends alone.
+    // One board leaves in the middle of a rotation, and completes the rotation alone.
     left.begin([2; 32], None);
     left.advance(Time::ZERO);
     let offer = ring.offer(true, false);

@@ -122,8 +122,8 @@ impl Owner {
         })
     }
 
-    /// Checks whether this code may set this password. Without a code, checks whether the board can
-    /// be claimed by the first comer.
+    /// Checks whether this code may set this password. Without a code, checks whether anybody may
+    /// claim the board, which holds while it is unclaimed and has a code on its SD card.
     ///
     /// # Errors
     /// [`Refused::Length`], [`Refused::WrongCode`].

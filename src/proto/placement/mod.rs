@@ -304,7 +304,7 @@ impl View {
 
     /// Returns whether the old boards in `answered` form a read quorum for every range.
     pub fn is_covered_by(&self, answered: &BTreeSet<Id>) -> bool {
-        let absent = self
+        let unanswered = self
             .old
             .boards()
             .iter()
@@ -312,7 +312,7 @@ impl View {
             .count();
         let quorum = |n: usize| n / 2 + 1;
         let n = self.copies.min(self.old.boards().len());
-        if absent <= n - quorum(n) {
+        if unanswered <= n - quorum(n) {
             return true;
         }
         self.old.points.iter().all(|(point, _)| {

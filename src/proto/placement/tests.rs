@@ -157,8 +157,8 @@ fn diskless_boards_are_left_out_of_both_sets() {
     for key in 0..200u32 {
         let point = Id::of(&key.to_be_bytes());
         let sets = view.copy_sets(&point);
-        let kept = view.substitutes(&point, &sets);
-        assert!(!sets.all().contains(&diskless) && !kept.contains(&diskless));
+        let substitutes = view.substitutes(&point, &sets);
+        assert!(!sets.all().contains(&diskless) && !substitutes.contains(&diskless));
     }
     let mut alone = state;
     alone.entries.truncate(1);
@@ -168,9 +168,9 @@ fn diskless_boards_are_left_out_of_both_sets() {
 #[test]
 fn walk_visits_every_board_once() {
     let circle = Circle::new(boards(7), 16);
-    let met: Vec<Id> = circle.walk(&Id::of(b"key")).collect();
-    assert_eq!(met.len(), 7);
-    assert_eq!(met.iter().collect::<BTreeSet<_>>().len(), 7);
+    let visited: Vec<Id> = circle.walk(&Id::of(b"key")).collect();
+    assert_eq!(visited.len(), 7);
+    assert_eq!(visited.iter().collect::<BTreeSet<_>>().len(), 7);
 }
 
 #[test]

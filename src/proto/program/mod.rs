@@ -31,7 +31,7 @@ pub use compatibility::{is_plain_rule, new_feature};
 const LAYOUT: u8 = 1;
 /// The factor by which merged rings may exceed the limits of one.
 const MERGE_FACTOR: usize = 2;
-/// Bytes of a message with definitions: two of the longest fit.
+/// The size limit in bytes of one message with definitions. Two of the longest definitions fit.
 const PAGE_BYTES_MAX: usize = 2 * limit::DEFINITION_BYTES_MAX + 4 * 1_024;
 
 /// The content of a slot: its version, and the definition's bytes unless it was removed.
@@ -204,7 +204,7 @@ impl Definitions {
         }
         let hash = hash.finalize();
         let (half, _) = hash.as_slice().split_at(16);
-        half.try_into().expect("it was split there")
+        half.try_into().expect("the slice has 16 bytes")
     }
 
     /// Returns all slots with their versions.
@@ -249,7 +249,7 @@ impl Definitions {
         let entries = self.entries.clone().into_iter();
         let entries: Vec<Entry> = entries.map(entry_of).collect();
         let bytes = postcard::to_allocvec(&(LAYOUT, entries));
-        bytes.expect("definitions have a layout").into()
+        bytes.expect("postcard can encode every entry").into()
     }
 
     /// Decodes the result of [`Definitions::to_bytes`].
@@ -356,7 +356,7 @@ fn decode_slot(wire_slot: &WireSlot) -> Option<Slot> {
 }
 
 fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
-    let mut body = postcard::to_allocvec(definition).expect("a definition has a layout");
+    let mut body = postcard::to_allocvec(definition).expect("postcard can encode every definition");
     if new_feature(definition).is_some() {
         body.push(compatibility::MARK);
     }

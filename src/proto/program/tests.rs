@@ -84,12 +84,12 @@ fn removing_an_unknown_name_leaves_no_tombstone() {
 fn limits_hold_and_leave_room_to_remove() {
     let mut local = Definitions::default();
     let name = |round: u64, number: usize| format!("n{round}-{number}");
-    // Each round leaves as many tombstones.
+    // Each round removes the definitions of the previous one, which leaves their tombstones.
     for round in 0..4 {
-        let gone = (0..limit::DEFINITIONS_MAX).filter(|_| round > 0);
-        let gone = gone.map(|number| (slot(&name(round - 1, number)), None));
-        let come = (0..limit::DEFINITIONS_MAX).map(|number| set(&name(round, number), "1"));
-        let changes: Vec<_> = gone.chain(come).collect();
+        let removed = (0..limit::DEFINITIONS_MAX).filter(|_| round > 0);
+        let removed = removed.map(|number| (slot(&name(round - 1, number)), None));
+        let added = (0..limit::DEFINITIONS_MAX).map(|number| set(&name(round, number), "1"));
+        let changes: Vec<_> = removed.chain(added).collect();
         local.define(&changes, version(round)).unwrap();
         let refused = local.define(&[set("more", "1")], version(round));
         assert!(matches!(refused, Err(CallError::Invalid(text)) if text.contains("remove some")));

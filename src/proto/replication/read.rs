@@ -375,12 +375,12 @@ mod tests {
     #[test]
     fn quorum_read_queries_two_and_returns_the_newest() {
         let mut it = read(&[4], &[]);
-        let asked = it.start(&id(3), |_| false);
-        assert_eq!(asked.len(), 2);
-        assert!(asked.contains(&id(3)));
-        it.answered(&asked[0], record(1, Some("1")));
+        let queried = it.start(&id(3), |_| false);
+        assert_eq!(queried.len(), 2);
+        assert!(queried.contains(&id(3)));
+        it.answered(&queried[0], record(1, Some("1")));
         assert_eq!(it.verdict(), Verdict::Waiting);
-        it.answered(&asked[1], record(2, Some("2")));
+        it.answered(&queried[1], record(2, Some("2")));
         let Verdict::Found {
             record: found,
             coverage,
@@ -390,7 +390,7 @@ mod tests {
         };
         assert_eq!(found, record(2, Some("2")).unwrap());
         assert!(!coverage.degraded);
-        assert_eq!(it.stale(), vec![asked[0]]);
+        assert_eq!(it.stale(), vec![queried[0]]);
     }
 
     #[test]
@@ -438,18 +438,21 @@ mod tests {
     #[test]
     fn newer_tombstone_wins_over_an_older_value() {
         let mut it = read(&[], &[]);
-        let asked = it.start(&id(1), |_| false);
-        it.answered(&asked[0], record(1, Some("1")));
-        it.answered(&asked[1], record(2, None));
+        let queried = it.start(&id(1), |_| false);
+        it.answered(&queried[0], record(1, Some("1")));
+        it.answered(&queried[1], record(2, None));
         assert_eq!(it.verdict(), Verdict::NotFound);
     }
 
     #[test]
     fn lagging_replicas_count_only_if_all_reply() {
         let mut it = read(&[], &[]);
-        let asked = it.start(&id(1), |_| false);
-        assert_eq!(it.answered_behind(&asked[0], record(1, Some("1"))).len(), 1);
-        it.answered_behind(&asked[1], record(1, Some("1")));
+        let queried = it.start(&id(1), |_| false);
+        assert_eq!(
+            it.answered_behind(&queried[0], record(1, Some("1"))).len(),
+            1
+        );
+        it.answered_behind(&queried[1], record(1, Some("1")));
         assert_eq!(it.verdict(), Verdict::Waiting);
         let mut partial = it.clone();
         partial.give_up_waiting();
@@ -461,10 +464,10 @@ mod tests {
     #[test]
     fn failed_replica_widens_the_read() {
         let mut it = read(&[4], &[]);
-        let asked = it.start(&id(1), |_| false);
-        let more = it.failed(&asked[1]);
+        let queried = it.start(&id(1), |_| false);
+        let more = it.failed(&queried[1]);
         assert!(!more.is_empty());
-        it.answered(&asked[0], record(1, Some("1")));
+        it.answered(&queried[0], record(1, Some("1")));
         assert_eq!(it.verdict(), Verdict::Waiting);
         for board in more {
             it.answered(&board, record(1, Some("1")));

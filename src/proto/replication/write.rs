@@ -204,9 +204,9 @@ impl Write {
                 .values()
                 .any(|s| matches!(s, State::Failed | State::Late)),
         };
-        let enough = |absent: &BTreeSet<Id>| {
+        let enough = |down: &BTreeSet<Id>| {
             self.sets.iter().all(|set| {
-                let hints = hinted.min(set.iter().filter(|id| absent.contains(id)).count());
+                let hints = hinted.min(set.iter().filter(|id| down.contains(id)).count());
                 self.suffices(set.len(), stored(set), hints)
             })
         };
@@ -249,9 +249,9 @@ impl Write {
     fn fill_hints(&mut self) -> Vec<WriteTarget> {
         let live = |state: &&State| matches!(state, State::Pending | State::Stored);
         let missing = self.replicas.values().filter(|s| !live(s)).count();
-        let mut kept = self.hints.values().filter(live).count();
+        let mut hint_count = self.hints.values().filter(live).count();
         let mut targets = Vec::new();
-        while kept < missing {
+        while hint_count < missing {
             let Some(to) = self.substitutes.pop_front() else {
                 break;
             };
@@ -261,7 +261,7 @@ impl Write {
                 hint: true,
                 patient: false,
             });
-            kept += 1;
+            hint_count += 1;
         }
         targets
     }
@@ -473,18 +473,18 @@ mod tests {
         ) {
             let mut it = write(&[&[0, 1, 2], &[1, 2, 3]], Consistency::Quorum, &[4, 5, 6]);
             let is_alive = |i: &Id| (0..7).any(|v| id(v) == *i && alive[v as usize]);
-            let mut asked: Vec<Id> = it.start(is_alive).iter().map(|a| a.to).collect();
+            let mut sent_to: Vec<Id> = it.start(is_alive).iter().map(|a| a.to).collect();
             let mut stored: Vec<Id> = Vec::new();
             for (board, ok) in answers {
                 let board = id(board);
-                if !asked.contains(&board) {
+                if !sent_to.contains(&board) {
                     continue;
                 }
                 if ok {
                     it.stored(&board);
                     stored.push(board);
                 } else {
-                    asked.extend(it.failed(&board).iter().map(|a| a.to));
+                    sent_to.extend(it.failed(&board).iter().map(|a| a.to));
                 }
                 if let Verdict::Done(_) = it.verdict() {
                     stored.sort();

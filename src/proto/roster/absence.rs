@@ -31,15 +31,15 @@ struct OfflineBoard {
 /// The offline members as seen by one board, with the votes to remove them.
 #[derive(Debug, Default)]
 pub struct Absence {
-    missing: Table<Id, OfflineBoard>,
+    offline: Table<Id, OfflineBoard>,
 }
 
 impl Absence {
     /// Sets the complete set of offline members.
     pub fn update(&mut self, now: Time, absent: &BTreeSet<Id>) {
-        self.missing.retain(|id, _| absent.contains(id));
+        self.offline.retain(|id, _| absent.contains(id));
         for id in absent {
-            self.missing.entry(*id).or_insert_with(|| OfflineBoard {
+            self.offline.entry(*id).or_insert_with(|| OfflineBoard {
                 since: now,
                 generation: 0,
                 votes: Table::new(),
@@ -50,49 +50,49 @@ impl Absence {
     /// Records a vote to remove a board in this generation. Ignores the vote if the board is not
     /// offline here or the generation is outdated.
     pub fn vote(&mut self, now: Time, absent: &Id, generation: u32, voter: Id) {
-        let Some(missing) = self.missing.get_mut(absent) else {
+        let Some(offline) = self.offline.get_mut(absent) else {
             return;
         };
-        if missing.generation < generation {
-            missing.generation = generation;
-            missing.votes.clear();
+        if offline.generation < generation {
+            offline.generation = generation;
+            offline.votes.clear();
         }
-        if missing.generation == generation {
-            missing.votes.insert(voter, now);
+        if offline.generation == generation {
+            offline.votes.insert(voter, now);
         }
     }
 
     /// Returns the boards that have been offline for at least the grace time.
     pub fn overdue(&self, now: Time, grace: Duration) -> Vec<Id> {
-        let is_over = |(_, missing): &(&Id, &OfflineBoard)| now.since(missing.since) >= grace;
-        let overdue = self.missing.iter().filter(is_over);
+        let is_over = |(_, offline): &(&Id, &OfflineBoard)| now.since(offline.since) >= grace;
+        let overdue = self.offline.iter().filter(is_over);
         overdue.map(|(id, _)| *id).collect()
     }
 
     /// Returns the number of valid votes: those for this generation, from `members`, and not
     /// expired.
     pub fn votes(&self, now: Time, id: &Id, generation: u32, members: &[Id]) -> usize {
-        let Some(missing) = self.missing.get(id).filter(|m| m.generation == generation) else {
+        let Some(offline) = self.offline.get(id).filter(|m| m.generation == generation) else {
             return 0;
         };
         let fresh = |(voter, at): &(&Id, &Time)| {
             now.since(**at) < limit::REMOVAL_VOTE_TIME_MAX && members.contains(voter)
         };
-        missing.votes.iter().filter(fresh).count()
+        offline.votes.iter().filter(fresh).count()
     }
 
     /// Returns how long a board has been offline.
     pub fn absent_for(&self, now: Time, id: &Id) -> Option<Duration> {
-        self.missing.get(id).map(|missing| now.since(missing.since))
+        self.offline.get(id).map(|offline| now.since(offline.since))
     }
 
     /// Returns the next time at which a grace time ends or votes must be repeated.
     pub fn next(&self, now: Time, grace: Duration) -> Option<Time> {
-        let next = |missing: &OfflineBoard| match missing.since + grace {
+        let next = |offline: &OfflineBoard| match offline.since + grace {
             at if at > now => at,
             _ => now + limit::REMOVAL_VOTE_INTERVAL,
         };
-        self.missing.values().map(next).min()
+        self.offline.values().map(next).min()
     }
 }
 

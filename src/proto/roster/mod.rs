@@ -314,11 +314,11 @@ impl Roster {
 
     /// Sets an entry if it ranks higher than the current one. Returns whether the roster changed.
     pub fn set(&mut self, entry: Entry) -> bool {
-        let moved = self.merge_entry(entry);
-        if moved {
+        let changed = self.merge_entry(entry);
+        if changed {
             self.update_digests();
         }
-        moved
+        changed
     }
 
     fn merge_entry(&mut self, entry: Entry) -> bool {

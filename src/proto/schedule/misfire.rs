@@ -11,7 +11,7 @@ use roundel_base::time::Now;
 impl Scheduler {
     /// Returns the next misfire for the run history.
     pub fn poll_misfire(&mut self) -> Option<Misfire> {
-        self.incidents.pop_front()
+        self.misfires.pop_front()
     }
 
     /// Counts a skipped firing. `reason` is `None` if the history already has it.
@@ -25,9 +25,9 @@ impl Scheduler {
     }
 
     pub(super) fn report(&mut self, name: &str, reason: MisfireReason) {
-        if self.incidents.len() < limit::SCRIPT_RUNS_KEPT_MAX {
+        if self.misfires.len() < limit::SCRIPT_RUNS_KEPT_MAX {
             let name = name.to_owned();
-            self.incidents.push_back(Misfire {
+            self.misfires.push_back(Misfire {
                 name,
                 mishap: reason,
             });
@@ -37,20 +37,20 @@ impl Scheduler {
     /// Reports runs during a partition. A board that returns without a restart was partitioned, and
     /// ran the due firings on its side too.
     pub(super) fn report_partitions(&mut self, now: Now, before: &BTreeMap<Id, u64>) {
-        for (id, start) in before {
+        for (id, boot) in before {
             let is_offline = *id != self.me && !self.boards.contains_key(id);
             if is_offline && self.offline.len() < limit::ROSTER_MAX {
-                self.offline.push((*id, *start, now.time));
+                self.offline.push((*id, *boot, now.time));
             }
         }
-        for (id, start, since) in std::mem::take(&mut self.offline) {
-            let Some(present) = self.boards.get(&id) else {
-                self.offline.push((id, start, since));
+        for (id, boot, since) in std::mem::take(&mut self.offline) {
+            let Some(current_boot) = self.boards.get(&id) else {
+                self.offline.push((id, boot, since));
                 continue;
             };
             let ran = self.rules.iter().filter(|(_, it)| {
                 let is_shared = it.schedule.on == On::One && it.schedule.split == Split::Both;
-                *present == start && is_shared && it.last_started >= Some(since)
+                *current_boot == boot && is_shared && it.last_started >= Some(since)
             });
             let names: Vec<String> = ran.map(|(name, _)| name.clone()).collect();
             for name in names {

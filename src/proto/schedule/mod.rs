@@ -177,7 +177,7 @@ pub struct Scheduler {
     last_number: u64,
     out: VecDeque<Output>,
     due: VecDeque<Firing>,
-    incidents: VecDeque<Misfire>,
+    misfires: VecDeque<Misfire>,
 }
 
 /// Inputs and outputs.
@@ -209,7 +209,7 @@ impl Scheduler {
             last_number: 0,
             out: VecDeque::new(),
             due: VecDeque::new(),
-            incidents: VecDeque::new(),
+            misfires: VecDeque::new(),
         }
     }
 
@@ -265,7 +265,7 @@ impl Scheduler {
         self.has_majority = has_majority;
         let gone = before
             .iter()
-            .filter(|(id, start)| self.boards.get(id) != Some(start));
+            .filter(|(id, boot)| self.boards.get(id) != Some(boot));
         let gone: Vec<Id> = gone.map(|(id, _)| *id).collect();
         if !gone.is_empty() {
             self.last_loss = Some(now.time);
@@ -329,8 +329,8 @@ impl Scheduler {
                 self.on_take(now, from, run, without, ring)
             }
             wire::ScheduleMessage::Counts(counts) => {
-                for count in counts {
-                    self.on_progress(now, count, ring);
+                for progress in counts {
+                    self.on_progress(now, progress, ring);
                 }
             }
         }
@@ -466,8 +466,8 @@ impl Scheduler {
         self.last_number
     }
 
-    /// The other boards that are online and have protocol 5.
-    fn current_others(&self) -> Vec<Id> {
+    /// Returns the other boards that are online and have protocol 5.
+    fn up_to_date_peers(&self) -> Vec<Id> {
         let is_current = |id: &Id| *id != self.me && !self.outdated.contains(id);
         self.boards.keys().copied().filter(is_current).collect()
     }

@@ -18,11 +18,11 @@ impl Scheduler {
     /// Whether a board can run this kind of schedule. Without protocol 5 it cannot read the newer
     /// kinds.
     pub(super) fn can_run(&self, id: &Id, when: &When) -> bool {
-        let is_released = matches!(
+        let is_basic_kind = matches!(
             when,
             When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
         );
-        is_released || !self.outdated.contains(id)
+        is_basic_kind || !self.outdated.contains(id)
     }
 
     /// Returns the boards that may execute a run, the responsible one first. `notified` lists the
@@ -81,7 +81,7 @@ impl Scheduler {
 
     /// Recomputes the orders after boards came or went. Boards that moved up into the first three
     /// are sent the timers' progress by the first board that already had it.
-    pub(super) fn update_order(&mut self, now: Now, gone: &[Id]) {
+    pub(super) fn update_order(&mut self, now: Now, lost: &[Id]) {
         let names: Vec<String> = self.rules.keys().cloned().collect();
         let mut notified: Vec<(Id, wire::TimerProgress)> = Vec::new();
         for name in names {
@@ -94,21 +94,24 @@ impl Scheduler {
                 continue;
             }
             let informed = before.into_iter().take(NOTIFIED_MAX);
-            let informed: Vec<Id> = informed.filter(|id| !gone.contains(id)).collect();
+            let informed: Vec<Id> = informed.filter(|id| !lost.contains(id)).collect();
             if informed.first().is_some_and(|id| *id != self.me) {
                 continue;
             }
             let new = rule.order.iter().take(NOTIFIED_MAX);
             let new = new.filter(|id| **id != self.me && !informed.contains(id));
-            let Some(count) = rule.countdown.progress(now, &name, rule.version) else {
+            let Some(progress) = rule.countdown.progress(now, &name, rule.version) else {
                 continue;
             };
-            notified.extend(new.map(|id| (*id, count.clone())));
+            notified.extend(new.map(|id| (*id, progress.clone())));
         }
         notified.sort_by_key(|(id, _)| *id);
         for counts in notified.chunk_by(|(one, _), (other, _)| one == other) {
             let to = counts[0].0;
-            let counts = counts.iter().map(|(_, count)| count.clone()).collect();
+            let counts = counts
+                .iter()
+                .map(|(_, progress)| progress.clone())
+                .collect();
             self.send(to, wire::ScheduleMessage::Counts(counts));
         }
     }

@@ -48,7 +48,7 @@ impl Scheduler {
         });
         let stored: Vec<StoredTimer> = stored.collect();
         let bytes = postcard::to_allocvec(&(LAYOUT, stored));
-        let mut bytes = bytes.expect("names and numbers have a layout");
+        let mut bytes = bytes.expect("postcard can encode every stored timer");
         bytes.extend(self.delays.bytes());
         bytes.into()
     }

@@ -134,11 +134,13 @@ impl Rule {
         countdown.restore(now, ms, settled);
         let next = countdown.next.ok_or(None)?;
         if next > now.time {
-            let look = countdown
+            let clock_check = countdown
                 .restored
                 .is_some()
                 .then(|| now.time + CLOCK_CHECK_INTERVAL);
-            return Err(Some(look.map_or(next, |look| look.min(next))));
+            return Err(Some(
+                clock_check.map_or(next, |clock_check| clock_check.min(next)),
+            ));
         }
         if now.time.since(next) > BEHIND_TIME {
             countdown.next = Some(now.time + Duration::from_millis(ms));
@@ -156,23 +158,25 @@ impl Rule {
         time: TimeOfDay<'_>,
         settled: Time,
     ) -> Result<DueTimer, Option<Time>> {
-        let today = now.wall.0 / MINUTE_MS;
+        let current_minute = now.wall.0 / MINUTE_MS;
         if !is_clock_set(now) {
             return Err(Some(now.time + CLOCK_CHECK_INTERVAL));
         }
         let countdown = &mut self.countdown;
-        if countdown.number == 0 || countdown.number > today + DAY_MINUTES {
+        if countdown.number == 0 || countdown.number > current_minute + DAY_MINUTES {
             // The clock was not set before, or was wrong.
-            countdown.number = today;
+            countdown.number = current_minute;
         }
-        let after = countdown.number.max(today.saturating_sub(8 * DAY_MINUTES));
+        let after = countdown
+            .number
+            .max(current_minute.saturating_sub(8 * DAY_MINUTES));
         let mut due = zone::next_firing(time, after).ok_or(None)?;
-        if due > today {
+        if due > current_minute {
             let left = Duration::from_millis(due * MINUTE_MS - now.wall.0);
             return Err(Some(now.time + left.min(CLOCK_CHECK_INTERVAL)));
         }
         // Of several missed firings, only the last one runs.
-        while let Some(later) = zone::next_firing(time, due).filter(|it| *it <= today) {
+        while let Some(later) = zone::next_firing(time, due).filter(|it| *it <= current_minute) {
             due = later;
         }
         let late = Duration::from_millis(now.wall.0 - due * MINUTE_MS);
@@ -263,10 +267,11 @@ impl Scheduler {
             self.out.push_back(expire);
             return self.set_timer_wake(name, None);
         }
-        let found = self.started + DISCOVERY_TIME;
-        if self.is_discovering && now.time < found {
-            // Firing now would not notify the boards that fire in this one's place.
-            return self.set_timer_wake(name, Some(found));
+        let discovered_at = self.started + DISCOVERY_TIME;
+        if self.is_discovering && now.time < discovered_at {
+            // Wait for discovery. Otherwise the boards that fire in this one's place would not be
+            // notified.
+            return self.set_timer_wake(name, Some(discovered_at));
         }
         match rule.check_due(now, settled) {
             Err(at) => self.set_timer_wake(name, at),

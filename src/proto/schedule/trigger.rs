@@ -150,7 +150,7 @@ impl Scheduler {
             }
             let number = self.next_number();
             let shared = board.filter(|_| event.starts_with(SHARED_EVENTS) && on == On::One);
-            let of = match shared {
+            let run_kind = match shared {
                 Some(board) => RunKind::Event {
                     event: event.to_owned(),
                     board,
@@ -167,7 +167,10 @@ impl Scheduler {
                 excluded: shared.into_iter().collect(),
                 ..RunRequest::new(cause, hops, now.time)
             };
-            let run_key = RunKey { name, kind: of };
+            let run_key = RunKey {
+                name,
+                kind: run_kind,
+            };
             let mut order = self.order(&run_key, &[], false, ring);
             order.retain(|id| !request.excluded.contains(id));
             // A board that has just started sees all others come online, although they were there

@@ -273,7 +273,9 @@ impl Advertiser {
         rng: &mut Rng,
         out: &mut VecDeque<Transmit>,
     ) {
-        let link = links.get(&key).expect("a link that goes takes its tasks");
+        let link = links
+            .get(&key)
+            .expect("tasks are dropped when their link goes down");
         for (nt, usn) in &self.profile.items {
             let message = Alive {
                 host: without_zone(key.destination()),
@@ -306,7 +308,9 @@ impl Advertiser {
         links: &Links,
         out: &mut VecDeque<Transmit>,
     ) {
-        let link = links.get(&key).expect("a link that goes takes its tasks");
+        let link = links
+            .get(&key)
+            .expect("tasks are dropped when their link goes down");
         for (st, usn) in items {
             let message = Answer {
                 max_age: limit::SSDP_MAX_AGE_SECONDS,

@@ -139,12 +139,11 @@ impl Once {
         let Ok(message) = Message::read(frame) else {
             return Vec::new();
         };
-        let Some(guest) = self.peers.get_mut(from) else {
+        let Some(sender) = self.peers.get_mut(from) else {
             return Vec::new();
         };
-        // Bridges and servers send these unprompted, so they do not count as requests to this
-        // server.
-        guest.skip_challenge |= !matches!(
+        // Bridges and servers send these two unprompted, so they do not count as requests.
+        sender.skip_challenge |= !matches!(
             message,
             Message::GetPeers { .. } | Message::Challenge { .. }
         );
@@ -159,19 +158,21 @@ impl Once {
                 secret: self.name.clone(),
             }),
             Message::GetEndpoints { token } if self.roles.server => {
-                let hosts = self.other_hosts(from);
-                answer(Message::ListEndpoints { token, hosts })
+                answer(Message::ListEndpoints {
+                    token,
+                    hosts: self.other_hosts(from),
+                })
             }
-            Message::Challenge { .. } if guest.is_server => answer(Message::Authenticate {
+            Message::Challenge { .. } if sender.is_server => answer(Message::Authenticate {
                 mechanism: MECHANISM.to_owned(),
                 data: String::new(),
             }),
-            Message::Ok { token, secret } if guest.is_server => {
+            Message::Ok { token, secret } if sender.is_server => {
                 self.secret = secret;
-                guest.token = Some(token.clone());
+                sender.token = Some(token.clone());
                 answer(Message::GetEndpoints { token })
             }
-            Message::ListEndpoints { hosts, .. } if guest.is_server => {
+            Message::ListEndpoints { hosts, .. } if sender.is_server => {
                 hosts.into_iter().map(Action::Invite).collect()
             }
             Message::GetPeers { secret } if self.roles.bridge => answer(Message::ListPeers {
@@ -193,12 +194,17 @@ impl Once {
                 to,
                 content,
                 ..
-            } if self.roles.bridge => match is_shout {
-                true if self.groups.contains(&to) => vec![Action::Shout(to, content.into())],
-                true => Vec::new(),
-                false => vec![Action::Whisper(to, content.into())],
-            },
+            } if self.roles.bridge => self.deliver_remote(is_shout, to, content.into()),
             _ => Vec::new(),
+        }
+    }
+
+    /// Delivers a shout or a whisper that another bridge has forwarded.
+    fn deliver_remote(&self, is_shout: bool, to: String, content: Bytes) -> Vec<Action> {
+        match is_shout {
+            true if self.groups.contains(&to) => vec![Action::Shout(to, content)],
+            true => Vec::new(),
+            false => vec![Action::Whisper(to, content)],
         }
     }
 

@@ -87,11 +87,11 @@ impl Devices {
 }
 
 impl DeviceClient for Devices {
-    fn speak(&self, device: Arc<Device>, order: DeviceCall) -> BoxFuture<'static, Outcome> {
+    fn speak(&self, device: Arc<Device>, call: DeviceCall) -> BoxFuture<'static, Outcome> {
         let shared = self.0.clone();
         Box::pin(async move {
             let timed_out = || DeviceError::Unanswered("it did not answer within 5 seconds".into());
-            let done = timeout(TIME_MAX, shared.find_and_send(&device, &order)).await;
+            let done = timeout(TIME_MAX, shared.find_and_send(&device, &call)).await;
             let result = done.unwrap_or_else(|_| Err(timed_out())).map_err(|error| {
                 let code = match error {
                     DeviceError::Refused(_) | DeviceError::Undescribed(_) => Code::InvalidParams,
@@ -124,7 +124,7 @@ impl Shared {
     async fn find_and_send(
         self: &Arc<Self>,
         device: &Device,
-        order: &DeviceCall,
+        call: &DeviceCall,
     ) -> Result<serde_json::Value, DeviceError> {
         let client = |connect_time_max| Client {
             shared: self,
@@ -133,11 +133,11 @@ impl Shared {
         };
         let Some(usn) = &device.usn else {
             let url = device.listed_url().map_err(DeviceError::Refused)?;
-            return send(&client(TIME_MAX), &url, order).await;
+            return send(&client(TIME_MAX), &url, call).await;
         };
         let key = (usn.clone(), device.address);
         if let Some(url) = self.locations.get(&key) {
-            match send(&client(CACHED_CONNECT_TIME_MAX), &url, order).await {
+            match send(&client(CACHED_CONNECT_TIME_MAX), &url, call).await {
                 Err(DeviceError::Unreachable(_) | DeviceError::Undescribed(_)) => {}
                 done => return done,
             }
@@ -151,16 +151,16 @@ impl Shared {
         });
         let found = search.await.unwrap_or_else(|error| Err(error.to_string()));
         let url = found.map_err(DeviceError::Unreachable)?;
-        send(&client(TIME_MAX), &url, order).await
+        send(&client(TIME_MAX), &url, call).await
     }
 }
 
 async fn send(
     client: &Client<'_>,
     url: &Url,
-    order: &DeviceCall,
+    call: &DeviceCall,
 ) -> Result<serde_json::Value, DeviceError> {
-    match order {
+    match call {
         DeviceCall::Request(exchange) => {
             let request = exchange.request(client.device);
             let request = request.map_err(DeviceError::Refused)?;

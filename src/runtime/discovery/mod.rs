@@ -145,7 +145,11 @@ pub fn start(
         profile: settings.advertise.then_some(profile),
         boot_id: BootId::new(settings.bootid),
         listens: settings.listen,
-        friendly_name: settings.name.as_str().parse().expect("a name is plain"),
+        friendly_name: settings
+            .name
+            .as_str()
+            .parse()
+            .expect("a name has no control characters"),
         user_agent: software().parse().expect(text),
     };
     let shared = Arc::new(Mutex::new(Shared {

@@ -256,10 +256,13 @@ impl Worker {
 
     /// Allocates the next BOOTID off the event loop, because that waits for the disk.
     async fn allocate_boot_id(&mut self) -> BootId {
-        let mut draw = self.next_bootid.take().expect("it is put back below");
-        let drawn = tokio::task::spawn_blocking(move || (draw(), draw)).await;
-        let (next, draw) = drawn.expect("drawing a BOOTID does not panic");
-        self.next_bootid = Some(draw);
+        let mut allocate = self
+            .next_bootid
+            .take()
+            .expect("every allocation puts the closure back");
+        let allocated = tokio::task::spawn_blocking(move || (allocate(), allocate)).await;
+        let (next, allocate) = allocated.expect("allocating a BOOTID does not panic");
+        self.next_bootid = Some(allocate);
         BootId::new(next)
     }
 
@@ -412,11 +415,11 @@ impl Worker {
         let sender = self.primary.sender.clone();
         self.primary.running = Some(tokio::spawn(async move {
             let target = Target::urn(RING_NODE);
-            let mut take = |found| {
+            let mut on_found = |found| {
                 // If the channel is full, there are enough other responses.
                 let _ = sender.try_send(found);
             };
-            search::search_primary(&target, PRIMARY_SEARCH_TIME, &mut take).await;
+            search::search_primary(&target, PRIMARY_SEARCH_TIME, &mut on_found).await;
         }));
     }
 

@@ -40,26 +40,26 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
 /// Returns the store's problems. `storage_members` is the number of boards in the ring that store
 /// data.
 fn store_problems(status: &Status, storage_members: usize) -> Vec<HealthProblem> {
-    let mut troubles = Vec::new();
+    let mut problems = Vec::new();
     if !status.reason.is_empty() {
-        troubles.push(HealthProblem::Store {
+        problems.push(HealthProblem::Store {
             state: status.state.as_str(),
             reason: status.reason.clone(),
         });
     }
     if status.free_bytes < status.put_bytes_min {
-        troubles.push(HealthProblem::MediumFull {
+        problems.push(HealthProblem::MediumFull {
             free_bytes: status.free_bytes,
             needed_bytes: status.put_bytes_min,
         });
     }
     if status.corrupt > 0 {
-        troubles.push(HealthProblem::Corrupt(status.corrupt));
+        problems.push(HealthProblem::Corrupt(status.corrupt));
     }
     if status.damaged {
-        troubles.push(HealthProblem::Damaged {
+        problems.push(HealthProblem::Damaged {
             lost: storage_members == 1,
         });
     }
-    troubles
+    problems
 }

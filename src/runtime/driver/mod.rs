@@ -293,8 +293,8 @@ impl Driver {
                         self.on_datagram(&packet[..received.length], received);
                     }
                 }
-                order = self.commands.recv() => match order {
-                    Some(order) => self.on_command(order),
+                command = self.commands.recv() => match command {
+                    Some(command) => self.on_command(command),
                     None => break,
                 },
                 Some((call, answer)) = self.calls.recv() => self.on_call(call, answer),
@@ -406,9 +406,9 @@ impl Driver {
         }
     }
 
-    fn on_command(&mut self, order: Command) {
+    fn on_command(&mut self, command: Command) {
         let now = self.clock.now();
-        match order {
+        match command {
             Command::Endpoint(endpoint) => self.board.handle_endpoint(now, endpoint),
             // The credential may have been invalidated while the command was queued.
             Command::Owner(credential) if !self.owner.holds(&credential) => {}

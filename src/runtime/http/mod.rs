@@ -54,7 +54,7 @@ const FEED_IS_FULL: &str =
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 static KEEP_ALIVE_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
     let text = format!("timeout={}", limit::KEEP_ALIVE_SECONDS);
-    HeaderValue::try_from(text).expect("a number is a header's value")
+    HeaderValue::try_from(text).expect("ASCII text is a valid header value")
 });
 
 /// Subscribes a web page to the feed, and starts the feed for the first subscriber.

@@ -14,11 +14,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::sync::lock;
 
-/// Connections in the backlog.
-const BACKLOG_MAX: usize = 512;
 /// Maximum number of connections in the backlog.
+const BACKLOG_MAX: usize = 512;
+/// Maximum number of connections from one source: equal to its limit on waiting calls.
 const BACKLOG_PER_SOURCE_MAX: usize = 256;
-/// Maximum for one source: equal to its limit on waiting calls.
+/// A connection is refused if its source has obtained no slot for this long.
 const STALL_TIME_MAX: Duration = Duration::from_secs(2);
 /// A connection stays in the backlog no longer than this.
 const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);

@@ -89,8 +89,8 @@ impl Default for Channels {
         let (sender, requests) = mpsc::channel::<PendingRequest>(QUEUE_MAX);
         let (auditor, audits) = mpsc::channel(AUDITS_WAITING_MAX);
         let refusals = Mutex::new(RateLimiter::new(REFUSALS_BURST, REFUSAL_INTERVAL));
-        let keeper = move |ask| -> LogFuture {
-            let ask = match ask {
+        let handler = move |request| -> LogFuture {
+            let request = match request {
                 LogRequest::Audit(audit) => match submit(audit, &auditor, &refusals) {
                     Ok(()) => return Box::pin(std::future::ready(Ok(Vec::new()))),
                     Err(audit) => LogRequest::Audit(audit),
@@ -101,12 +101,15 @@ impl Default for Channels {
             Box::pin(async move {
                 let stopping = || Failure::new(Code::Unavailable, "the board is stopping");
                 let (reply, response) = oneshot::channel();
-                sender.send((ask, reply)).await.map_err(|_| stopping())?;
+                sender
+                    .send((request, reply))
+                    .await
+                    .map_err(|_| stopping())?;
                 response.await.map_err(|_| stopping())?
             })
         };
         let log = Log {
-            keeper: Some(Arc::new(keeper)),
+            keeper: Some(Arc::new(handler)),
         };
         Channels {
             log,
@@ -188,10 +191,10 @@ pub fn start<B: Backend>(
         listen(PORT_DAEMONS, Kind::Daemon, is_known, &input)?;
     }
     let daemons = settings.daemons.iter().map(|ip| {
-        let (lines, taken) = mpsc::channel(QUEUE_MAX);
+        let (lines, receiver) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(client::feed_daemon(
             SocketAddr::new(*ip, PORT_DAEMONS),
-            taken,
+            receiver,
         ));
         lines
     });
@@ -233,11 +236,11 @@ impl<B: Backend> Task<B> {
             let due = [self.write_at, refresh_at].into_iter().flatten().min();
             tokio::select! {
                 _ = &mut stopped => break,
-                Some((ask, reply)) = channels.requests.recv() => {
+                Some((request, reply)) = channels.requests.recv() => {
                     // A reader sees the audit lines of all calls that were answered before.
                     self.drain_audits(&mut channels.audits);
                     // The caller may have disconnected.
-                    let _ = reply.send(self.handle_request(ask));
+                    let _ = reply.send(self.handle_request(request));
                 }
                 Some(audit) = channels.audits.recv() => self.record_audit(&audit),
                 Some(input) = inputs.recv(), if !self.is_backlogged() => self.handle_input(input),
@@ -281,9 +284,9 @@ impl<B: Backend> Task<B> {
         self.forwarding.len() >= BACKLOG_MAX
     }
 
-    fn handle_request(&mut self, ask: LogRequest) -> Result<Vec<Entry>, Failure> {
+    fn handle_request(&mut self, request: LogRequest) -> Result<Vec<Entry>, Failure> {
         let now = self.now();
-        match ask {
+        match request {
             LogRequest::Log(_) if self.is_backlogged() => {
                 let reason = "too many messages wait for other boards; try again in a moment";
                 return Err(Failure::new(Code::Unavailable, reason));

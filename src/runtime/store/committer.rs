@@ -203,7 +203,7 @@ impl Committer {
         batches: Vec<(StoreId, Batch)>,
     ) -> (Vec<BatchReply>, GroupChange, Option<fjall::Error>) {
         let db = read_lock(&self.shared.db);
-        let db = db.as_ref().expect("a writable store has a medium");
+        let db = db.as_ref().expect("a writable store has a database");
         let mut group = Group::new(db, &self.shared, self.high_water);
         let mut answers = Vec::with_capacity(batches.len());
         for (id, batch) in batches {
@@ -333,10 +333,10 @@ impl Committer {
         if db.has_others() {
             metas.push((META_OTHERS.to_owned(), Bytes::new()));
         }
-        let note = db.meta(format::HIGH_WATER).map_err(damaged)?;
-        let high_water = note.and_then(|bytes| format::decode_u64(&bytes)).map(Stamp);
-        let note = db.meta(format::COUNTS).map_err(damaged)?;
-        let (items, tombstones) = match note.and_then(|bytes| format::decode_counts(&bytes)) {
+        let meta = db.meta(format::HIGH_WATER).map_err(damaged)?;
+        let high_water = meta.and_then(|bytes| format::decode_u64(&bytes)).map(Stamp);
+        let meta = db.meta(format::COUNTS).map_err(damaged)?;
+        let (items, tombstones) = match meta.and_then(|bytes| format::decode_counts(&bytes)) {
             Some(counts) => counts,
             None => db.count(),
         };
@@ -463,7 +463,7 @@ impl Committer {
         let db = read_lock(&self.shared.db);
         let db = db
             .as_ref()
-            .expect("a store that was just opened has a medium");
+            .expect("a store that was just opened has a database");
         let mut batch = db.batch();
         batch.insert(&db.metas, format::PROBE, [1]);
         batch.commit()

@@ -124,8 +124,8 @@ pub enum OpenError {
     },
     /// The format file is not ours.
     #[error(
-        "{} is not a roundel store: its file `format` does not begin with \"{FORMAT_PREFIX}\"; give \
-         another directory with --data. Nothing was changed",
+        "{} is not a roundel store: its file `format` does not begin with \"{FORMAT_PREFIX}\"; \
+         give another directory with --data. Nothing was changed",
         .0.display()
     )]
     Foreign(PathBuf),

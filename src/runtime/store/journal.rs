@@ -206,7 +206,11 @@ fn read_journal(path: &Path) -> io::Result<Scan> {
     let behind = 1..rest.len().saturating_sub(START_BYTES);
     scan.has_valid_tail = behind.into_iter().any(|from| {
         let bytes = &rest[from..];
-        let number = u64::from_le_bytes(*bytes[5..].first_chunk().expect("a start fits"));
+        let number = u64::from_le_bytes(
+            *bytes[5..]
+                .first_chunk()
+                .expect("the range leaves room for a batch header"),
+        );
         bytes[0] == START
             && follows(number, sequence)
             && matches!(read_batch(&mut io::Cursor::new(bytes)), Ok(Batch::Valid(_)))

@@ -179,7 +179,7 @@ impl Store {
                 .name(name.to_owned())
                 .stack_size(THREAD_STACK_BYTES)
                 .spawn(run)
-                .expect("the system gives a thread at start")
+                .expect("a thread can be spawned at start-up")
         };
         Store {
             shared,

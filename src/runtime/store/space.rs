@@ -235,7 +235,10 @@ impl Space {
                 total_bytes,
             });
         }
-        Ok(self.last_sample.as_ref().expect("a look was just taken"))
+        Ok(self
+            .last_sample
+            .as_ref()
+            .expect("a sample was stored above"))
     }
 }
 

@@ -218,8 +218,8 @@ impl Installer for Images {
 
     fn ask(self: Arc<Self>, ask: UpdateRequest) -> ProgressFuture {
         Box::pin(async move {
-            let taken = tokio::task::spawn_blocking(move || self.execute(ask)).await;
-            taken.unwrap_or(Err(Refused::Storage(ErrorKind::Other)))
+            let progress = tokio::task::spawn_blocking(move || self.execute(ask)).await;
+            progress.unwrap_or(Err(Refused::Storage(ErrorKind::Other)))
         })
     }
 }
@@ -249,7 +249,7 @@ impl Upload {
     }
 
     fn finish(self, directory: &Path) -> Result<UploadProgress, Refused> {
-        let taken = self.progress();
+        let progress = self.progress();
         if Id::from_bytes(self.hasher.finalize().into()) != self.update.sha256 {
             return Err(Refused::Damaged);
         }
@@ -258,7 +258,7 @@ impl Upload {
         fs::rename(directory.join(NEW), directory.join(READY)).map_err(storage_error)?;
         let directory = File::open(directory).map_err(storage_error)?;
         directory.sync_all().map_err(storage_error)?;
-        Ok(taken)
+        Ok(progress)
     }
 }
 

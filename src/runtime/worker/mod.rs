@@ -73,7 +73,7 @@ pub struct Workers(Arc<Shared>);
 /// State shared by the runs of all processes.
 #[derive(Debug)]
 struct Shared {
-    program: PathBuf,
+    executable: PathBuf,
     runs: AtomicU64,
     state: Mutex<State>,
 }
@@ -113,9 +113,9 @@ impl Default for Workers {
 
 impl Workers {
     /// Uses another copy of this executable for workers.
-    pub fn of(program: PathBuf) -> Workers {
+    pub fn of(executable: PathBuf) -> Workers {
         Workers(Arc::new(Shared {
-            program,
+            executable,
             runs: AtomicU64::new(1),
             state: Mutex::default(),
         }))
@@ -281,7 +281,7 @@ impl Shared {
             Some(process) => process,
             None => {
                 let zone = self.state().zone.clone();
-                let started = Process::start(&self.program, zone).await;
+                let started = Process::start(&self.executable, zone).await;
                 let started = started.map_err(|error| error.to_string());
                 self.state().start_error = started.as_ref().err().cloned();
                 match started {

@@ -99,10 +99,10 @@ impl Process {
     ///
     /// # Errors
     /// [`StartError`]; nothing is left behind.
-    pub async fn start(program: &Path, zone: Option<Arc<str>>) -> Result<Process, StartError> {
+    pub async fn start(executable: &Path, zone: Option<Arc<str>>) -> Result<Process, StartError> {
         let (orders, stdin) = pipe::pipe()?;
         let (stdout, reports) = pipe::pipe()?;
-        let child = Command::new(program)
+        let child = Command::new(executable)
             .arg0(NAME)
             .env_clear()
             .envs(zone.as_deref().map(|rule| ("TZ", rule)))
@@ -221,7 +221,7 @@ impl Process {
     /// Sends frames.
     ///
     /// # Errors
-    /// [`Broken::Ended`].
+    /// [`ProcessError::Ended`].
     pub async fn send(&mut self, bytes: &[u8]) -> Result<(), ProcessError> {
         let sent = self.orders.write_all(bytes).await;
         sent.map_err(|_| ProcessError::Ended)
@@ -230,7 +230,7 @@ impl Process {
     /// Waits for the next frame. Cancel-safe.
     ///
     /// # Errors
-    /// [`Broken`].
+    /// [`ProcessError`].
     pub async fn receive(&mut self) -> Result<Report, ProcessError> {
         loop {
             if let Some(head) = self.buffer.first_chunk() {

@@ -411,8 +411,8 @@ impl Runs {
         }
         let was_short = run.was_short();
         let _ = run.reply.send(JobResult { result, cpu });
-        // A host may hold its definition's turn to run, and so may the hosts of nested jobs that
-        // never started.
+        // Drop the host now, because it may hold the permit that its definition's next run needs.
+        // The same applies to the hosts of nested jobs that never started.
         drop(run.host);
         if self.runs.is_empty() {
             self.waiting.clear();

@@ -107,8 +107,6 @@ async fn worker_starts_on_demand_and_is_reused() {
     assert_eq!(hours.unwrap(), r#""number""#);
     assert_eq!(idle(&workers), first);
     let process = format!("/proc/{}", first[0]);
-    assert_eq!(fs::read(format!("{process}/environ")).unwrap(), b"");
-    assert_eq!(fs::read_dir(format!("{process}/fd")).unwrap().count(), 2);
     assert_eq!(
         fs::read_to_string(format!("{process}/oom_score_adj")).unwrap(),
         "1000\n"
@@ -136,6 +134,16 @@ async fn worker_starts_on_demand_and_is_reused() {
     timeout(Duration::from_secs(20), gone)
         .await
         .expect("it is ended and reaped");
+}
+
+#[tokio::test]
+#[ignore = "needs root, because a worker is not dumpable: ./tests/run"]
+async fn worker_has_no_environment_and_only_its_two_pipes() {
+    let workers = Workers::default();
+    assert_eq!(run(&workers, text("1 + 1", 20_000)).await.unwrap(), "2");
+    let process = format!("/proc/{}", idle(&workers)[0]);
+    assert_eq!(fs::read(format!("{process}/environ")).unwrap(), b"");
+    assert_eq!(fs::read_dir(format!("{process}/fd")).unwrap().count(), 2);
 }
 
 #[tokio::test]

@@ -111,17 +111,20 @@ impl Default for Channels {
     fn default() -> Self {
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let (heard, inbox) = mpsc::channel(INBOX_MAX);
-        let ask = move |ask| -> ZreFuture {
+        let request = move |request| -> ZreFuture {
             let sender = sender.clone();
             Box::pin(async move {
                 let stopping = || Failure::new(Code::Unavailable, "the board is stopping");
                 let (answer, result) = oneshot::channel();
-                sender.send((ask, answer)).await.map_err(|_| stopping())?;
+                sender
+                    .send((request, answer))
+                    .await
+                    .map_err(|_| stopping())?;
                 result.await.map_err(|_| stopping())?
             })
         };
         Channels {
-            peers: Arc::new(ask),
+            peers: Arc::new(request),
             heard,
             requests,
             inbox,
@@ -198,8 +201,8 @@ pub fn start<B: Backend>(
         }
         None => Uuid([0; 16]),
     };
-    let (link_events, dealt) = mpsc::unbounded_channel();
-    let (answers, answered) = mpsc::unbounded_channel();
+    let (link_events, link_inbox) = mpsc::unbounded_channel();
+    let (answers, reply_inbox) = mpsc::unbounded_channel();
     let task = Task {
         once: Once::new(settings.roles, settings.carry.clone(), me),
         invited: Invitations::new(&settings.join),
@@ -220,7 +223,7 @@ pub fn start<B: Backend>(
     let (stop, stopped) = oneshot::channel();
     Ok(Running {
         stop,
-        task: tokio::spawn(task.run(channels, stopped, dealt, answered)),
+        task: tokio::spawn(task.run(channels, stopped, link_inbox, reply_inbox)),
     })
 }
 
@@ -229,8 +232,8 @@ impl<B: Backend> Task<B> {
         mut self,
         mut channels: Channels,
         mut stopped: oneshot::Receiver<()>,
-        mut dealt: mpsc::UnboundedReceiver<(LinkKey, link::Event)>,
-        mut answered: mpsc::UnboundedReceiver<(NetworkKind, Uuid, Bytes)>,
+        mut link_inbox: mpsc::UnboundedReceiver<(LinkKey, link::Event)>,
+        mut reply_inbox: mpsc::UnboundedReceiver<(NetworkKind, Uuid, Bytes)>,
     ) {
         let mut keys = self.service.env().entrance.keys.clone();
         loop {
@@ -243,16 +246,18 @@ impl<B: Backend> Task<B> {
             let due = self.deadline();
             tokio::select! {
                 _ = &mut stopped => break,
-                Some((ask, answer)) = channels.requests.recv() => {
-                    let result = self.handle_request(ask);
+                Some((request, answer)) = channels.requests.recv() => {
+                    let result = self.handle_request(request);
                     let _ = answer.send(result);
                 }
                 Some(heard) = channels.inbox.recv() => self.handle_message(heard).await,
-                Some((key, event)) = dealt.recv() => self.handle_link_event(key, event),
-                Some((kind, peer, content)) = answered.recv() => {
+                Some((key, event)) = link_inbox.recv() => self.handle_link_event(key, event),
+                Some((kind, peer, content)) = reply_inbox.recv() => {
                     self.whisper_reply(kind, &peer, content);
                 }
-                (kind, from, bytes) = receive_any(&self.networks) => self.handle_beacon(kind, from, &bytes),
+                (kind, from, bytes) = receive_any(&self.networks) => {
+                    self.handle_beacon(kind, from, &bytes);
+                }
                 Ok(()) = keys.changed() => {}
                 () = until(due) => {}
             }
@@ -281,9 +286,9 @@ impl<B: Backend> Task<B> {
         self.networks.get_mut(&kind).map(|(network, _)| network)
     }
 
-    fn handle_request(&mut self, ask: ZreRequest) -> Result<ZreReply, Failure> {
+    fn handle_request(&mut self, request: ZreRequest) -> Result<ZreReply, Failure> {
         let missing = |reason: String| Err(Failure::new(Code::NotFound, reason));
-        match ask {
+        match request {
             ZreRequest::Peers => {
                 let networks = self.networks.values();
                 let peers = networks.flat_map(|(network, _)| network.peers());

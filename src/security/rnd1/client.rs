@@ -96,12 +96,12 @@ impl ClientSession {
     }
 
     /// Returns whether this is the board's authentic response to the request with number `seq`.
-    pub fn check(&self, sent: &Sent<'_>, seq: u64, answer: &Received<'_>) -> bool {
-        let Ok(proof) = Proof::parse(answer.proof) else {
+    pub fn check(&self, sent: &Sent<'_>, seq: u64, response: &Received<'_>) -> bool {
+        let Ok(proof) = Proof::parse(response.proof) else {
             return false;
         };
-        let status = Some(answer.status);
-        let canonical = self.canonical(sent, seq, answer.content_type, answer.body, status);
+        let status = Some(response.status);
+        let canonical = self.canonical(sent, seq, response.content_type, response.body, status);
         proof.seq == seq && canonical.verify(&self.keys, &proof.mac)
     }
 

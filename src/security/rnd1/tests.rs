@@ -216,7 +216,8 @@ fn credentials() -> impl Strategy<Value = Credentials> {
 proptest! {
     #[test]
     fn flipping_any_bit_of_any_canonical_field_changes_the_tag(
-        raw_message in raw_message(), part in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>(),
+        raw_message in raw_message(), part in any::<prop::sample::Index>(),
+        bit in any::<prop::sample::Index>(),
     ) {
         let mut forged = raw_message.clone();
         let mut parts = forged.parts();
@@ -251,7 +252,8 @@ proptest! {
     }
 
     #[test]
-    fn credentials_have_one_encoding(credentials in credentials(), at in any::<prop::sample::Index>(),
+    fn credentials_have_one_encoding(credentials in credentials(),
+        at in any::<prop::sample::Index>(),
         byte in 0x20_u8..0x7f) {
         let mut text = credentials.to_string().into_bytes();
         let at = at.index(text.len());

@@ -72,7 +72,8 @@ impl<B: Backend> Service<B> {
             return Ok(());
         };
         ticket.make_heavy()?;
-        // Without a time limit: the other requests of a batch would run without a permit.
+        // This wait has no timeout: after one, the other requests of a batch would run without a
+        // permit.
         ticket.resume().await;
         Ok(())
     }

@@ -47,14 +47,14 @@ use crate::{Backend, Service};
 /// The sender of a call, as its front end has authenticated it.
 #[derive(Clone)]
 pub struct Client {
-    /// Its identity, which determines its scope.
+    /// The sender's identity, which determines its scope.
     pub caller: Caller,
     /// The address that the call came from.
     pub address: IpAddr,
     /// How the call reached this board.
     pub channel: Channel,
-    /// Its connection, if the front end can report that it was closed. A lock that is granted
-    /// after that is released at once.
+    /// The sender's connection, if the front end can report that it was closed. A lock that is
+    /// granted after that is released at once.
     pub connection: Option<Arc<dyn Connection>>,
 }
 

@@ -33,8 +33,8 @@ use crate::principal::{Principal, Refusal, is_local, refuse};
 use crate::{Backend, Environment, Failure, Service};
 
 /// The reason given for any invalid RND1 credentials, whatever is wrong with them.
-const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid here; ask /rnd1 for a challenge and \
-                         sign with this cluster's key";
+const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid here; ask /rnd1 for a \
+     challenge and sign with this cluster's key";
 
 /// The access state of the ring, and its cluster keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,16 +165,18 @@ impl<B: Backend> Service<B> {
     /// Rejects credentials that cannot be valid, before the body is read. Returns `None` if they
     /// may be valid, or if there are none.
     pub fn precheck_credentials(&self, fields: &Fields) -> Option<Answer> {
-        let shown = fields.authorization.as_deref()?;
-        if !shown.starts_with(SCHEME) {
+        let presented = fields.authorization.as_deref()?;
+        if !presented.starts_with(SCHEME) {
             return None;
         }
         let keys = self.keys();
         let now = (self.env().entrance.now)().time;
-        let possible = Credentials::parse(shown).ok().zip(keys.keyring.as_ref());
-        let possible = possible.is_some_and(|(shown, keyring)| {
+        let possible = Credentials::parse(presented)
+            .ok()
+            .zip(keys.keyring.as_ref());
+        let possible = possible.is_some_and(|(presented, keyring)| {
             let admission = lock(&self.shared.admission);
-            admission.may_admit(now, keyring, &shown)
+            admission.may_admit(now, keyring, &presented)
         });
         (!possible).then(|| self.refuse_with(401, INVALID_CREDENTIALS))
     }
@@ -200,14 +202,15 @@ impl<B: Backend> Service<B> {
                 401,
                 "the request has credentials twice; send either Authorization or digest",
             ),
-            (None, Some((hole, shown))) => {
-                self.identify_by_key(request, fields, keys, shown, || {
-                    body_digest_without(&request.body, &hole)
+            (None, Some((digest_range, presented))) => {
+                self.identify_by_key(request, fields, keys, presented, || {
+                    body_digest_without(&request.body, &digest_range)
                 })
             }
-            (Some(shown), None) => match shown.split_once(' ') {
-                Some((SCHEME, _)) => self
-                    .identify_by_key(request, fields, keys, shown, || body_digest(&request.body)),
+            (Some(presented), None) => match presented.split_once(' ') {
+                Some((SCHEME, _)) => self.identify_by_key(request, fields, keys, presented, || {
+                    body_digest(&request.body)
+                }),
                 Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
                     self.identify_by_token(request, keys, token.trim())
                 }
@@ -241,10 +244,10 @@ impl<B: Backend> Service<B> {
         request: &Request,
         fields: &Fields,
         keys: &Keys,
-        shown: &str,
+        presented: &str,
         digest: impl FnOnce() -> [u8; 32],
     ) -> Result<Principal, Refusal> {
-        let (Ok(shown), Some(keyring)) = (Credentials::parse(shown), &keys.keyring) else {
+        let (Ok(presented), Some(keyring)) = (Credentials::parse(presented), &keys.keyring) else {
             return refuse(401, INVALID_CREDENTIALS);
         };
         let head = RequestFields {
@@ -260,12 +263,12 @@ impl<B: Backend> Service<B> {
         };
         let now = (self.env().entrance.now)().time;
         let mut admission = lock(&self.shared.admission);
-        match admission.admit(now, keyring, &shown, &head, digest) {
-            Ok(awaited) => Ok(Principal {
+        match admission.admit(now, keyring, &presented, &head, digest) {
+            Ok(signer) => Ok(Principal {
                 caller: Caller::Member,
                 seal: Some(Arc::new(Seal {
-                    awaited,
-                    credentials: shown,
+                    signer,
+                    credentials: presented,
                 })),
                 waits: true,
                 from: request.from.ip(),

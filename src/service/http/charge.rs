@@ -41,7 +41,8 @@ impl Entry {
 }
 
 impl Source {
-    /// Returns the source of a request whose transport exempts only this board itself from limits.
+    /// Returns the source of a request, for transports on which only processes on this board are
+    /// exempt from the limits.
     pub fn of(request: &Request, entry: &Entry) -> Self {
         Source::new(request.from.ip(), is_local(request), entry.caller())
     }

@@ -1,13 +1,17 @@
 //! HTTP requests, over TCP or UDP, and ZeroMQ messages: authentication, checks and routing.
 //!
-//! | Module | |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`caller`], `guard` | authenticates the sender; checks the head before the body is read |
-//! | `privacy` | the rules of a private ring |
+//! | [`caller`] | authenticates the sender |
+//! | `guard` | checks the head of a request before its body is read |
+//! | `privacy` | the access rules of a private ring |
 //! | [`charge`] | runs a request within the limits of its source |
-//! | `route`, `path` | maps each path to its handler; the JSON-RPC paths |
-//! | `notation`, `later` | JSON or BSON; answers that are posted to their client |
-//! | `chord`, `message` | ring messages; requests that arrive over ZeroMQ |
+//! | `route` | maps each path to its handler |
+//! | `path` | the paths of the JSON-RPC endpoints |
+//! | `notation` | JSON or BSON |
+//! | `async_reply` | responses that are posted to a client's callback URL |
+//! | `chord` | ring messages |
+//! | `zmq` | requests that arrive over ZeroMQ |
 //! | `health`, `metrics` | endpoints for monitoring |
 
 mod async_reply;

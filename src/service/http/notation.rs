@@ -19,7 +19,8 @@ use crate::{Backend, Failure, Service};
 const BSON: &str = "application/bson";
 /// The content types of JSON. Responses use the first.
 const JSON: [&str; 2] = ["application/json", "application/json-rpc"];
-/// A longer id would not leave room for the error in a datagram.
+/// The longest request id that a replacement error echoes. A longer one would not leave room for
+/// the error in a datagram.
 const ECHOED_ID_BYTES_MAX: usize = 256;
 
 /// The encoding of a document.
@@ -110,7 +111,7 @@ impl<B: Backend> Service<B> {
         if notation == Notation::Json || answer.content_type != JSON[0] {
             return answer;
         }
-        let text = std::str::from_utf8(&answer.body).expect("a JSON answer is text");
+        let text = std::str::from_utf8(&answer.body).expect("a JSON response is valid UTF-8");
         let (status, document) = match bson::from_json(text) {
             Ok(document) => (answer.status, document),
             Err(fault) => (406, self.unencodable_error(text, &fault)),
@@ -134,7 +135,7 @@ impl<B: Backend> Service<B> {
         let with_id = bson::from_json(&self.replacement_error(text.as_bytes(), &failure));
         with_id
             .or_else(|_| bson::from_json(&self.replacement_error(b"", &failure)))
-            .expect("BSON has all of an error without an id")
+            .expect("BSON can represent an error that has no id")
     }
 
     /// Returns the error that replaces a response with this body, which does not fit a datagram.

@@ -180,8 +180,8 @@ impl<B: Backend> Service<B> {
                 if let Cow::Owned(converted) = &body {
                     self.retain_bytes(converted.len());
                 }
-                let private = is_confidential(request);
-                let response = self.handle_rpc(&body, principal, private, Dialect::Extended);
+                let confidential = is_confidential(request);
+                let response = self.handle_rpc(&body, principal, confidential, Dialect::Extended);
                 Ok(http_answer(response.await))
             }
             _ => Ok(self.not_allowed("GET, HEAD, POST, PUT")),
@@ -202,8 +202,8 @@ impl<B: Backend> Service<B> {
         if fields.content_type.is_some() || fields.origin.is_some() {
             check_json(fields)?;
         }
-        let private = is_confidential(request);
-        let response = self.handle_rpc(&request.body, principal, private, Dialect::Strict);
+        let confidential = is_confidential(request);
+        let response = self.handle_rpc(&request.body, principal, confidential, Dialect::Strict);
         Ok(http_answer(response.await))
     }
 

@@ -57,9 +57,9 @@ impl<B: Backend> Service<B> {
     pub(crate) async fn handle_zmq(&self, request: &Request, principal: &Principal) -> Answer {
         match request.target.as_str() {
             RPC => {
-                let private = is_confidential(request);
+                let confidential = is_confidential(request);
                 http_answer(
-                    self.handle_rpc(&request.body, principal, private, Dialect::Extended)
+                    self.handle_rpc(&request.body, principal, confidential, Dialect::Extended)
                         .await,
                 )
             }

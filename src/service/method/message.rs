@@ -52,7 +52,7 @@ pub(super) const METHODS: &[Method] = &[
                 .number("limit", 1, limit::LOG_MESSAGES_MAX)?
                 .unwrap_or(100);
             let read = env.log.request(match args.text_of("kind")? {
-                Some(word) => LogRequest::ReadKind(parse_kind(&word)?, after, max),
+                Some(kind_name) => LogRequest::ReadKind(parse_kind(&kind_name)?, after, max),
                 None => LogRequest::Read(after, max),
             });
             Ok(Box::pin(async move {
@@ -100,8 +100,8 @@ pub(super) const METHODS: &[Method] = &[
 /// The maximum size of a message, so that it fits a log line with its leading digit and terminator.
 const TEXT_BYTES_MAX: usize = 500;
 
-fn parse_kind(word: &str) -> Result<EntryKind, Failure> {
-    match word {
+fn parse_kind(kind_name: &str) -> Result<EntryKind, Failure> {
+    match kind_name {
         "message" => Ok(EntryKind::Message),
         "audit" => Ok(EntryKind::Audit),
         "refusal" => Ok(EntryKind::Refusal),

@@ -118,6 +118,8 @@ pub(super) enum Content<'a> {
 }
 
 impl<'a> Content<'a> {
+    /// Returns the JSON form of a stored value.
+    ///
     /// # Errors
     /// -32603 if a value that another board stored as JSON is not valid JSON.
     pub(super) fn of(value: &'a Value) -> Result<Self, Failure> {

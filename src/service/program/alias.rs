@@ -30,7 +30,7 @@ pub(super) fn merge(given: Option<Json<'_>>, defaults: Option<&RawValue>) -> Opt
             }
         }
         let members = members.iter().map(|(name, value)| {
-            let name = serde_json::to_string(name).expect("text is JSON's");
+            let name = serde_json::to_string(name).expect("a string can be written as JSON");
             format!("{name}:{}", value.text())
         });
         return Some(format!("{{{}}}", members.collect::<Vec<_>>().join(",")));

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::value::RawValue;
-use serde_json::{Value as Json, json};
+use serde_json::{Value as JsonValue, json};
 
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
@@ -33,7 +33,7 @@ use crate::{Backend, Failure, Service};
 const LEAVING_TIME: Duration = Duration::from_millis(500);
 
 /// Converts a value for a script's event. Bytes become a base64 string.
-fn value_to_json(value: &Value) -> Option<Json> {
+fn value_to_json(value: &Value) -> Option<JsonValue> {
     use base64::Engine;
     match value {
         Value::Json(json) => serde_json::from_slice(json).ok(),
@@ -246,7 +246,12 @@ impl<B: Backend> Service<B> {
             && budgets.has_reserve(now, &format!("{name} devices"))
     }
 
-    async fn call_rule_method(&self, rule: &Rule, event: &Json, context: &CallContext) -> Outcome {
+    async fn call_rule_method(
+        &self,
+        rule: &Rule,
+        event: &JsonValue,
+        context: &CallContext,
+    ) -> Outcome {
         let Some(method) = &rule.method else {
             let event = RawValue::from_string(event.to_string());
             return Ok(event.unwrap_or_else(|_| RawValue::NULL.to_owned()));
@@ -277,7 +282,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Builds the event object that tells a script why it runs.
-    async fn build_event(&self, rule: &Rule, firing: &Firing) -> Json {
+    async fn build_event(&self, rule: &Rule, firing: &Firing) -> JsonValue {
         let name = public_name(rule);
         let mut event = json!({"cause": RunCause::from(&firing.cause), "name": name});
         if let Some((key, version)) = firing.cause.key() {
@@ -310,7 +315,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.
-    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Json, Version)> {
+    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(JsonValue, Version)> {
         for consistency in [Consistency::One, Consistency::Quorum] {
             let key = key.clone();
             let found = self.board.call(Call::Get { key, consistency }).await;
@@ -364,7 +369,7 @@ impl<B: Backend> Service<B> {
         event: &str,
         board: Option<Id>,
         hops: u8,
-        payload: Json,
+        payload: JsonValue,
         source: Option<Source>,
     ) {
         let raised = Call::Raised {
@@ -382,7 +387,7 @@ impl<B: Backend> Service<B> {
         let mut context = CallContext::for_rule(event, hops, run_event);
         context.source = source.unwrap_or(context.source);
         let result = RawValue::from_string(payload.to_string());
-        let result = result.expect("a tree is written as JSON");
+        let result = result.expect("a serialised JSON value is valid JSON");
         if let Err(failure) = self.follow_routes(event, None, result, &context).await {
             let log = &self.scripts().log;
             log.skip(self.now(), event, cause, &failure.reason());

@@ -40,14 +40,14 @@ impl<B: Backend> Service<B> {
         &self,
         condition: &str,
         params: Option<Json<'_>>,
-        before: Option<&RawValue>,
+        previous_result: Option<&RawValue>,
         context: &CallContext,
     ) -> Result<(), Failure> {
         self.authorize_code(context)?;
         let input = format!(
             r#"{{"params":{},"prev_result":{}}}"#,
             params.unwrap_or(Json::NULL).text(),
-            before.map_or("null", RawValue::get)
+            previous_result.map_or("null", RawValue::get)
         );
         let code = format!(
             "function cond({{params, prev_result}}) {{ return !!{}; }}",
@@ -84,7 +84,7 @@ impl<B: Backend> Service<B> {
         let empty = BTreeMap::new();
         let shaped = route.params.as_ref().unwrap_or(&empty);
         let members = shaped.iter().map(|(name, expression)| {
-            let name = serde_json::to_string(name).expect("text is JSON's");
+            let name = serde_json::to_string(name).expect("a string can be written as JSON");
             format!("{name}: {}", parenthesize(expression))
         });
         let code = format!(

@@ -61,7 +61,7 @@ impl<B: Backend> roundel_script::Host for Host<B> {
 /// Encodes a script's call as JSON-RPC. The worker is not trusted, so the text is parsed like any
 /// client's request.
 fn encode_request(call: &HostCall) -> String {
-    let quoted = |text: &str| serde_json::to_string(text).expect("text is JSON's");
+    let quoted = |text: &str| serde_json::to_string(text).expect("a string can be written as JSON");
     let mut text = format!(
         r#"{{"jsonrpc":"2.0","id":0,"forward":true,"method":{}"#,
         quoted(&call.method)

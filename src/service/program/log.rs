@@ -18,8 +18,8 @@ use crate::cause::RunCause;
 
 /// The number of characters of a reason that the log retains.
 const REASON_CHARS: usize = 400;
-/// The limit on retained last runs. A timer can have two: its method's, and its own if it is
-/// skipped.
+/// The maximum number of entries in `LogState::earlier`. A timer can have two: its method's last
+/// run, and its own if it was skipped.
 const EARLIER_MAX: usize = 2 * limit::DEFINITIONS_MAX;
 
 /// A run log entry.
@@ -29,7 +29,8 @@ pub struct Run {
     pub number: u64,
     /// The definition's name; `job` for posted code.
     pub name: String,
-    /// The cause: `call`, `route`, `timer`, `written`, `removed`, `sweep` or an event.
+    /// The cause: `call`, `route`, `timer`, `delay`, `written`, `removed`, `sweep`, `expired` or an
+    /// event.
     pub(crate) cause: RunCause,
     /// The timer, trigger or route that started the run.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +62,7 @@ impl Run {
     }
 }
 
-/// The state of a run in the record.
+/// The state of a run in the run log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RunStatus {

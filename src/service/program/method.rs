@@ -263,9 +263,9 @@ impl<B: Backend> Service<B> {
             time_max: CHECK_TIME_MAX,
             within: None,
         };
-        let ran = self.env().engine.check(job, Arc::new(StubHost)).await;
+        let job_result = self.env().engine.check(job, Arc::new(StubHost)).await;
         let compile = |reason, line| failure(&Fault::Compile { reason, line }, None);
-        match ran.result {
+        match job_result.result {
             Ok(_) => Ok(()),
             Err(fault @ (Fault::Engine(_) | Fault::Busy)) => Err(failure(&fault, None)),
             Err(Fault::Compile { reason, line } | Fault::Thrown { reason, line, .. }) => {

@@ -147,7 +147,8 @@ impl<B: Backend> Service<B> {
         !self.env().program.borrow().entries.is_empty()
     }
 
-    /// Returns the number of members that are not known to list protocol 5.
+    /// Returns the number of members that are not known to support version 5 of the protocol
+    /// between boards.
     pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {
         Ok(self.overview().await?.outdated.len())
     }

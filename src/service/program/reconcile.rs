@@ -156,5 +156,5 @@ fn read<T: DeserializeOwned>(is_kind: bool, text: &str) -> Option<T> {
 }
 
 fn text(definition: &impl Serialize) -> String {
-    serde_json::to_string(definition).expect("texts and numbers are JSON")
+    serde_json::to_string(definition).expect("a definition can be written as JSON")
 }

@@ -103,11 +103,11 @@ impl<B: Backend> Drop for RunGuard<'_, B> {
     fn drop(&mut self) {
         let RunGuard(service, running, began, time_max) = *self;
         let time = service.now().time.since(began);
-        let ran = JobResult {
+        let job_result = JobResult {
             result: Err(Fault::Late(time)),
             cpu: time.min(time_max).min(limit::SCRIPT_CPU_PER_MINUTE),
         };
-        let _ignored = service.finish_run(running, ran);
+        let _ignored = service.finish_run(running, job_result);
     }
 }
 
@@ -188,15 +188,15 @@ impl<B: Backend> Service<B> {
         self.check_processor_time(work, account)?;
         // A run that led to this one is waiting for it, so both share one turn and one process.
         let is_serial = !work.parallel && !context.waiting.contains(&work.name);
-        let need = Demand {
+        let demand = Demand {
             definition: is_serial.then(|| work.name.clone()),
             is_unauthenticated: !context.source.is_authenticated && context.within.is_none(),
         };
-        if !is_serial && !need.is_unauthenticated {
+        if !is_serial && !demand.is_unauthenticated {
             return Ok(None);
         }
         let bytes = work.code.len() + work.params.len();
-        let turn = self.scripts().turns.take(need, context.source, bytes);
+        let turn = self.scripts().turns.take(demand, context.source, bytes);
         // The run in progress may be waiting for a device, which its time limit excludes.
         let time_max = match self.catalog().is_some_and(|it| !it.devices.is_empty()) {
             true => time_max.max(limit::SCRIPT_TIME_WAITED_MAX),
@@ -214,7 +214,8 @@ impl<B: Backend> Service<B> {
 
     async fn run_in_engine(&self, work: Work, context: CallContext) -> Outcome {
         let hops = context.next_hop()?;
-        // Unauthenticated clients cannot use up what the owner's calls and timers need.
+        // Unauthenticated clients have a budget of their own, so that they cannot use up the
+        // processor time of the owner's calls and timers.
         let account = match context.source.is_authenticated {
             true => work.name.clone(),
             false => format!("{} unauthenticated", work.name).into(),
@@ -277,16 +278,16 @@ impl<B: Backend> Service<B> {
         let zone = catalog.as_ref().and_then(|catalog| catalog.zone.as_ref());
         self.env().engine.set_zone(zone);
         let guard = RunGuard(self, &running, began.time, time_max);
-        let ran = self.env().engine.run(job, host).await;
+        let job_result = self.env().engine.run(job, host).await;
         std::mem::forget(guard);
-        self.finish_run(&running, ran)
+        self.finish_run(&running, job_result)
     }
 
-    fn finish_run(&self, running: &Running, ran: JobResult) -> Outcome {
+    fn finish_run(&self, running: &Running, job_result: JobResult) -> Outcome {
         let wrote = running.wrote.load(Ordering::Relaxed);
         let now = self.now();
-        lock(&self.scripts().budgets).charge_cpu(now.time, &running.account, ran.cpu);
-        let result = ran.result.and_then(|text| {
+        lock(&self.scripts().budgets).charge_cpu(now.time, &running.account, job_result.cpu);
+        let result = job_result.result.and_then(|text| {
             let reason = "the engine answered no JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))
         });
@@ -294,7 +295,7 @@ impl<B: Backend> Service<B> {
         let failed = result.as_ref().err().map(Failure::reason);
         let end = RunEnd {
             failed,
-            cpu: ran.cpu,
+            cpu: job_result.cpu,
             wrote,
         };
         self.scripts().log.end(now, running.number, end);

@@ -86,7 +86,8 @@ pub(super) fn warning(kind: Kind, text: &str, program: &Program) -> Option<Strin
     }
 }
 
-/// People mean one hour ahead of UTC by `UTC+1`, and POSIX means one hour behind.
+/// Returns a warning for a zone like `UTC+1`: users mean one hour ahead of UTC, but POSIX reads it
+/// as one hour behind.
 fn inverted_sign(zone: &str) -> Option<String> {
     let upper = zone.trim_ascii().to_ascii_uppercase();
     let name = upper.strip_prefix("ETC/").unwrap_or(&upper);

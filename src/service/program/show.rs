@@ -40,13 +40,13 @@ impl<B: Backend> Service<B> {
                 }
                 let shown = displayed(definition, masks_urls);
                 text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
-                let duty = schedules.iter().find(|duty| duty.name == slot.name);
+                let schedule = schedules.iter().find(|schedule| schedule.name == slot.name);
                 let more = serde_json::json!({
                     "version": version.to_string(),
                     "board": definition.author.board.to_string(),
                     "by": by(definition.author.by),
                     "key": roundel_security::hex::encode(&definition.author.key),
-                    "duty": duty.filter(|_| slot.shelf == Namespace::Named).map(schedule_row),
+                    "duty": schedule.filter(|_| slot.shelf == Namespace::Named).map(schedule_row),
                     "last": self.scripts().log.last(&slot.name),
                 });
                 text.push(',');
@@ -110,14 +110,14 @@ fn by(by: Authority) -> &'static str {
     }
 }
 
-fn schedule_row(duty: &ScheduleView) -> serde_json::Value {
+fn schedule_row(schedule: &ScheduleView) -> serde_json::Value {
     serde_json::json!({
-        "next_ms": duty.next_ms,
-        "board": duty.board.map(|id| id.to_string()),
-        "runs_on": duty.runs_on.map(|id| id.to_string()),
-        "failures": duty.failures,
-        "waits_ms": duty.waits_ms,
-        "skipped": duty.skipped,
-        "lacks_clock": duty.lacks_clock,
+        "next_ms": schedule.next_ms,
+        "board": schedule.board.map(|id| id.to_string()),
+        "runs_on": schedule.runs_on.map(|id| id.to_string()),
+        "failures": schedule.failures,
+        "waits_ms": schedule.waits_ms,
+        "skipped": schedule.skipped,
+        "lacks_clock": schedule.lacks_clock,
     })
 }

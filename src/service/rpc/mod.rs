@@ -121,12 +121,13 @@ fn emit(
 }
 
 impl<B: Backend> Service<B> {
-    /// Handles a client's document. `private` means that nobody on the LAN can read the connection.
+    /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
+    /// connection.
     pub(super) async fn handle_rpc(
         &self,
         body: &[u8],
         principal: &Principal,
-        private: bool,
+        is_confidential: bool,
         dialect: Dialect,
     ) -> RpcResponse {
         let message = match Message::parse(body) {
@@ -136,7 +137,7 @@ impl<B: Backend> Service<B> {
                 return RpcResponse::from_failure(&failure, self.clock().now(), dialect);
             }
         };
-        if !private && let Err(failure) = self.refuse_secrets(&message) {
+        if !is_confidential && let Err(failure) = self.refuse_secrets(&message) {
             let id = match &message {
                 Message::Single(Ok(request)) => request.id,
                 _ => None,
@@ -274,7 +275,7 @@ impl<B: Backend> Service<B> {
         dialect: Dialect,
     ) -> Option<String> {
         let mut out = String::from("[");
-        let mut before = None::<Box<RawValue>>;
+        let mut previous_result = None::<Box<RawValue>>;
         let generation = self.generation();
         for request in requests {
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
@@ -284,10 +285,15 @@ impl<B: Backend> Service<B> {
             } else if let Err(failure) = self.check_generation(generation) {
                 self.skip_request(request, failure)
             } else {
-                self.run_request(request, client, before.as_deref()).await
+                self.run_request(request, client, previous_result.as_deref())
+                    .await
             };
-            before = done.outcome.as_ref().ok().cloned();
-            self.retain_bytes(before.as_ref().map_or(0, |result| result.get().len()));
+            previous_result = done.outcome.as_ref().ok().cloned();
+            self.retain_bytes(
+                previous_result
+                    .as_ref()
+                    .map_or(0, |result| result.get().len()),
+            );
             if let Some(text) = done.text(dialect) {
                 if out.len() > 1 {
                     out.push(',');
@@ -318,12 +324,13 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Runs one client request. `before` is the result of the previous request in its batch.
+    /// Runs one client request. `previous_result` is the result of the request before it in its
+    /// batch.
     async fn run_request<'a>(
         &self,
         request: Result<Request<'a>, Invalid<'a>>,
         client: &CallContext,
-        before: Option<&RawValue>,
+        previous_result: Option<&RawValue>,
     ) -> Completed<'a> {
         let request = match request {
             Ok(request) => request,
@@ -340,7 +347,9 @@ impl<B: Backend> Service<B> {
             ..client.clone()
         };
         self.raise_request_event("message_received", client).await;
-        let mut outcome = self.run_conditional(&request, before, &context).await;
+        let mut outcome = self
+            .run_conditional(&request, previous_result, &context)
+            .await;
         self.raise_request_event("message_executed", client).await;
         if let (Ok(result), Some(dry)) = (&outcome, &context.dry) {
             outcome = dry.wrap(result);
@@ -352,13 +361,13 @@ impl<B: Backend> Service<B> {
     async fn run_conditional(
         &self,
         request: &Request<'_>,
-        before: Option<&RawValue>,
+        previous_result: Option<&RawValue>,
         context: &CallContext,
     ) -> Outcome {
         if let Some(condition) = &request.cond {
             let params = request.params_text;
             let generation = self.generation();
-            let met = self.check_condition(condition, params, before, context);
+            let met = self.check_condition(condition, params, previous_result, context);
             met.await?;
             self.check_generation(generation)?;
         }
@@ -503,7 +512,8 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// Any request can be a dry run, and `set_program` also has a parameter for it.
+/// Returns whether a call is a dry run. Any request can be one, and `set_program` also has a
+/// parameter for it.
 fn is_dry(method: &Method, args: &Args<'_>, context: &CallContext) -> bool {
     let has_parameter = matches!(method.run, Run::Program(ProgramMethod::SetProgram));
     context.dry.is_some()

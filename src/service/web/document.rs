@@ -45,7 +45,7 @@ fn render(write: impl Fn(&mut String, &str)) -> String {
     while let Some((before, after)) = rest.split_once("{{") {
         let (name, after) = after
             .split_once("}}")
-            .expect("every mark of the template is closed");
+            .expect("every placeholder of the template is closed");
         page.push_str(before);
         write(&mut page, name);
         rest = after;
@@ -147,15 +147,15 @@ fn unplug(overview: &Overview) -> String {
     }
 }
 
-fn write_current_problems(page: &mut String, troubles: &[HealthProblem]) {
-    if troubles.is_empty() {
+fn write_current_problems(page: &mut String, problems: &[HealthProblem]) {
+    if problems.is_empty() {
         page.push_str("nothing");
     }
-    for trouble in troubles {
+    for problem in problems {
         write!(
             page,
             "<p>{}</p>",
-            escaped(&words::describe_problem(trouble))
+            escaped(&words::describe_problem(problem))
         )
         .expect(WRITES);
     }
@@ -246,11 +246,11 @@ mod tests {
     #[test]
     fn every_problem_is_a_paragraph_of_text() {
         let mut page = String::new();
-        let troubles = [
+        let problems = [
             HealthProblem::DisklessMember("<b>".into()),
             HealthProblem::NoRing,
         ];
-        write_current_problems(&mut page, &troubles);
+        write_current_problems(&mut page, &problems);
         assert!(page.starts_with("<p>&lt;b&gt; runs without"), "{page}");
         assert!(
             page.contains("</p><p>This board is in no ring yet"),

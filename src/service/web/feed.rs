@@ -102,7 +102,7 @@ impl Feed {
         let (stream, messages) = mpsc::channel(limit::FEED_MESSAGES_MAX);
         stream
             .try_send(opening)
-            .expect("a fresh queue takes a message");
+            .expect("a new queue has room for one message");
         listeners.streams.push(Stream {
             source,
             messages: stream,

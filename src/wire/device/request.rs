@@ -115,7 +115,7 @@ impl Request {
         if let Some(value) = authorization {
             push("Authorization", value);
         }
-        // Without it, some servers answer an empty POST with 411.
+        // Send the length of an empty body too: some servers answer a POST without it with 411.
         if !self.body.is_empty() || !matches!(self.method(), "GET" | "HEAD") {
             push("Content-Length", &self.body.len().to_string());
         }

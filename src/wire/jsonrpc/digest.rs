@@ -1,5 +1,5 @@
-//! Finds the member `digest` in the raw bytes of a request. It is the second place in which a
-//! message can carry credentials.
+//! Finds the member `digest` in the raw bytes of a request. This member carries the credentials of
+//! a request that cannot have its own `Authorization` header.
 //!
 //! `security/rnd1` verifies the value. Source: Round's `digest`.
 

@@ -152,8 +152,8 @@ impl Client {
         };
         let head = |length: usize, authorization: &str| {
             format!(
-                "POST /rpc HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n{authorization}\
-                 Content-Length: {length}\r\n\r\n",
+                "POST /rpc HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
+                 {authorization}Content-Length: {length}\r\n\r\n",
                 self.host
             )
         };

@@ -43,7 +43,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
 fn measure_roundel(context: &Context) -> Result<f64, Fault> {
     let lab = keyed_lab(context, "forming", BOARDS, Storage::Memory);
     let start = Instant::now();
-    let mut nodes = ring::exec(&lab, 0..BOARDS);
+    let mut nodes = ring::spawn(&lab, 0..BOARDS);
     nodes.iter_mut().for_each(Node::wait_ready);
     for node in &nodes {
         wait::until("all are seen", FORM_TIME_MAX, || {

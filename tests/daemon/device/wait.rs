@@ -7,7 +7,7 @@ use std::time::Duration;
 use roundel::runtime::device::Devices;
 use roundel::service::program::device::{DeviceCall, DeviceClient, Exchange};
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -121,7 +121,7 @@ fn usn_search_ends_at_first_response() {
 
 #[test]
 fn search_outlives_request_that_started_it() {
-    alone(|| {
+    isolated(|| {
         let tv = Mock::start(|_| ok("", "found"));
         // The television answers only one search, and only after the first request was dropped.
         let (searched, mut searches) = tokio::sync::mpsc::unbounded_channel();

@@ -23,11 +23,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use self::netns::Agent;
 use self::switch::{FaultPlan, Switch, open_port};
 
-static LABS: AtomicUsize = AtomicUsize::new(0);
-static SWEEP: Once = Once::new();
+static LAB_COUNT: AtomicUsize = AtomicUsize::new(0);
+static STALE_CLEANUP: Once = Once::new();
 /// Lines of each log shown when a test fails.
 const LOG_LINES_SHOWN: usize = 25;
-/// Free bytes needed for an in-memory lab, because a board keeps 5 % of its disk free.
+/// Free bytes that `/dev/shm` needs for an in-memory lab, because a board keeps 5 % of its disk
+/// free.
 const MEMORY_FREE_MIN: u64 = 4 << 30;
 
 /// A virtual LAN with its hosts, data directories and logs.
@@ -132,8 +133,8 @@ impl Lab {
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
         );
-        SWEEP.call_once(netns::remove_stale);
-        let number = LABS.fetch_add(1, Ordering::Relaxed);
+        STALE_CLEANUP.call_once(netns::remove_stale);
+        let number = LAB_COUNT.fetch_add(1, Ordering::Relaxed);
         let hub = netns::name(number, "hub");
         let namespaces: Vec<_> = (1..=boards)
             .map(|board| netns::name(number, &board.to_string()))

@@ -17,7 +17,7 @@ use crate::process::Process;
 const READY_TIME_MAX: Duration = Duration::from_secs(30);
 /// Deadline for a process to exit after SIGTERM. A handoff may take a while.
 const STOP_TIME_MAX: Duration = Duration::from_secs(70);
-/// The limit for connecting to a node, and for each read and write.
+/// The timeout for connecting to a board, and for each read and write.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for starting a process.
@@ -73,7 +73,7 @@ pub struct RpcError {
 impl<'a> Node<'a> {
     /// Starts a process with the default options and waits until it is ready.
     pub fn start(lab: &'a Lab, board: usize) -> Self {
-        let mut node = Node::exec(lab, board, StartOptions::on(board));
+        let mut node = Node::spawn(lab, board, StartOptions::on(board));
         node.wait_ready();
         node
     }
@@ -86,14 +86,14 @@ impl<'a> Node<'a> {
             name: name.to_owned(),
             ..StartOptions::on(board)
         };
-        let mut node = Node::exec(lab, board, start);
+        let mut node = Node::spawn(lab, board, start);
         node.wait_ready();
         node
     }
 
-    /// Starts a process. It dies with the lab. A file NAME.toml in the lab's directory is its
-    /// configuration.
-    pub fn exec(lab: &'a Lab, board: usize, start: StartOptions) -> Self {
+    /// Starts a process without waiting until it is ready. The process is killed when the lab is
+    /// dropped. If the lab's directory has a file NAME.toml, that is its configuration.
+    pub fn spawn(lab: &'a Lab, board: usize, start: StartOptions) -> Self {
         let path = |ending: &str| lab.directory().join(format!("{}.{ending}", start.name));
         let (output, errors) = (path("out"), path("log"));
         let configured = Some(path("toml")).filter(|path| path.exists());
@@ -239,7 +239,8 @@ impl<'a> Node<'a> {
     }
 }
 
-// Not to `Daemon`: its client would connect from the namespace of the test, not of the board.
+// The target is `Process` and not `Daemon`, whose client would connect from the test's network
+// namespace instead of the board's.
 impl Deref for Node<'_> {
     type Target = Process;
 

@@ -14,19 +14,19 @@ use crate::wait;
 pub const UNAVAILABLE: i64 = -32_003;
 /// Error code for "the key has no value", which is definite.
 pub const NOT_FOUND: i64 = -32_004;
-/// Deadline for a small ring to form, heal, or close a gap.
+/// Deadline for a small ring to form, or to recover after a partition or the loss of a board.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts boards on these hosts at once, without waiting until they are ready.
-pub fn exec(lab: &Lab, boards: impl IntoIterator<Item = usize>) -> Vec<Node<'_>> {
-    let start = |board| Node::exec(lab, board, StartOptions::on(board));
+pub fn spawn(lab: &Lab, boards: impl IntoIterator<Item = usize>) -> Vec<Node<'_>> {
+    let start = |board| Node::spawn(lab, board, StartOptions::on(board));
     boards.into_iter().map(start).collect()
 }
 
 /// Starts boards on these hosts and waits until all are full members of one ring. While boards are
 /// still joining, the ring relies only on the earlier members.
 pub fn form(lab: &Lab, boards: impl IntoIterator<Item = usize>) -> Vec<Node<'_>> {
-    let mut nodes = exec(lab, boards);
+    let mut nodes = spawn(lab, boards);
     nodes.iter_mut().for_each(Node::wait_ready);
     wait_for_ring(&nodes, SETTLE_TIMEOUT);
     wait_until_settled(&nodes);
@@ -50,8 +50,8 @@ pub fn ids<'n, 'a: 'n>(nodes: impl IntoIterator<Item = &'n Node<'a>>) -> Vec<Str
     nodes.into_iter().map(|node| node.id.clone()).collect()
 }
 
-/// Waits until every board sees exactly `nodes` online and has the right successor. Polls one board
-/// at a time, to keep the load low.
+/// Waits until every board sees exactly `nodes` online and has the right successor, and returns how
+/// long that took. Polls one board at a time, to keep the load low.
 pub fn wait_for_ring(nodes: &[Node], deadline: Duration) -> Duration {
     let (start, ids) = (Instant::now(), ids(nodes));
     let check = || nodes.iter().try_for_each(|node| node.sees_ring(&ids));
@@ -131,7 +131,7 @@ impl Bucket {
     fn allows(&self, key: &str, value: &str) -> bool {
         let uncertain = self.uncertain.get(key);
         self.acknowledged[key] == value
-            || uncertain.is_some_and(|values| values.iter().any(|held| held == value))
+            || uncertain.is_some_and(|values| values.iter().any(|candidate| candidate == value))
     }
 
     /// Reads back every acknowledged key. A wrong or missing value fails at once; other errors are

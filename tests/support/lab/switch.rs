@@ -103,7 +103,7 @@ impl Switch {
             mac_table: HashMap::new(),
             last_due: BTreeMap::new(),
             waiting: BinaryHeap::new(),
-            number: 0,
+            sequence: 0,
             counts: Arc::clone(&counts),
         };
         threads.push(thread::spawn(move || forwarder.run(&queue)));
@@ -134,7 +134,7 @@ type Frame = Arc<Vec<u8>>;
 fn read(port: &OwnedFd, from: usize, frames: &mpsc::Sender<(usize, Frame)>, stop: &AtomicBool) {
     let mut bytes = [0; FRAME_BYTES_MAX];
     while !stop.load(Ordering::Relaxed) {
-        // The read timed out, or the cable is unplugged.
+        // An error means that the read timed out, or that the cable is unplugged.
         let Ok((length, source)) = recvfrom::<LinkAddr>(port.as_raw_fd(), &mut bytes) else {
             continue;
         };
@@ -160,7 +160,7 @@ struct Forwarder {
     last_due: BTreeMap<(usize, usize), Instant>,
     /// Queued frames, ordered by due time and then by arrival.
     waiting: BinaryHeap<Reverse<(Instant, u64, usize, Frame)>>,
-    number: u64,
+    sequence: u64,
     counts: Arc<Mutex<FrameCounts>>,
 }
 
@@ -203,11 +203,11 @@ impl Forwarder {
             None => (0..self.ports.len()).collect(),
         };
         for to in ports.into_iter().filter(|to| *to != from) {
-            if self.happens(self.plan.lost_percent) {
+            if self.chance(self.plan.lost_percent) {
                 self.count(|counts| counts.lost += 1);
                 continue;
             }
-            let copies = match self.happens(self.plan.duplicated_percent) {
+            let copies = match self.chance(self.plan.duplicated_percent) {
                 true => {
                     self.count(|counts| counts.duplicated += 1);
                     2
@@ -222,28 +222,28 @@ impl Forwarder {
 
     fn delay(&mut self, from: usize, to: usize, frame: &Frame) {
         let now = Instant::now();
-        let due = if self.happens(self.plan.reordered_percent) {
+        let due = if self.chance(self.plan.reordered_percent) {
             self.count(|counts| counts.reordered += 1);
             now
         } else {
             let (least, most) = self.plan.delay;
             let spread_us = (most - least).as_micros() as u64;
-            let drawn = Duration::from_micros(self.draw() % (spread_us + 1));
+            let drawn = Duration::from_micros(self.next_random() % (spread_us + 1));
             let last = self.last_due.entry((from, to)).or_insert(now);
             *last = (*last).max(now + least + drawn);
             *last
         };
-        self.number += 1;
-        let entry = (due, self.number, to, frame.clone());
+        self.sequence += 1;
+        let entry = (due, self.sequence, to, frame.clone());
         self.waiting.push(Reverse(entry));
     }
 
-    fn happens(&mut self, percent: u64) -> bool {
-        self.draw() % 100 < percent
+    fn chance(&mut self, percent: u64) -> bool {
+        self.next_random() % 100 < percent
     }
 
-    /// splitmix64.
-    fn draw(&mut self) -> u64 {
+    /// Returns the next pseudorandom number (splitmix64).
+    fn next_random(&mut self) -> u64 {
         self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.rng_state;
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -119,9 +119,9 @@ impl Outcome {
             .iter()
             .enumerate()
             .map(|(at, node)| {
-                let turn = |index: usize| (index + at) % nodes.len() < 2;
+                let is_assigned = |index: usize| (index + at) % nodes.len() < 2;
                 let keys = self.keys.iter().enumerate();
-                let keys = keys.filter(|(index, _)| turn(*index));
+                let keys = keys.filter(|(index, _)| is_assigned(*index));
                 let keys: Vec<_> = keys.map(|(_, key)| key.clone()).collect();
                 let to = node.endpoint();
                 node.board().agent().submit(move || {

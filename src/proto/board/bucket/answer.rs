@@ -54,7 +54,7 @@ impl Bucket {
             return;
         }
         let result = match &operation.kind {
-            OperationKind::Restamp(renewal) => renewal.without_old(result),
+            OperationKind::Restamp(restamp) => restamp.without_old(result),
             _ => result,
         };
         let more = match result {
@@ -291,11 +291,11 @@ impl Bucket {
 
     /// Lets a write's hints count for the replicas that have been down long enough.
     pub(super) fn count_hints(&mut self, cx: &mut Context, id: u64) {
-        let watch = &cx.counters;
+        let counters = &cx.counters;
         if let Some(operation) = self.operations.running.get_mut(&id)
             && let Step::Writing(writing) = &mut operation.step
         {
-            let is_down = |id: &Id| watch.is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME);
+            let is_down = |id: &Id| counters.is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME);
             writing.write.count_hints(is_down);
         }
     }

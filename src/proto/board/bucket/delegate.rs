@@ -66,12 +66,12 @@ impl Bucket {
             OperationKind::Restamp(_) => return self.fail(cx, id, 0, 0),
         };
         operation.exposed += 1;
-        let operate = OperationRequest {
+        let request = OperationRequest {
             key: operation.key.clone(),
             goal,
             consistency: operation.consistency,
         };
-        let body = RingCall::Operate(operate);
+        let body = RingCall::Operate(request);
         cx.call(&primary, body, CallPurpose::Delegate(id));
     }
 
@@ -85,10 +85,10 @@ impl Bucket {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
-        let Some(RingReply::Operated(operated)) = reply else {
+        let Some(RingReply::Operated(remote_result)) = reply else {
             return self.retry_lookup(cx, id);
         };
-        let result = match operated {
+        let result = match remote_result {
             OperationResult::Elsewhere => {
                 operation.exposed -= 1;
                 return self.retry_lookup(cx, id);
@@ -145,23 +145,25 @@ impl Bucket {
         cx: &mut Context,
         from: Id,
         call: u64,
-        operate: OperationRequest,
+        request: OperationRequest,
     ) -> Option<OperationResult> {
-        if !cx.is_partial() || cx.check_ring().is_err() || !cx.knows_replicas(&operate.key) {
+        if !cx.is_partial() || cx.check_ring().is_err() || !cx.knows_replicas(&request.key) {
             return Some(OperationResult::Elsewhere);
         }
-        let guest = CallId(INTERNAL | cx.out.next_id());
-        self.operations.delegated.insert(guest, (from, call));
-        let (key, consistency) = (operate.key, operate.consistency);
-        let begun = match operate.goal {
-            wire::OperationKind::Put(value) => self.put(cx, guest, key, Some(value), consistency),
-            wire::OperationKind::Get => self.get(cx, guest, key, consistency),
-            wire::OperationKind::Remove => self.remove(cx, guest, key, consistency),
+        let delegation = CallId(INTERNAL | cx.out.next_id());
+        self.operations.delegated.insert(delegation, (from, call));
+        let (key, consistency) = (request.key, request.consistency);
+        let begun = match request.goal {
+            wire::OperationKind::Put(value) => {
+                self.put(cx, delegation, key, Some(value), consistency)
+            }
+            wire::OperationKind::Get => self.get(cx, delegation, key, consistency),
+            wire::OperationKind::Remove => self.remove(cx, delegation, key, consistency),
         };
         match begun {
             Ok(_) => None,
             Err(error) => {
-                self.operations.delegated.remove(&guest);
+                self.operations.delegated.remove(&delegation);
                 Some(to_wire_result(Err(error)))
             }
         }
@@ -175,9 +177,9 @@ impl Bucket {
         let delegated = &mut self.operations.delegated;
         let mut done = Vec::new();
         cx.out.answers.retain(|answer| {
-            let guest = delegated.remove(&answer.call);
-            done.extend(guest.map(|guest| (guest, answer.result.clone())));
-            guest.is_none()
+            let delegation = delegated.remove(&answer.call);
+            done.extend(delegation.map(|delegation| (delegation, answer.result.clone())));
+            delegation.is_none()
         });
         for ((to, call), result) in done {
             let body = RingReply::Operated(to_wire_result(result));

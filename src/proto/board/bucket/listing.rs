@@ -39,7 +39,9 @@ pub(super) fn short_digest(item: &Item) -> [u8; 8] {
 
 fn short_digest_of(key: &Key, version: Version) -> [u8; 8] {
     let digest = item_digest(key, version).to_be_bytes();
-    digest[..8].try_into().expect("eight bytes of sixteen")
+    digest[..8]
+        .try_into()
+        .expect("the slice is eight bytes long")
 }
 
 impl Bucket {

@@ -53,7 +53,7 @@ const SLOW_TIME: Duration = Duration::from_secs(2);
 const DOWN_EVERYWHERE_TIME: Duration = Duration::from_secs(1);
 /// One replica of each write may delay its fsync to share it with other writes. That role moves to
 /// another replica after this period.
-const TURN_MS: u64 = 1_000;
+const DEFER_TURN_MS: u64 = 1_000;
 /// Delay before an operation is retried after a roster mismatch. The first retry starts early when
 /// the roster exchange completes. Every attempt writes to storage on the replicas that agree, so
 /// later retries wait the full delay, which doubles each time.
@@ -323,8 +323,8 @@ impl Bucket {
         let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
-        let absent = cx.offline_storage_peers();
-        let mut read = Read::new(sets.sets, consistency, substitutes, absent);
+        let offline = cx.offline_storage_peers();
+        let mut read = Read::new(sets.sets, consistency, substitutes, offline);
         self.operations.slow.retain(|_, until| *until > cx.now.time);
         let mut targets = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
         if is_restamp {
@@ -440,7 +440,7 @@ impl Bucket {
         };
         let mut targets = write.start(|id| cx.is_online(id));
         if found.is_none() {
-            write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / TURN_MS);
+            write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
         }
         write.count_hints(|id| {
             cx.counters
@@ -470,7 +470,7 @@ impl Bucket {
     fn send_writes(&mut self, cx: &mut Context, id: u64, item: &Item, targets: Vec<WriteTarget>) {
         let agreement = cx.agreement([&item.key]);
         let taken = cx.is_accepted_elsewhere(&item.record.version);
-        let counted = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
+        let board_count = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
         let mut own = None;
         let mut sent = Vec::new();
         let Some(operation) = self.operations.running.get_mut(&id) else {
@@ -480,7 +480,7 @@ impl Bucket {
         let attempt = operation.attempt;
         let has_remote = targets.iter().any(|target| target.to != cx.me);
         // A board that is alone in a larger ring can only acknowledge with consistency "one".
-        let others = has_remote || (counted > 1 && operation.consistency != Consistency::One);
+        let others = has_remote || (board_count > 1 && operation.consistency != Consistency::One);
         for target in targets {
             if target.to == cx.me {
                 let stamp = item.record.version.stamp;
@@ -526,10 +526,10 @@ impl Bucket {
         let (agreement, hint) = (cx.agreement([&key]), target.hint);
         let mut batch = cx.item_batch(item, target.patient);
         let running = self.operations.running.get(&operation);
-        if let Some(OperationKind::Restamp(renewal)) = running.map(|operation| &operation.kind) {
+        if let Some(OperationKind::Restamp(restamp)) = running.map(|operation| &operation.kind) {
             // Drop the old version in the same commit, so that a power cut leaves exactly one of
             // the two.
-            let version = renewal.old.version;
+            let version = restamp.old.version;
             let key = key.clone();
             batch.changes.insert(0, Change::Drop { key, version });
         }

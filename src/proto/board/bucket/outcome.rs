@@ -13,7 +13,7 @@ impl Bucket {
             cx.arm(at, Timer::Operation(id));
             return;
         }
-        let present = cx.online_storage_peers();
+        let online = cx.online_storage_peers();
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -39,7 +39,7 @@ impl Bucket {
                 let item = writing.item.clone();
                 let is_large = item.bytes() > limit::HINT_FOR_PRESENT_BYTES_MAX;
                 let is_slow = |id: &Id| writing.write.is_outstanding(id);
-                let more = match is_large && present.iter().any(is_slow) {
+                let more = match is_large && online.iter().any(is_slow) {
                     true => Vec::new(),
                     false => writing.write.hedge(),
                 };
@@ -55,10 +55,9 @@ impl Bucket {
                     self.write_local(cx, id, attempt, item.clone(), target);
                 }
                 self.send_writes(cx, id, &item, more);
-                if answered {
-                    STRAGGLER_TIME
-                } else {
-                    limit::COPY_ANSWER_TIME_MAX
+                match answered {
+                    true => STRAGGLER_TIME,
+                    false => limit::COPY_ANSWER_TIME_MAX,
                 }
             }
             Step::Writing(_) => {
@@ -241,7 +240,7 @@ impl Bucket {
         let complete = writing.write.is_complete();
         let (record, found) = (writing.item.record.clone(), writing.found);
         let existed = operation.tombstones.contains(&record.version);
-        let goal = operation.kind.clone();
+        let kind = operation.kind.clone();
         let key = operation.key.clone();
         if let Some(call) = operation.call.take() {
             operation.deadline = cx.now.time + STRAGGLER_TIME * 2;
@@ -252,7 +251,7 @@ impl Bucket {
                     version: record.version,
                     coverage,
                 }),
-                (Some(_), None) if matches!(goal, OperationKind::Get) => Err(CallError::NotFound),
+                (Some(_), None) if matches!(kind, OperationKind::Get) => Err(CallError::NotFound),
                 (found, _) => Ok(Reply::Written {
                     node: self.primary_of(cx, &key),
                     version: record.version,
@@ -279,10 +278,10 @@ impl Bucket {
         let Step::Writing(writing) = &operation.step else {
             return;
         };
-        let (key, copies) = (operation.key.clone(), writing.write.uncovered());
-        for copy in copies {
+        let (key, replicas) = (operation.key.clone(), writing.write.uncovered());
+        for replica in replicas {
             cx.notify(Notice::ReplicaLags {
-                replica: copy,
+                replica,
                 key: key.clone(),
             });
         }
@@ -298,10 +297,10 @@ impl Bucket {
                     write::Verdict::Done(coverage) | write::Verdict::Failed(coverage) => coverage,
                     write::Verdict::Waiting => Coverage::default(),
                 };
-                let (key, copies) = (operation.key.clone(), writing.write.uncovered());
-                for copy in copies {
+                let (key, replicas) = (operation.key.clone(), writing.write.uncovered());
+                for replica in replicas {
                     cx.notify(Notice::ReplicaLags {
-                        replica: copy,
+                        replica,
                         key: key.clone(),
                     });
                 }
@@ -389,30 +388,30 @@ impl Bucket {
         let refusal = operation.refusal.clone();
         let outcome = self.outcome_of(id);
         let sets = cx.view().map(|view| view.copy_sets(&key.point()));
-        let copies = sets
+        let replicas = sets
             .as_ref()
             .map(|sets| sets.target().to_vec())
             .unwrap_or_default();
-        let absent: BTreeSet<Id> = sets
+        let offline: BTreeSet<Id> = sets
             .map(|sets| sets.all())
             .unwrap_or_default()
             .into_iter()
             .filter(|id| !cx.is_online(id))
             .collect();
-        let needed = crate::replication::needed(copies.len(), consistency);
+        let needed = crate::replication::needed(replicas.len(), consistency);
         // A board that stores a hint is not a replica.
         let acked = match consistency {
             Consistency::All => acks,
             _ => acks + hinted,
         };
-        let names: Vec<String> = absent.iter().map(|id| cx.name_of(id)).collect();
-        let present = copies.iter().filter(|id| cx.is_online(id)).count();
-        let (summary, count) = match (outcome, absent.is_empty()) {
+        let names: Vec<String> = offline.iter().map(|id| cx.name_of(id)).collect();
+        let online = replicas.iter().filter(|id| cx.is_online(id)).count();
+        let (summary, count) = match (outcome, offline.is_empty()) {
             (Some(WriteOutcome::Unknown), _) => (
                 "the write was not confirmed by enough copies and may or may not be stored",
                 acked,
             ),
-            (_, false) if present < needed => ("too few of the key's copies are present", present),
+            (_, false) if online < needed => ("too few of the key's copies are present", online),
             _ => ("too few copies answered", acked),
         };
         let advice = match names.is_empty() {
@@ -436,7 +435,7 @@ impl Bucket {
             outcome,
             acks,
             needed,
-            absent: absent.into_iter().collect(),
+            absent: offline.into_iter().collect(),
         };
         self.end(cx, id, Err(error));
     }

@@ -184,11 +184,11 @@ impl Bucket {
         let task = cx.out.next_id();
         for (position, (key, _)) in items.iter().enumerate() {
             let position = position as u32;
-            let purpose = LoadPurpose::Compare { task, position };
+            let purpose = LoadPurpose::VersionCheck { task, position };
             cx.load(Load::Head(key.clone()), purpose);
         }
         let remaining = items.len();
-        let compare = VersionCheck {
+        let check = VersionCheck {
             from,
             operation,
             exact,
@@ -197,7 +197,7 @@ impl Bucket {
             remaining,
             failed: false,
         };
-        self.version_checks.tasks.insert(task, compare);
+        self.version_checks.tasks.insert(task, check);
     }
 
     pub(in crate::board) fn on_version_loaded(
@@ -207,11 +207,11 @@ impl Bucket {
         position: u32,
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(compare) = self.version_checks.tasks.get_mut(&task) else {
+        let Some(check) = self.version_checks.tasks.get_mut(&task) else {
             return;
         };
-        compare.remaining -= 1;
-        let (key, wanted) = compare.items[position as usize].clone();
+        check.remaining -= 1;
+        let (key, wanted) = check.items[position as usize].clone();
         let stored = match result {
             Ok(Loaded::Head(head)) => Ok(head.map(|head| head.version)),
             Ok(_) => Err(StoreError::Closed("it answered something else".into())),
@@ -227,25 +227,25 @@ impl Bucket {
             });
         }
         match stored {
-            Ok(None) if compare.exact => {}
+            Ok(None) if check.exact => {}
             Ok(Some(stored)) if stored == wanted => {}
-            Ok(Some(stored)) if !compare.exact && stored > wanted => {}
-            Ok(_) | Err(StoreError::Corrupt(_)) => compare.missing.push(position),
-            Err(_) => compare.failed = true,
+            Ok(Some(stored)) if !check.exact && stored > wanted => {}
+            Ok(_) | Err(StoreError::Corrupt(_)) => check.missing.push(position),
+            Err(_) => check.failed = true,
         }
-        if compare.remaining > 0 {
+        if check.remaining > 0 {
             return;
         }
-        let Some(mut compare) = self.version_checks.tasks.remove(&task) else {
+        let Some(mut check) = self.version_checks.tasks.remove(&task) else {
             return;
         };
-        compare.missing.sort_unstable();
-        let positions = (!compare.failed).then_some(compare.missing);
-        let operation = compare.operation;
+        check.missing.sort_unstable();
+        let positions = (!check.failed).then_some(check.missing);
+        let operation = check.operation;
         let message = Message::RangePage(RangePage::Missing {
             operation,
             positions,
         });
-        cx.send(&compare.from, &message);
+        cx.send(&check.from, &message);
     }
 }

@@ -34,12 +34,12 @@ impl Restamp {
     }
 }
 
-/// Returns a timestamp above `known` and somewhat below `drawn`. Concurrent client writes get a
+/// Returns a timestamp above `known` and somewhat below `issued`. Concurrent client writes get a
 /// later one, even on a board whose clock is behind this one's.
-fn between(known: Stamp, drawn: Stamp) -> Stamp {
+fn between(known: Stamp, issued: Stamp) -> Stamp {
     let drift = Stamp::new(limit::CLOCK_DRIFT_MAX.as_millis() as u64, 0);
-    let past = drawn.0.saturating_sub(known.0) / 2;
-    Stamp(drawn.0 - past.min(drift.0))
+    let half_gap = issued.0.saturating_sub(known.0) / 2;
+    Stamp(issued.0 - half_gap.min(drift.0))
 }
 
 impl Bucket {

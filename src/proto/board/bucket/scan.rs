@@ -141,11 +141,11 @@ impl Bucket {
         let Some(running) = self.scans.running.get_mut(&scan) else {
             return;
         };
-        let held = page
+        let local = page
             .iter()
             .flat_map(|(items, _)| items)
             .map(listing::short_digest);
-        let held: Vec<[u8; 8]> = held.collect();
+        let local: Vec<[u8; 8]> = local.collect();
         let until = page.as_ref().and_then(|(_, next)| next.clone());
         let PageRequest {
             prefix,
@@ -161,7 +161,7 @@ impl Bucket {
                     after,
                     until: until.clone(),
                     limit,
-                    held: held.clone(),
+                    held: local.clone(),
                 },
                 false => RingCall::List {
                     prefix,
@@ -237,8 +237,8 @@ impl Bucket {
                         true => &mut scan.old,
                         false => &mut scan.newest,
                     };
-                    let held = merged.get(&item.key);
-                    if held.is_none_or(|held| held.record.version < item.record.version) {
+                    let local = merged.get(&item.key);
+                    if local.is_none_or(|local| local.record.version < item.record.version) {
                         merged.insert(item.key.clone(), item);
                     }
                 }

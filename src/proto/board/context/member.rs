@@ -77,11 +77,11 @@ impl Context {
 
     /// Returns the id of the linked board at an address.
     pub(in crate::board) fn peer_at(&self, address: &SocketAddr) -> Option<Id> {
-        let is_there =
+        let has_address =
             |linked: &LinkedPeer| [linked.remote, linked.contact.endpoint].contains(address);
         let mut linked = self.linked.iter();
-        let there = linked.find(|(_, linked)| is_there(linked));
-        there.map(|(id, _)| *id)
+        let found = linked.find(|(_, linked)| has_address(linked));
+        found.map(|(id, _)| *id)
     }
 
     /// Returns whether the board has accepted an outgoing link from this one.
@@ -90,7 +90,7 @@ impl Context {
     }
 
     /// Returns whether this board has entered the pointer ring. Always true in mode `full`.
-    pub(in crate::board) fn is_in_ring(&self) -> bool {
+    pub(in crate::board) fn is_in_pointer_ring(&self) -> bool {
         !self.is_partial() || self.in_pointer_ring
     }
 
@@ -130,12 +130,12 @@ impl Context {
     }
 
     /// Returns whether this board is in the ring with this id.
-    pub(in crate::board) fn is_ring(&self, id: &ClusterId) -> bool {
-        self.ring() == Some(*id)
+    pub(in crate::board) fn is_own_ring(&self, id: &ClusterId) -> bool {
+        self.ring_id() == Some(*id)
     }
 
     /// Returns the id of the ring that this board is in.
-    pub(in crate::board) fn ring(&self) -> Option<ClusterId> {
+    pub(in crate::board) fn ring_id(&self) -> Option<ClusterId> {
         let roster = self.roster.as_ref().filter(|_| self.phase == Phase::Joined);
         roster.map(|roster| roster.cluster().id)
     }
@@ -165,18 +165,18 @@ impl Context {
         let points: Vec<Id> = keys.into_iter().map(Key::point).collect();
         match self.view() {
             Some(view) => view.agreement(&points),
-            None => self.roster_digest(),
+            None => self.placement_digest(),
         }
     }
 
-    pub(in crate::board) fn roster_digest(&self) -> PlacementDigest {
+    pub(in crate::board) fn placement_digest(&self) -> PlacementDigest {
         self.roster
             .as_ref()
             .map_or_else(PlacementDigest::default, Roster::digest)
     }
 
-    /// Returns [`Roster::knowledge`], or 0 without a roster.
-    pub(in crate::board) fn knowledge(&self) -> RosterDigest {
+    /// Returns the digest of the whole roster ([`Roster::knowledge`]), or 0 without a roster.
+    pub(in crate::board) fn gossip_digest(&self) -> RosterDigest {
         self.roster
             .as_ref()
             .map_or_else(RosterDigest::default, Roster::knowledge)

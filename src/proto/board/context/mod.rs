@@ -116,13 +116,13 @@ pub(in crate::board) enum Timer {
     Connect(Id),
     Reconnect,
     Gossip,
-    Flush,
+    FlushGossip,
     Handoff,
     RequestRanges,
     LeaveDeadline,
-    Persist,
-    Tick,
-    Enter,
+    PersistRoster,
+    RingTick,
+    EnterRing,
     Removal,
     Pace,
     AntiEntropy,
@@ -181,7 +181,7 @@ pub(in crate::board) enum LoadPurpose {
     /// The value for this write of a handoff.
     HandoffItem(u64),
     Discard,
-    Compare {
+    VersionCheck {
         task: u64,
         position: u32,
     },
@@ -232,9 +232,9 @@ pub(in crate::board) enum StorePurpose {
     DamageMark,
     /// A batch of the consensus machine.
     Strong(u64),
-    StrongNote,
-    /// This board's promise to join the voter group that the given board is founding.
-    StrongPromise(Id),
+    StrongMeta,
+    /// The grant that allows the given board to found the voter group.
+    StrongGrant(Id),
     StrongFounded,
     Program,
     /// The progress of long timers.

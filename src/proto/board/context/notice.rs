@@ -215,7 +215,7 @@ impl Context {
 
     /// Compares rosters with a board.
     pub(in crate::board) fn compare_rosters(&mut self, with: &Id) {
-        let digest = self.knowledge();
+        let digest = self.gossip_digest();
         self.call(with, RingCall::Digest(digest), CallPurpose::Exchange);
     }
 

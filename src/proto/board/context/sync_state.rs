@@ -89,8 +89,8 @@ impl Context {
     }
 
     /// Returns whether this board has just resumed and online peers have not yet reported what they
-    /// know about it. Its store may have been rolled back (`rollback.rs`), so it must not offer any
-    /// items yet.
+    /// know about it. Its store may have been rolled back (`member/rollback.rs`), so it must not
+    /// offer any items yet.
     pub(in crate::board) fn awaits_rollback_check(&self) -> bool {
         let is_fresh = self.now.time.since(self.resumed_at) < ROLLBACK_CHECK_TIME;
         is_fresh && self.is_behind() && self.unsynced.iter().any(|id| self.is_online(id))

@@ -180,7 +180,7 @@ impl Links {
         let link = self.links.get_mut(&id)?;
         link.last_used = cx.now.time;
         let frame = match (&link.state, &mut link.session) {
-            (State::Up(_), Some(talk)) => match talk.open(frame) {
+            (State::Up(_), Some(session)) => match session.open(frame) {
                 Ok(frame) => frame,
                 Err(error) => {
                     tracing::debug!(remote = %link.remote, %error, "link refused");
@@ -417,7 +417,7 @@ impl Links {
         }
     }
 
-    /// Closes every link, for a board that leaves at once.
+    /// Closes every link.
     pub(super) fn drop_links(&mut self, cx: &mut Context) {
         let all: Vec<LinkId> = self.links.keys().copied().collect();
         for id in all {

@@ -108,8 +108,8 @@ impl Links {
         } else if !self.is_up_at(&contact.endpoint) {
             self.routes.overrides.insert(id, remote);
         }
-        let called = self.routes.call_backs.remove(&id);
-        if let Some(request) = called.and_then(|called| called.request) {
+        let call_back = self.routes.call_backs.remove(&id);
+        if let Some(request) = call_back.and_then(|call_back| call_back.request) {
             cx.notify(Notice::Reached { id, request });
         }
     }
@@ -162,30 +162,30 @@ impl Links {
         let until = cx.now.time + CALL_BACK_TIME;
         if let Some(contact) = cx.linked_contact(&from) {
             let request = Some(request);
-            let called = CallBack {
+            let call_back = CallBack {
                 contact,
                 until,
                 request,
             };
-            self.routes.call_backs.insert(from, called);
+            self.routes.call_backs.insert(from, call_back);
         }
         self.call_back(cx, &from);
     }
 
     /// Expires overdue call-backs and refuses the join requests that waited for them.
     pub(in crate::board) fn on_call_back_timer(&mut self, cx: &mut Context) {
-        let called = self.routes.call_backs.iter();
-        let late: Vec<Id> = called
-            .filter(|(_, called)| called.until <= cx.now.time)
+        let call_back = self.routes.call_backs.iter();
+        let late: Vec<Id> = call_back
+            .filter(|(_, call_back)| call_back.until <= cx.now.time)
             .map(|(id, _)| *id)
             .collect();
         for id in late {
-            let Some(called) = self.routes.call_backs.remove(&id) else {
+            let Some(call_back) = self.routes.call_backs.remove(&id) else {
                 continue;
             };
             let CallBack {
                 contact, request, ..
-            } = called;
+            } = call_back;
             let at = contact.endpoint;
             self.routes.unreached.insert(id, (contact, cx.now.time));
             cx.counters.count("boards_unreached");

@@ -29,7 +29,7 @@ pub(in crate::board) struct LinkSession {
     pub(in crate::board) sent: u64,
     pub(in crate::board) received: u64,
     /// This board claimed to be in a ring when it last sent a key.
-    pub(in crate::board) settled: bool,
+    pub(in crate::board) was_in_ring: bool,
     /// The key that was last sent, and whether it was sent as confirmed.
     pub(in crate::board) last_key_sent: Option<([u8; 8], bool)>,
     /// Number of revoked boards that were last reported to the peer.
@@ -37,7 +37,7 @@ pub(in crate::board) struct LinkSession {
     /// The address on which the peer listens.
     pub(in crate::board) endpoint: SocketAddr,
     /// The owner's credential that was last sent or received.
-    pub(in crate::board) owner: Option<Credential>,
+    pub(in crate::board) credential: Option<Credential>,
     /// Both boards list protocol 5.
     pub(in crate::board) can_encrypt: bool,
     /// The link was made under a key that somebody outside the ring may have. The owner's
@@ -66,9 +66,9 @@ impl LinkSession {
     }
 
     /// Records a key that the peer sent.
-    pub(in crate::board) fn note_key(&mut self, taken: &OfferResult) {
-        let kid = taken.kid.0;
-        if !taken.is_next {
+    pub(in crate::board) fn note_key(&mut self, offer: &OfferResult) {
+        let kid = offer.kid.0;
+        if !offer.is_next {
             self.current = Some(kid);
         }
         if !self.kids.contains(&kid) && self.kids.len() < KIDS_MAX {

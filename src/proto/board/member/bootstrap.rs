@@ -117,10 +117,10 @@ impl Member {
             return;
         }
         cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
-        let wanted = cx.roster.is_some();
-        self.membership
-            .discovered
-            .retain(|_, discovered| wanted || cx.now.time.since(discovered.last_seen) < HINT_TTL);
+        let has_roster = cx.roster.is_some();
+        self.membership.discovered.retain(|_, discovered| {
+            has_roster || cx.now.time.since(discovered.last_seen) < HINT_TTL
+        });
         if self
             .membership
             .joining
@@ -138,6 +138,13 @@ impl Member {
             }
             return;
         }
+        self.probe_or_found(cx, opening);
+    }
+
+    /// Opens links to the discovered boards, and founds a ring if none with a lower id is expected
+    /// to do so.
+    fn probe_or_found(&mut self, cx: &mut Context, opening: usize) {
+        let has_roster = cx.roster.is_some();
         let lowest_first: Vec<(Id, DiscoveredBoard)> = self
             .membership
             .discovered
@@ -161,7 +168,7 @@ impl Member {
             .iter()
             .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || cx.is_linked(id)));
         let waited = cx.now.time.since(self.membership.since);
-        let delay = if wanted {
+        let delay = if has_roster {
             LOWER_ID_TIMEOUT
         } else {
             FOUND_DELAY

@@ -86,7 +86,7 @@ impl Member {
             return;
         }
         let due = cx.now.time.since(self.gossip.last_change) >= EXCHANGE_DELAY;
-        if due && theirs != cx.knowledge() {
+        if due && theirs != cx.gossip_digest() {
             self.gossip.last_change = cx.now.time;
             cx.counters.count("views_heard");
             cx.compare_rosters(from);
@@ -214,8 +214,8 @@ impl Member {
                 .unsent
                 .contacts
                 .extend(changes.contacts.iter().cloned());
-            if !cx.is_armed(Timer::Flush) {
-                cx.arm(cx.now.time + FLUSH_DELAY, Timer::Flush);
+            if !cx.is_armed(Timer::FlushGossip) {
+                cx.arm(cx.now.time + FLUSH_DELAY, Timer::FlushGossip);
             }
         }
         if !changes.entries.is_empty() {
@@ -407,7 +407,7 @@ impl Member {
             if self.abort_founding(cx) {
                 cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Bootstrap);
             } else {
-                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Persist);
+                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::PersistRoster);
             }
             return;
         }

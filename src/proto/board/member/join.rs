@@ -344,10 +344,10 @@ impl Member {
                 }
                 Some(_) => {}
             }
-            let ask = RangePage::Ask {
+            let request = RangePage::Ask {
                 operation: self.membership.range_request,
             };
-            cx.send(&member, &Message::RangePage(ask));
+            cx.send(&member, &Message::RangePage(request));
         }
         self.check_coverage(cx);
         if is_pending {
@@ -375,7 +375,7 @@ impl Member {
         };
         let mut synced = self.membership.confirmed.clone();
         synced.insert(cx.me);
-        if view.is_covered_for(&cx.me, &synced) && cx.is_in_ring() {
+        if view.is_covered_for(&cx.me, &synced) && cx.is_in_pointer_ring() {
             self.change_entry(
                 cx,
                 Entry {
@@ -462,8 +462,8 @@ impl Member {
     fn is_member_at(&self, cx: &Context, address: &SocketAddr) -> bool {
         let belongs = cx.phase == Phase::Joined && !cx.is_rejoining();
         let contacts = cx.roster.iter().flat_map(|r| r.state().contacts);
-        let mut there = contacts.filter(|contact| contact.endpoint == *address);
-        belongs && there.any(|contact| cx.is_online(&contact.id))
+        let mut at_address = contacts.filter(|contact| contact.endpoint == *address);
+        belongs && at_address.any(|contact| cx.is_online(&contact.id))
     }
 
     /// Advances the pending join call and enforces its deadline, in any phase.
@@ -481,9 +481,9 @@ impl Member {
         } else if cx.now.time >= self.membership.join_deadline {
             self.join_failed(cx, JoinFailure::NoRing);
         } else {
-            if let Some(there) = cx.peer_at(&address).filter(|_| cx.is_partial()) {
+            if let Some(at_address) = cx.peer_at(&address).filter(|_| cx.is_partial()) {
                 // The board's position may be so distant that no roster contains both.
-                cx.compare_rosters(&there);
+                cx.compare_rosters(&at_address);
             }
             cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         }

@@ -153,8 +153,8 @@ impl Member {
             .map(|id| cx.name_of(id))
             .collect();
         match offline.is_empty() {
-            true => Unavailability::HandoverTimedOut,
-            false => Unavailability::HandoverBlocked(offline),
+            true => Unavailability::HandoffTimedOut,
+            false => Unavailability::HandoffBlocked(offline),
         }
     }
 

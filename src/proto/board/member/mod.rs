@@ -335,16 +335,16 @@ impl Member {
                 cx.rearm(cx.now.time, Timer::Bootstrap);
             }
             (Phase::Joined, theirs) => {
-                let has_forgotten =
+                let was_rolled_back =
                     self.detect_lost_write(cx, &hello) || self.has_lost_start(cx, &hello.contact);
                 let Some(roster) = cx.roster.as_ref() else {
                     return;
                 };
                 let mine = roster.cluster().clone();
-                if has_forgotten || hello.doubtful {
+                if was_rolled_back || hello.doubtful {
                     self.membership.resyncing.insert(peer);
                 }
-                if has_forgotten {
+                if was_rolled_back {
                     // The peer must learn of its rollback before it receives any request.
                     cx.push_roster(&peer, CallPurpose::Exchange);
                     return;
@@ -360,7 +360,7 @@ impl Member {
                     Some(theirs) if theirs.id != mine.id => {
                         self.handle_other_ring(cx, &peer, &mine, theirs);
                     }
-                    Some(_) if hello.knowledge != cx.knowledge() => cx.compare_rosters(&peer),
+                    Some(_) if hello.knowledge != cx.gossip_digest() => cx.compare_rosters(&peer),
                     Some(_) => {}
                     None if cx.is_stranded() => self.announce_diskless(cx, &peer),
                     // The peer is in no ring, so offer it this one.
@@ -372,14 +372,14 @@ impl Member {
     }
 
     fn on_member_up(&mut self, cx: &mut Context, contact: &Contact) {
-        let was_present = cx.is_online(&contact.id);
+        let was_online = cx.is_online(&contact.id);
         let newer = cx
             .roster
             .as_mut()
             .is_some_and(|r| r.note_contact(contact.clone()));
         let peer = Peer::from(contact);
         cx.detector.add(cx.now.time, peer.clone());
-        if !cx.detector.is_alive(&contact.id) || !was_present {
+        if !cx.detector.is_alive(&contact.id) || !was_online {
             cx.detector.announce(cx.now.time, peer);
         }
         if newer {
@@ -496,15 +496,15 @@ impl Member {
         if cx.phase != Phase::Joined {
             return;
         }
-        let mut absent: Vec<Id> = cx.offline_members().into_iter().collect();
-        if absent.is_empty() {
+        let mut offline: Vec<Id> = cx.offline_members().into_iter().collect();
+        if offline.is_empty() {
             return;
         }
-        while absent.len() > PROBES_MAX * 8 {
-            let pick = cx.rng.random_range(0..absent.len());
-            absent.swap_remove(pick);
+        while offline.len() > PROBES_MAX * 8 {
+            let pick = cx.rng.random_range(0..offline.len());
+            offline.swap_remove(pick);
         }
-        for id in absent {
+        for id in offline {
             let hinted = self.membership.hinted(&id);
             let contact = cx.roster_contact(&id).map(|c| c.endpoint);
             for endpoint in hinted.into_iter().chain(contact).take(2) {

@@ -58,7 +58,10 @@ impl Member {
     /// Restores the partition record that follows the stored roster. Older releases stored none.
     pub(in crate::board) fn restore_partition(&mut self, cx: &mut Context, bytes: &[u8]) {
         cx.partition = postcard::from_bytes(bytes).unwrap_or_default();
-        let from = cx.partition.iter().flat_map(|apart| apart.from.clone());
+        let from = cx
+            .partition
+            .iter()
+            .flat_map(|partition| partition.from.clone());
         self.membership.partition.unconfirmed = from.collect();
     }
 
@@ -71,18 +74,18 @@ impl Member {
 
     /// Records that a member went offline.
     pub(in crate::board) fn partition_from(&mut self, cx: &mut Context, id: Id) {
-        let drawn = cx.clock.high_water();
+        let high_water = cx.clock.high_water();
         // A wall clock that is behind the issued timestamps does not show when they were issued.
-        let wall_ms = cx.now.wall.0.max(drawn.wall_ms());
+        let wall_ms = cx.now.wall.0.max(high_water.wall_ms());
         let unnoticed = DETECTION_DELAY.as_millis() as u64;
-        let since = drawn.min(Stamp::new(wall_ms.saturating_sub(unnoticed), 0));
+        let since = high_water.min(Stamp::new(wall_ms.saturating_sub(unnoticed), 0));
         let offline = cx.offline_members().into_iter();
         let mut from: BTreeSet<Id> = offline.filter(|id| !cx.is_storage_member(id)).collect();
         from.insert(id);
         if self.record_partition(cx, from, since) {
             self.persist_roster(cx);
         }
-        let since = Stamp::new(wall_ms, 0).max(drawn);
+        let since = Stamp::new(wall_ms, 0).max(high_water);
         self.record_span(cx, id, since, Stamp(u64::MAX));
     }
 
@@ -99,13 +102,16 @@ impl Member {
     /// they coordinate belong to their side.
     fn record_partition(&mut self, cx: &mut Context, mut from: BTreeSet<Id>, since: Stamp) -> bool {
         from.remove(&cx.me);
-        let holders = from.iter().filter(|id| cx.is_storage_member(id));
-        let holders: Vec<Id> = holders.copied().collect();
+        let storage_members = from.iter().filter(|id| cx.is_storage_member(id));
+        let storage_members: Vec<Id> = storage_members.copied().collect();
         let begins = cx.partition.is_none();
-        if cx.is_diskless() || from.is_empty() || (begins && holders.is_empty()) {
+        if cx.is_diskless() || from.is_empty() || (begins && storage_members.is_empty()) {
             return false;
         }
-        self.membership.partition.unconfirmed.extend(holders);
+        self.membership
+            .partition
+            .unconfirmed
+            .extend(storage_members);
         let record = cx.partition.get_or_insert_with(|| PartitionRecord {
             since: since.0,
             from: BTreeSet::new(),
@@ -128,8 +134,8 @@ impl Member {
     /// Records that these boards have confirmed all local items that they should hold.
     pub(in crate::board) fn on_handoff_confirmed(&mut self, cx: &mut Context, by: &BTreeSet<Id>) {
         self.membership.resyncing.retain(|id| !by.contains(id));
-        let apart = &mut self.membership.partition;
-        apart.unconfirmed.retain(|id| !by.contains(id));
+        let partition = &mut self.membership.partition;
+        partition.unconfirmed.retain(|id| !by.contains(id));
         self.clear_partition(cx);
     }
 
@@ -139,9 +145,9 @@ impl Member {
             return;
         }
         let members: BTreeSet<Id> = cx.member_ids().into_iter().collect();
-        let apart = &mut self.membership.partition;
-        apart.unconfirmed.retain(|id| members.contains(id));
-        let all_confirmed = apart.unconfirmed.is_empty() && cx.items_waiting == 0;
+        let partition = &mut self.membership.partition;
+        partition.unconfirmed.retain(|id| members.contains(id));
+        let all_confirmed = partition.unconfirmed.is_empty() && cx.items_waiting == 0;
         if all_confirmed && !cx.is_behind() && cx.offline_storage_peers().is_empty() {
             cx.partition = None;
             self.persist_roster(cx);
@@ -230,8 +236,8 @@ impl Member {
         let spans = &self.membership.partition.spans;
         let within =
             |span: &PartitionSpan, v: &Version| v.stamp > span.since && v.stamp <= span.until;
-        let apart = |v: &Version| spans.get(&v.node).filter(|span| within(span, v));
-        let is_conflict = match (apart(&a), apart(&b)) {
+        let partition = |v: &Version| spans.get(&v.node).filter(|span| within(span, v));
+        let is_conflict = match (partition(&a), partition(&b)) {
             (Some(span), None) => within(span, &b),
             (None, Some(span)) => within(span, &a),
             _ => false,

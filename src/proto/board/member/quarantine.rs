@@ -3,9 +3,9 @@
 //!
 //! The items in such a store may since have been overwritten or removed, and their tombstones may
 //! have been collected everywhere. Serving reads would resurrect them. The ring therefore treats
-//! the board as lost: it is one of the losses that the `reliability` of an acknowledged write
-//! allows. The board drops its items and is resynchronised by the others. It keeps its id and its
-//! roster entry.
+//! the board as lost, which counts as one of the board losses that an acknowledged write survives.
+//! The board drops its items and is resynchronised by the others. It keeps its id and its roster
+//! entry.
 //!
 //! ```text
 //! opens damaged ──▶ Searching ──meets a board of a ring──▶ Discarding ──empty──▶ member, no vote

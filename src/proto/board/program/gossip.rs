@@ -29,14 +29,14 @@ impl ProgramReplica {
         self.supporting.insert(from);
         self.has_changed |= self.older.remove(&from);
         self.handle_body(cx, from, body);
-        self.work(cx);
+        self.store_pending(cx);
     }
 
     /// Handles a board's error reply, which shows that it does not support programs.
     pub(in crate::board) fn refused_by(&mut self, cx: &mut Context, from: Id) {
         self.supporting.remove(&from);
         self.has_changed |= cx.is_member(&from) && self.older.insert(from);
-        self.work(cx);
+        self.store_pending(cx);
     }
 
     /// Handles a board that is unreachable or down. It may return with a different release.
@@ -44,7 +44,7 @@ impl ProgramReplica {
         self.supporting.remove(id);
         self.comparing.take_if(|(with, _)| with == id);
         if !self.pending.is_empty() {
-            self.work(cx);
+            self.store_pending(cx);
         }
     }
 
@@ -87,14 +87,14 @@ impl ProgramReplica {
             Body::Compare(theirs) => {
                 let since = self.comparing.filter(|(with, _)| *with != from);
                 let is_busy = since.is_some_and(|(_, at)| cx.now.time.since(at) < COMPARE_TIMEOUT);
-                let answer = match theirs == self.definitions.digest() || is_busy {
+                let reply = match theirs == self.definitions.digest() || is_busy {
                     true => Body::Heard,
                     false => {
                         self.comparing = Some((from, cx.now.time));
                         Body::Held(self.definitions.versions())
                     }
                 };
-                self.send_body(cx, &from, answer);
+                self.send_body(cx, &from, reply);
             }
             Body::Heard | Body::Duty(_) => {}
             Body::Held(theirs) => {
@@ -104,8 +104,8 @@ impl ProgramReplica {
                     self.send_body(cx, &from, Body::Want(lacks));
                 }
             }
-            Body::Want(places) => {
-                let entries = self.definitions.entries(places);
+            Body::Want(slots) => {
+                let entries = self.definitions.entries(slots);
                 self.send_entries(cx, &from, entries, false);
                 self.comparing.take_if(|(with, _)| *with == from);
             }
@@ -161,18 +161,18 @@ impl ProgramReplica {
     fn send_entries(&self, cx: &mut Context, to: &Id, entries: Vec<Entry>, told_all: bool) {
         let pages = pages(entries);
         let last = pages.len();
-        for (place, entries) in pages.into_iter().enumerate() {
+        for (index, entries) in pages.into_iter().enumerate() {
             let body = Body::Entries {
                 entries,
                 told_all,
-                more: place + 1 < last,
+                more: index + 1 < last,
             };
             self.send_body(cx, to, body);
         }
     }
 
     fn send_body(&self, cx: &mut Context, to: &Id, body: Body) {
-        if let Some(ring) = cx.ring() {
+        if let Some(ring) = cx.ring_id() {
             let message = Message::Program(Wire { ring, body });
             // A board that was just admitted must receive the roster first.
             let after = cx.roster_storing;

@@ -113,7 +113,7 @@ impl ProgramReplica {
         }
         self.pending.push_back(PendingChange::Define(call, changes));
         self.probe_support(cx);
-        self.work(cx);
+        self.store_pending(cx);
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl ProgramReplica {
             |change: &PendingChange| matches!(change, PendingChange::Expire(it, _) if *it == slot);
         if self.definitions.version(&slot) == Some(version) && !self.pending.iter().any(is_known) {
             self.pending.push_back(PendingChange::Expire(slot, version));
-            self.work(cx);
+            self.store_pending(cx);
         }
     }
 
@@ -151,7 +151,7 @@ impl ProgramReplica {
             };
             cx.out.answer(call, result);
         }
-        self.work(cx);
+        self.store_pending(cx);
     }
 
     /// Drops the program, which belongs to the old ring, when this board adopts another ring's key.
@@ -169,11 +169,11 @@ impl ProgramReplica {
             storing.entries.clear();
         }
         (self.is_dirty, self.has_changed) = (true, true);
-        self.work(cx);
+        self.store_pending(cx);
     }
 
-    pub(super) fn timeout(&mut self, cx: &mut Context) {
-        self.work(cx);
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context) {
+        self.store_pending(cx);
     }
 
     /// Returns a problem that names the online boards that ignore the program.
@@ -197,7 +197,7 @@ impl ProgramReplica {
 /// Helpers for the inputs.
 impl ProgramReplica {
     /// Stores pending changes, one batch at a time.
-    fn work(&mut self, cx: &mut Context) {
+    fn store_pending(&mut self, cx: &mut Context) {
         let is_due = self.is_dirty && self.retry_at.is_none_or(|retry_at| retry_at <= cx.now.time);
         let is_wanted = !self.pending.is_empty() && !self.is_waiting(cx);
         if self.storing.is_some() || !(is_due || is_wanted) {

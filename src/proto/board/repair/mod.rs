@@ -378,7 +378,7 @@ impl Repair {
         self.handoff.lagging.retain(|id| boards.contains(id));
         self.handoff.differing.retain(|id, _| boards.contains(id));
         if cx.is_rejoining() {
-            // It is no copy of anything, so there is nobody to be compared with.
+            // A removed board is not a replica of any key, so it has no cells to compare.
             self.handoff.lagging.clear();
             self.handoff.differing.clear();
             self.handoff.not_compared.clear();
@@ -394,14 +394,14 @@ impl Repair {
     /// are none.
     fn compare_lagging(&mut self, cx: &mut Context) -> bool {
         let lagging = self.handoff.lagging.iter();
-        let open = lagging.filter(|id| {
+        let to_compare = lagging.filter(|id| {
             cx.is_online(id) && **id != cx.me && !self.handoff.not_compared.contains_key(id)
         });
-        let open: Vec<Id> = open.copied().collect();
-        self.handoff.comparing.extend(open.iter().copied());
-        for peer in &open {
+        let to_compare: Vec<Id> = to_compare.copied().collect();
+        self.handoff.comparing.extend(to_compare.iter().copied());
+        for peer in &to_compare {
             self.compare_with(cx, *peer, ComparePurpose::Repair);
         }
-        !open.is_empty()
+        !to_compare.is_empty()
     }
 }

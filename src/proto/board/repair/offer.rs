@@ -232,7 +232,7 @@ impl Repair {
             };
             self.push_item(cx, operation, record);
         }
-        let digest = cx.roster_digest();
+        let digest = cx.placement_digest();
         let Some(pass) = self.handoff.pass.as_ref() else {
             return;
         };

@@ -122,7 +122,7 @@ impl Repair {
             self.on_pass_load_failed(cx);
             return;
         };
-        let digest = cx.roster_digest();
+        let digest = cx.placement_digest();
         let stale = self
             .handoff
             .pass

@@ -17,7 +17,7 @@
 //!
 //! A replica that misses the final message keeps its tombstone and offers it in the next
 //! comparison. The tombstone is then collected again, which is wasteful but safe. A removed board
-//! that returns must not offer its old items (`member`).
+//! that returns must not offer its old items (`member/partition.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Repair {
     /// Starts a query for the next tombstones, if the roster is settled and all storage members are
     /// online.
     pub(in crate::board) fn collect_round(&mut self, cx: &mut Context) {
-        let digest = cx.roster_digest();
+        let digest = cx.placement_digest();
         if self.collector.agreed != digest || !cx.offline_storage_peers().is_empty() {
             self.reset_collection();
             self.collector.agreed = digest;
@@ -137,7 +137,7 @@ impl Repair {
         };
         let age = self.collection_age(cx);
         let due = |key: &Key, version: &Version| match self.collector.confirmed.get(key) {
-            Some((held, since)) => held != version || cx.now.time.since(*since) >= age,
+            Some((stored, since)) => stored != version || cx.now.time.since(*since) >= age,
             None => self.collector.confirmed.len() < limit::COLLECTED_MAX,
         };
         let mine = |(key, head): &(Key, Head)| {
@@ -181,16 +181,16 @@ impl Repair {
         cx: &mut Context,
         from: Id,
         operation: u64,
-        held: Option<&[u32]>,
+        stored: Option<&[u32]>,
     ) -> bool {
-        let Some((asked, query)) = self.collector.query.as_mut() else {
+        let Some((query_id, query)) = self.collector.query.as_mut() else {
             return false;
         };
-        if *asked != operation {
+        if *query_id != operation {
             return false;
         }
-        match held {
-            Some(held) if query.waiting.remove(&from) => query.conflicting.extend(held),
+        match stored {
+            Some(stored) if query.waiting.remove(&from) => query.conflicting.extend(stored),
             Some(_) => {}
             None => self.collector.query = None,
         }
@@ -206,7 +206,8 @@ impl Repair {
             return;
         };
         // A board may have gone offline while a slow SD card was loading the query's page.
-        if self.collector.agreed != cx.roster_digest() || !cx.offline_storage_peers().is_empty() {
+        if self.collector.agreed != cx.placement_digest() || !cx.offline_storage_peers().is_empty()
+        {
             return;
         }
         let age = self.collection_age(cx);
@@ -217,7 +218,7 @@ impl Repair {
                 continue;
             }
             match self.collector.confirmed.get(&key) {
-                Some((held, since)) if *held == version => {
+                Some((stored, since)) if *stored == version => {
                     if cx.now.time.since(*since) >= age {
                         self.collector.confirmed.remove(&key);
                         expired.push((key, version));

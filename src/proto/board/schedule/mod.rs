@@ -106,7 +106,7 @@ impl Scheduling {
     }
 
     /// Handles a call from a client or the service.
-    pub(super) fn call(&mut self, cx: &mut Context, id: CallId, call: Call) {
+    pub(super) fn handle_call(&mut self, cx: &mut Context, id: CallId, call: Call) {
         match call {
             Call::Touched {
                 key,
@@ -136,12 +136,10 @@ impl Scheduling {
                     removed: false,
                     hops,
                 };
-                return self.machine.handle_wrote(
-                    cx.now,
-                    id,
-                    (touch, value),
-                    &mut ReplicaLookup(cx),
-                );
+                let (now, write) = (cx.now, (touch, value));
+                return self
+                    .machine
+                    .handle_wrote(now, id, write, &mut ReplicaLookup(cx));
             }
             Call::Parallel { name } => {
                 self.machine
@@ -188,7 +186,7 @@ impl Scheduling {
     }
 
     /// Handles another board's message about runs.
-    pub(super) fn handle(&mut self, cx: &mut Context, from: Id, message: Wire) {
+    pub(super) fn handle_message(&mut self, cx: &mut Context, from: Id, message: Wire) {
         // An idle scheduler gets no membership updates, and this message may bring its first delay.
         if self.machine.is_idle() {
             self.update_boards(cx);
@@ -197,7 +195,7 @@ impl Scheduling {
             .handle_message(cx.now, from, message, &mut ReplicaLookup(cx));
     }
 
-    pub(super) fn timeout(&mut self, cx: &mut Context) {
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context) {
         self.armed = None;
         self.machine.handle_timeout(cx.now, &mut ReplicaLookup(cx));
     }
@@ -219,10 +217,10 @@ impl Scheduling {
 /// Work that follows every input.
 impl Scheduling {
     /// Carries out the scheduler's outputs and arms its timer.
-    pub(super) fn work(&mut self, cx: &mut Context) {
+    pub(super) fn process_outputs(&mut self, cx: &mut Context) {
         if !self.machine.is_idle() {
             self.update_boards(cx);
-            self.sweep.work(cx, &self.machine);
+            self.sweep.load_next_page(cx, &self.machine);
         }
         while let Some(output) = self.machine.poll() {
             match output {
@@ -257,14 +255,14 @@ impl Scheduling {
         let pointers = cx.pointers();
         let is_same = |membership: &MembershipSnapshot| {
             let is_same = Arc::ptr_eq(&membership.pointers, &pointers);
-            is_same && membership.knowledge == cx.knowledge() && membership.phase == cx.phase
+            is_same && membership.knowledge == cx.gossip_digest() && membership.phase == cx.phase
         };
         if self.membership.as_ref().is_some_and(is_same) {
             return;
         }
         self.membership = Some(MembershipSnapshot {
             phase: cx.phase.clone(),
-            knowledge: cx.knowledge(),
+            knowledge: cx.gossip_digest(),
             pointers,
         });
         let mut boards = BTreeMap::new();
@@ -296,7 +294,7 @@ fn is_outdated(cx: &Context, id: &Id) -> bool {
 }
 
 fn send(cx: &mut Context, to: &Id, message: Wire) {
-    if let Some(ring) = cx.ring() {
+    if let Some(ring) = cx.ring_id() {
         let body = Body::Duty(Box::new(message));
         let message = Message::Program(Envelope { ring, body });
         cx.send(to, &message);

@@ -132,7 +132,7 @@ impl Sweep {
     }
 
     /// Loads the next page if it is due and the trigger has processed the earlier pages.
-    pub(super) fn work(&mut self, cx: &mut Context, machine: &Scheduler) {
+    pub(super) fn load_next_page(&mut self, cx: &mut Context, machine: &Scheduler) {
         let is_free = !self.is_loading && cx.phase == Phase::Joined;
         let Some(task) = self.tasks.front().filter(|_| is_free) else {
             return;
@@ -206,8 +206,8 @@ impl Scheduling {
             return;
         };
         let program = self.program.clone();
-        let taken = self.sweep.select_keys(cx, &program, heads, next);
-        let (name, keys) = taken.unwrap_or_default();
+        let selection = self.sweep.select_keys(cx, &program, heads, next);
+        let (name, keys) = selection.unwrap_or_default();
         self.sweep.next = cx.now.time + CALL_INTERVAL * keys.len().max(1) as u32;
         for key in keys {
             self.machine

@@ -27,7 +27,7 @@ impl Strong {
             let (kind, text) = (Message::STRONG, "no strong keys here".into());
             return cx.send(&from, &Message::Error { kind, text });
         }
-        let is_from_ring = cx.ring() == Some(message.ring) && cx.is_member(&from);
+        let is_from_ring = cx.ring_id() == Some(message.ring) && cx.is_member(&from);
         if is_from_ring && !self.needs_update && !cx.is_partial() {
             self.follow_ring(cx);
             self.dispatch(cx, from, message.epoch, message.body);
@@ -201,7 +201,7 @@ impl Strong {
     ) {
         if to == cx.me {
             self.loopback.push_back(body);
-        } else if let Some(ring) = cx.ring() {
+        } else if let Some(ring) = cx.ring_id() {
             let epoch = self.storage.meta.epoch;
             cx.send_after(&to, &Message::Strong(Envelope { ring, epoch, body }), after);
         }

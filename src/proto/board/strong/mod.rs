@@ -6,23 +6,23 @@
 //! # The path of one strong put
 //!
 //! ```text
-//! any board   Call::Put                           call.rs     checks that the board can serve it
+//! any board   Call::Put                      call.rs           checks that the board can serve it
 //!               ▼
-//!             Wish::Act(Request) + ReplyKind::Put client/     numbers it, retries until a deadline
-//!               ▼ Body::Ask(Ask)
-//! a voter     PendingRequest                      forward.rs  sends it to the leader, or campaigns
-//!               ▼ Body::Ask(Ask), one more hop
-//! the leader  PendingRequest                      leader/     checks duplicates, quota, lock queue
+//!             ClientOp::Act + ReplyKind::Put client/           numbers it, retries until timeout
+//!               ▼ Body::Ask(ClientRequest)
+//! a voter     PendingRequest                 forward.rs        forwards it, or campaigns
+//!               ▼ Body::Ask(ClientRequest), one more hop
+//! the leader  PendingRequest                 leader/           checks duplicates, quota, locks
 //!               ▼ request::Call, encoded
-//! all voters  Entry with Command::Act             consensus   replicates it
+//! all voters  Entry with Command::Act        consensus         replicates it
 //!               ▼ Write::Entry
-//!             a row with a Segment                storage/    a quorum stores it: it is committed
+//!             a row with a Segment           storage/          committed once a quorum stores it
 //!               ▼
-//!             AppliedRequest, Answer              storage/voter.rs applies it to the keys
+//!             AppliedRequest, Answer         storage/voter.rs  applies it to the keys
 //!               ▼
-//! the leader  Told::Done                          leader/     replies
+//! the leader  ClientReply::Done              leader/           replies
 //!               ▼ Body::Told, back over the same voter
-//! any board   Reply::Written                      client/reply.rs
+//! any board   Reply::Written                 client/reply.rs
 //! ```
 //!
 //! A board sends these messages even when it is the voter or the leader itself. They then go
@@ -96,7 +96,7 @@ use super::context::Context;
 /// A starting voter asks the others for its last vote. After this time it stops waiting for
 /// offline boards.
 const CHECK_IN_OFFLINE_TIMEOUT: Duration = Duration::from_secs(2);
-/// After this time it stops waiting for any board.
+/// A starting voter stops waiting for any board after this time, even for one that is online.
 const CHECK_IN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Range of the delay between a membership change and the check for a leader. Boards that start
 /// together have connected by then, and the jitter keeps their elections apart.
@@ -206,8 +206,10 @@ impl Strong {
         self.process(cx);
     }
 
+    /// Checks the invariants of all components.
+    ///
     /// # Panics
-    /// If this part contradicts itself.
+    /// If an invariant is broken.
     pub(super) fn check_invariants(&self) {
         if let Some(voter) = &self.voter {
             voter.group.check_invariants();
@@ -266,7 +268,8 @@ impl Strong {
         let _ = self.submit(cx, read);
     }
 
-    /// Only a leader refills a new or damaged log, and clients may not need one for years.
+    /// Schedules a check that there is a leader. Only a leader refills a new or damaged log, and
+    /// clients may not need one for years.
     fn schedule_leader_check(&mut self, cx: &mut Context) {
         if self.leader_check_at.is_none() {
             let delay = cx.jitter_ms(LEADER_CHECK_DELAY_MS.0, LEADER_CHECK_DELAY_MS.1);
@@ -274,10 +277,11 @@ impl Strong {
         }
     }
 
-    /// Skips the check without a quorum: an election that cannot be won only wears the SD card.
+    /// Runs the leader check if it is due. It is skipped without a quorum, because an election that
+    /// cannot be won only wears the SD card.
     fn leader_check_timeout(&mut self, cx: &mut Context) {
         let is_due = self.leader_check_at.take_if(|at| *at <= cx.now.time);
-        let is_voter = is_due.is_some() && cx.ring().is_some() && self.has_vote(cx);
+        let is_voter = is_due.is_some() && cx.ring_id().is_some() && self.has_vote(cx);
         if is_voter && self.voters_view(cx).can_decide {
             self.ensure_leader(cx);
         }

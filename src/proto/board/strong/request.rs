@@ -37,8 +37,9 @@ impl PendingRequest {
         }
     }
 
-    /// During a change of leader a request may arrive by two paths. The reply takes the shorter
-    /// one, because the longer one may lead through a board that has stopped.
+    /// Returns whether this copy of a request came by a shorter path than `other`. During a change
+    /// of leader a request may arrive by two paths. The reply takes the shorter one, because the
+    /// longer one may lead through a board that has stopped.
     pub(super) fn has_fewer_hops_than(&self, other: &PendingRequest) -> bool {
         self.request.hops < other.request.hops
     }

@@ -28,7 +28,8 @@ pub(super) fn check(request: &Request) -> Result<(), CallError> {
     Ok(())
 }
 
-/// The state machine limits reads of stored values only, not reads of the transaction's own puts.
+/// Checks that the values that the steps read fit a reply. The state machine limits reads of stored
+/// values only, not reads of the transaction's own puts.
 fn check_reads(steps: &[Step]) -> Result<(), CallError> {
     let (mut own_bytes, mut stored_bytes) = (0, 0);
     for (position, step) in steps.iter().enumerate() {

@@ -13,7 +13,7 @@ use super::Strong;
 use crate::board::context::Context;
 use crate::roster::absence::majority;
 
-/// Keys that are named in the problem about keys that stayed ordinary for lack of room.
+/// The maximum number of keys that are named in [`HealthProblem::StrongKeysOrdinary`].
 const NAMED_KEYS_MAX: usize = 3;
 
 impl Strong {
@@ -55,7 +55,7 @@ impl Strong {
     }
 
     /// Returns the problems of the strong keys, for the board's status.
-    pub(in crate::board) fn troubles(&self, cx: &Context) -> impl Iterator<Item = HealthProblem> {
+    pub(in crate::board) fn problems(&self, cx: &Context) -> impl Iterator<Item = HealthProblem> {
         let offline = self.voters_view(cx).trouble(|id| cx.name_of(id));
         let blocked = self
             .retirement
@@ -81,7 +81,7 @@ impl Strong {
             .chain(blocked)
             .chain(ordinary)
             .chain(legacy)
-            .chain(self.strays.trouble(cx.now.time))
+            .chain(self.strays.problem(cx.now.time))
             .chain(near_limits)
     }
 
@@ -108,10 +108,10 @@ pub(super) fn timeout_error(
     let (needed, absent, online) = match view.voters.is_empty() {
         _ if view.lacks_logs => (view.needed, view.absent, 0),
         true => {
-            let holders = cx.storage_member_ids();
+            let storage_members = cx.storage_member_ids();
             let absent: Vec<Id> = cx.offline_storage_peers().into_iter().collect();
-            let online = holders.len() - absent.len();
-            (majority(holders.len()), absent, online)
+            let online = storage_members.len() - absent.len();
+            (majority(storage_members.len()), absent, online)
         }
         false => {
             let online = view.voters.len() - view.absent.len();

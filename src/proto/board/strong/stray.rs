@@ -41,9 +41,9 @@ const START_DELAY: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Puts that were not adopted are listed among the board's problems for this long.
 const REPORT_TIME: Duration = Duration::from_secs(24 * 3_600);
-/// Keys that are named in that problem.
+/// The maximum number of keys that are named in [`HealthProblem::StrongPutsNotAdopted`].
 const NAMED_KEYS_MAX: usize = 8;
-/// Keys that are remembered for it, and for which an event is raised.
+/// The maximum number of rejected keys that are remembered, and for which an event is raised.
 const REJECTED_MAX: usize = 1_000;
 
 /// This board's ordinary puts with stamps up to `stamp` are reconciled with the keys of `ring`.
@@ -114,7 +114,7 @@ impl StrayPuts {
         self.stage = Stage::Due(now + RETRY_DELAY);
     }
 
-    pub(super) fn trouble(&self, now: Time) -> Option<HealthProblem> {
+    pub(super) fn problem(&self, now: Time) -> Option<HealthProblem> {
         (now < self.report_until).then(|| {
             let names = self
                 .rejected
@@ -153,7 +153,7 @@ impl StrayPuts {
         if self.due().is_none_or(|at| at > cx.now.time) {
             return;
         }
-        if cx.ring().is_none() || !is_founded {
+        if cx.ring_id().is_none() || !is_founded {
             self.stage = Stage::Idle;
         } else if cx.offline_storage_peers().is_empty() {
             self.stage = Stage::Scanning(scan::request_page(cx, None));
@@ -263,7 +263,7 @@ impl StrayPuts {
     }
 
     fn marked_stamp(&self, cx: &Context) -> Option<Stamp> {
-        let mark = self.mark.filter(|mark| cx.is_ring(&mark.ring));
+        let mark = self.mark.filter(|mark| cx.is_own_ring(&mark.ring));
         mark.map(|mark| mark.stamp)
     }
 
@@ -281,7 +281,7 @@ impl StrayPuts {
     }
 
     fn store_mark(&mut self, cx: &mut Context) {
-        let Some(ring) = cx.ring() else {
+        let Some(ring) = cx.ring_id() else {
             return;
         };
         let stamp = cx.clock.high_water();
@@ -293,10 +293,10 @@ impl StrayPuts {
                 name: META_RECONCILED,
                 value: Some(bytes.into()),
             }],
-            // After a rollback the other release draws its stamps above this.
+            // If this board is rolled back, the older release issues its timestamps above this one.
             high_water: Some(stamp),
             ..Batch::default()
         };
-        cx.store(batch, StorePurpose::StrongNote);
+        cx.store(batch, StorePurpose::StrongMeta);
     }
 }

@@ -346,8 +346,8 @@ impl State {
                 self.unsaved.mark_changed(RowName::Adopted);
                 Answer::Ended(0)
             }
-            Request::Inherit(legacy) => match self.inherit(legacy) {
-                Some(standing) => Answer::Inherited(standing),
+            Request::Inherit(chunk) => match self.inherit(chunk) {
+                Some(conflicts) => Answer::Inherited(conflicts),
                 None => Answer::Full,
             },
             Request::Pass(quarters) => {
@@ -435,8 +435,8 @@ impl State {
         let old = |key: &Key| self.items.get(key).map(|item| item.bytes(key));
         let before: Vec<_> = after.keys().filter_map(|key| old(key)).collect();
         let after: Vec<_> = after.values().flatten().copied().collect();
-        let fits = |now: usize, before: usize, after: usize, most: usize| {
-            after <= before || now - before + after <= most
+        let fits = |now: usize, before: usize, after: usize, max: usize| {
+            after <= before || now - before + after <= max
         };
         let (was, will_be) = (before.iter().sum(), after.iter().sum());
         fits(self.bytes, was, will_be, BYTES_MAX)
@@ -464,11 +464,11 @@ impl State {
 
     fn put(&mut self, key: Key, value: Value, lease: Option<Revision>) {
         self.remove_ordinary(&key);
-        let was_there = self.detach(&key, lease);
+        let existed = self.detach(&key, lease);
         if let Some(lease) = lease {
             // An earlier step may have ended the lease. The key is then removed at once.
             let Some(lease) = self.leases.get_mut(&lease) else {
-                if was_there {
+                if existed {
                     self.changes.record(self.revision, &key);
                 }
                 return;
@@ -486,11 +486,11 @@ impl State {
     }
 
     fn remove(&mut self, key: &Key) -> bool {
-        let was_there = self.detach(key, None);
-        if was_there {
+        let existed = self.detach(key, None);
+        if existed {
             self.changes.record(self.revision, key);
         }
-        self.remove_ordinary(key) || was_there
+        self.remove_ordinary(key) || existed
     }
 
     /// Removes a key's item. A lease that was granted with the key ends, unless it is `kept_lease`.
@@ -550,13 +550,13 @@ impl State {
                 "{key} is bound to a lease that has ended"
             );
         }
-        let tied = self
+        let attached = self
             .items
             .values()
             .filter(|item| item.lease.is_some())
             .count();
         let listed: usize = self.leases.values().map(|lease| lease.keys.len()).sum();
-        assert_eq!(tied, listed, "a lease lists keys that were removed");
+        assert_eq!(attached, listed, "a lease lists keys that were removed");
     }
 }
 

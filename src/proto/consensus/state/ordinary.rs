@@ -52,11 +52,11 @@ impl State {
     /// Stops treating a key as ordinary, because it was put or removed. Returns whether it was
     /// ordinary.
     pub(super) fn remove_ordinary(&mut self, key: &Key) -> bool {
-        let was_there = self.ordinary.remove(key).is_some();
-        if was_there {
+        let existed = self.ordinary.remove(key).is_some();
+        if existed {
             self.unsaved.mark_changed(RowName::Ordinary(key.clone()));
         }
-        was_there
+        existed
     }
 
     /// Adds the ordinary keys in a page's range to the page. If there are too many, the page ends

@@ -62,7 +62,7 @@ pub struct Damaged;
 fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value)
         .map(Bytes::from)
-        .expect("it has a plain form")
+        .expect("a row can be serialized")
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Damaged> {
@@ -109,12 +109,12 @@ impl State {
         let names = items.chain(leases).chain(callers).chain(answers);
         let rings = self.merges.rings.keys().copied().map(RowName::MergedRing);
         let keys = self.merges.keys.keys().cloned();
-        let legacies = rings.chain(keys.map(|(ring, key)| RowName::MergedKey(ring, key)));
+        let merges = rings.chain(keys.map(|(ring, key)| RowName::MergedKey(ring, key)));
         let ordinary = self.ordinary.keys().cloned().map(RowName::Ordinary);
         let rows = names
             .chain([RowName::Adopted])
             .chain(ordinary)
-            .chain(legacies)
+            .chain(merges)
             .filter_map(|name| Some((encode(&name), self.row(&name)?)));
         rows.collect()
     }

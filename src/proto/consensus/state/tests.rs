@@ -136,7 +136,7 @@ fn call_committed_twice_is_applied_once() {
 #[test]
 fn removing_a_lock_ends_its_lease_and_attached_keys() {
     let mut client = Client::new();
-    let lock = |who| put("strong/lock/backup", who, LeaseBinding::Granted(15));
+    let lock = |holder| put("strong/lock/backup", holder, LeaseBinding::Granted(15));
     let is_free = Condition::Version(key("strong/lock/backup"), None);
     client.run(vec![is_free.clone()], vec![lock("1")]);
     let lease = Revision(1);
@@ -433,9 +433,9 @@ fn only_the_latest_merged_rings_are_tracked() {
         offer.ring = ClusterId([ring; 16]);
         client.submit(Request::Inherit(offer));
     }
-    let legacies = &client.state.merges;
-    let rings: Vec<_> = legacies.rings.keys().map(|ring| ring.0[0]).collect();
+    let merges = &client.state.merges;
+    let rings: Vec<_> = merges.rings.keys().map(|ring| ring.0[0]).collect();
     assert_eq!(rings, (12..20).collect::<Vec<_>>());
-    assert_eq!(legacies.keys.len(), 8);
+    assert_eq!(merges.keys.len(), 8);
     assert_eq!(client.dump(), "a=1");
 }

@@ -140,20 +140,20 @@ fn candidate_needs_a_quorum_of_the_adopted_log() {
 fn leader_commits_older_entries_with_one_of_its_own() {
     let mut group = campaign_against_a_better_log(Election::Paxos, &[1, 2, 3]);
     store(&mut group);
-    let copied = |index| Consensus::Appended {
+    let appended = |index| Consensus::Appended {
         ballot: ballot(2, 1),
         voter: voter(2),
         matched: Some(index),
         hint: 0,
         round: 0,
     };
-    group.handle(id(2), copied(3));
+    group.handle(id(2), appended(3));
     assert_eq!(
         group.commit_index(),
         0,
         "another log can still displace what two boards have"
     );
-    group.handle(id(2), copied(4));
+    group.handle(id(2), appended(4));
     assert_eq!(group.commit_index(), 4);
 }
 
@@ -256,9 +256,9 @@ fn invalid_messages_change_nothing() {
         assert_eq!(group.log(), &before);
     }
     group.campaign();
-    let asked = sent(&mut group).pop().map(|(_, message)| message);
-    let Some(Consensus::RequestVote { ballot, .. }) = asked else {
-        panic!("{asked:?}");
+    let request = sent(&mut group).pop().map(|(_, message)| message);
+    let Some(Consensus::RequestVote { ballot, .. }) = request else {
+        panic!("{request:?}");
     };
     assert_eq!(ballot, self::ballot(2, 1), "the next one");
 }

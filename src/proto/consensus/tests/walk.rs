@@ -152,8 +152,8 @@ impl World {
             }
             // Only the lying board crashes in such a walk; the others keep running.
             940..950 if self.liar.is_none_or(|liar| liar == node) => {
-                let forgets = self.loses_logs && self.below(6) == 0 && self.may_lose_log(node);
-                self.crash(node, forgets);
+                let loses_log = self.loses_logs && self.below(6) == 0 && self.may_lose_log(node);
+                self.crash(node, loses_log);
             }
             950..975 => self.start(node),
             975..980 => {

@@ -226,8 +226,8 @@ impl World {
     }
 
     /// Runs an action on a running board and processes its outputs.
-    pub fn group<T>(&mut self, node: usize, act: impl FnOnce(&mut Group) -> T) -> Option<T> {
-        let done = act(self.nodes[node].group.as_mut()?);
+    pub fn group<T>(&mut self, node: usize, action: impl FnOnce(&mut Group) -> T) -> Option<T> {
+        let done = action(self.nodes[node].group.as_mut()?);
         self.process_outputs(node);
         Some(done)
     }

@@ -329,8 +329,8 @@ impl Partial {
     }
 
     /// Handles the reply to a request; `None` means a timeout. Late replies are dropped.
-    pub fn handle_reply(&mut self, ask: QueryId, reply: Option<Reply>) {
-        let Some(purpose) = self.pending.remove(&ask) else {
+    pub fn handle_reply(&mut self, query: QueryId, reply: Option<Reply>) {
+        let Some(purpose) = self.pending.remove(&query) else {
             return;
         };
         let reply = reply.filter(|reply| *reply != Reply::NotMember);
@@ -338,8 +338,8 @@ impl Partial {
             Purpose::Lookup(number) => self.handle_lookup_reply(number, reply),
             Purpose::JoinAt(at) => self.handle_join_state(at, reply),
             Purpose::JoinBefore => self.handle_join_ping(reply.is_some()),
-            Purpose::Successor(asked) => self.handle_successor(asked, reply),
-            Purpose::Between(asked) => self.handle_between(asked, reply),
+            Purpose::Successor(peer) => self.handle_successor(peer, reply),
+            Purpose::Between(peer) => self.handle_between(peer, reply),
             Purpose::Rectify { old, new } => self.handle_rectify(old, new, reply.is_some()),
             Purpose::Notification => {}
         }

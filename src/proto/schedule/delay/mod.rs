@@ -119,7 +119,7 @@ impl Delays {
         entries.filter_map(|(name, entry)| Some((name, entry.pending.as_ref()?)))
     }
 
-    /// Whether a delay is pending, or would fit if at most `max` may be.
+    /// Whether the delay is already pending, or fewer than `max` delays are.
     fn has_room(&self, name: &str, max: usize) -> bool {
         self.is_pending(name) || self.pending().count() < max
     }
@@ -218,7 +218,7 @@ impl Scheduler {
 impl Scheduler {
     /// Sends a state to all other boards, and returns them.
     fn broadcast_delay(&mut self, number: Option<u64>, state: &DelayState) -> BTreeSet<Id> {
-        let others = self.current_others();
+        let others = self.up_to_date_peers();
         for id in &others {
             let states = vec![state.clone()];
             self.send(*id, wire::ScheduleMessage::Delays { number, states });
@@ -235,7 +235,7 @@ impl Scheduler {
 
     /// Sends all states to the boards that have come online or restarted since `before`.
     pub(super) fn sync_delays(&mut self, now: Now, before: &BTreeMap<Id, u64>) {
-        for id in self.current_others() {
+        for id in self.up_to_date_peers() {
             if before.get(&id) != self.boards.get(&id) {
                 let entries = self.delays.entries.iter();
                 let states = entries.map(|(name, it)| it.state(now.time, name)).collect();

@@ -1,9 +1,9 @@
-//! Delays on disk, for a ring of one board and for a power cut of all.
+//! Persistence of delays, which matters in a ring of one board and after a power cut of all boards.
 //!
-//! Starting, changing and ending a delay are written. A restart is not, as long as it moves the
-//! deadline by no more than [`MARGIN`] past the one on disk. A board that reads a delay back adds
-//! that margin, but never counts more than the whole duration. So a restored delay may end late and
-//! does not end early, and restarting one all the time costs one write per margin.
+//! Starting, changing or ending a delay causes a write. Restarting a delay does not, as long as the
+//! deadline moves no more than [`MARGIN`] past the stored one. A board that restores a delay adds
+//! that margin, but never counts more than the whole duration. A restored delay may therefore end
+//! late but never early, and a delay that is restarted constantly costs one write per margin.
 
 use std::time::Duration;
 
@@ -16,11 +16,12 @@ use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::schedule::DelayState;
 
-/// How far a restart may move a deadline past the stored one without a write.
+/// How far restarting a delay may move its deadline past the stored one without a write.
 const MARGIN: Duration = Duration::from_secs(600);
 /// Changes within this time share one write.
 const WRITE_TIME: Duration = Duration::from_secs(2);
-/// A restored delay runs no sooner after the start: other boards may know that it is over.
+/// A restored delay waits at least this long after the board starts, because other boards may know
+/// that it has finished.
 const RESTORED_TIME: Duration = Duration::from_secs(10);
 /// How often a restored delay checks whether the wall clock has been set.
 const CLOCK_TIME: Duration = Duration::from_secs(10);
@@ -152,7 +153,7 @@ impl Scheduler {
             states: entries.map(|(name, it)| it.state(now.time, name)).collect(),
         };
         delays.store = Store {
-            bytes: postcard::to_allocvec(&snapshot).expect("names and numbers have a layout"),
+            bytes: postcard::to_allocvec(&snapshot).expect("postcard can encode every snapshot"),
             next: now.time + WRITE_TIME,
         };
         for pending in delays

@@ -53,14 +53,10 @@ impl Scheduler {
                     run.active = None;
                 }
             }
-            Phase::Remote {
-                board,
-                start,
-                until,
-            } => {
+            Phase::Remote { board, boot, until } => {
                 let current_boot = boards.get(board).copied();
-                *start = start.or(current_boot);
-                if start.is_some() && current_boot != *start {
+                *boot = boot.or(current_boot);
+                if boot.is_some() && current_boot != *boot {
                     self.on_interrupted(now, run_key);
                 } else if *until <= now.time
                     && let Some(run) = self.runs.get_mut(run_key)

@@ -186,7 +186,7 @@ enum Phase {
     /// The run is active on another board, in the given boot of that board.
     Remote {
         board: Id,
-        start: Option<u64>,
+        boot: Option<u64>,
         until: Time,
     },
 }
@@ -333,11 +333,11 @@ impl Scheduler {
     }
 
     fn advance(&mut self, now: Now, run_key: &RunKey, ring: &mut dyn Ring) {
-        self.charge(run_key);
+        self.update_load(run_key);
         self.check_active(now, run_key, ring);
         self.leave_ready(run_key);
         let held_until = self.begin_next(now, run_key, ring);
-        self.charge(run_key);
+        self.update_load(run_key);
         let Some(run) = self.runs.get_mut(run_key) else {
             return;
         };
@@ -440,14 +440,17 @@ impl Scheduler {
     /// Notifies the two backups that a run is starting on this board.
     fn announce(&mut self, now: Now, run_key: &RunKey, request: RunRequest, ring: &mut dyn Ring) {
         let is_other = |id: &Id| *id != self.me && !request.is_quiet;
-        // A board that seems offline from here may be online, and consider itself first.
+        // Include boards that seem offline from here: they may be online and consider themselves
+        // first.
         let mut notified = self.order(run_key, &request.notified, true, ring);
         notified.retain(|id| is_other(id) && !request.excluded.contains(id));
-        // All boards of the order count down a delay, and would start it in their turn.
+        // A delay is announced to the whole order, because each of those boards counts it down and
+        // would start it in its turn.
         if run_key.kind != RunKind::Delay {
             notified.truncate(NOTIFIED_MAX - 1);
         }
-        // A board that has passed the run on, or has restarted, must not start the next one early.
+        // Notify the excluded boards too. One that has passed the run on, or has restarted, must
+        // not start the next run early.
         let is_event = matches!(run_key.kind, RunKind::Event { .. }) && !request.is_assigned;
         if !request.excluded.is_empty() && !is_event {
             let online = self.order(run_key, &[], false, ring).into_iter();
@@ -515,7 +518,8 @@ fn merge(waiting: RunRequest, new: RunRequest) -> RunRequest {
         true => (waiting, new),
         false => (new, waiting),
     };
-    // The board that has passed the older one on waits for its end.
+    // Keep the assignment, because the board that passed on the older request is waiting for it to
+    // end.
     if older.is_assigned && !older.is_quiet && !newer.is_assigned {
         (newer.is_assigned, newer.excluded) = (true, older.excluded);
     }

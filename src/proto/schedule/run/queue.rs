@@ -18,13 +18,14 @@ use roundel_base::time::{Now, Time};
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::schedule as wire;
 
-/// Keys, changes or events that one trigger has waiting or running on a board.
+/// The limit on keys, changes or events that one trigger has waiting or running on a board.
 pub(in crate::schedule) const TRIGGER_RUNS_MAX: usize = 1_024;
-/// Bytes of their keys and values: three values of the largest size fit.
+/// The limit on the bytes of keys and values in one trigger's queue. Three values of the largest
+/// size fit.
 const TRIGGER_BYTES_MAX: usize = 2 << 20;
 /// All triggers together may hold this many full queues, so that one cannot crowd out the others.
 const FULL_QUEUES_MAX: usize = 4;
-/// Run keys in total: the full queues, and one more for all timers and delays.
+/// The limit on all run keys: the full queues, and the size of one more for all timers and delays.
 const RUN_KEYS_MAX: usize = (FULL_QUEUES_MAX + 1) * TRIGGER_RUNS_MAX;
 /// Concurrent runs of a trigger whose method is `parallel`: one for each worker process.
 const PARALLEL_RUNS_MAX: usize = 4;
@@ -89,7 +90,7 @@ impl Scheduler {
     }
 
     /// Updates the load of a queue after one of its run keys has changed.
-    pub(super) fn charge(&mut self, run_key: &RunKey) {
+    pub(super) fn update_load(&mut self, run_key: &RunKey) {
         let Some(run) = self.runs.get_mut(run_key) else {
             return;
         };
@@ -132,7 +133,7 @@ impl Scheduler {
             return;
         }
         rule.overflowed = Some(now.time);
-        for id in self.current_others() {
+        for id in self.up_to_date_peers() {
             self.send(id, wire::ScheduleMessage::Overflowed(run_key.name.clone()));
         }
     }

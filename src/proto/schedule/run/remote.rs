@@ -34,9 +34,9 @@ impl Scheduler {
         self.send(from, wire::ScheduleMessage::Heard { number, is_taken });
         if is_taken {
             if let Some(rule) = self.rules.get(&remote.name).filter(|it| it.is_timer())
-                && let Some(count) = rule.countdown.progress(now, &remote.name, rule.version)
+                && let Some(progress) = rule.countdown.progress(now, &remote.name, rule.version)
             {
-                self.send(from, wire::ScheduleMessage::Counts(vec![count]));
+                self.send(from, wire::ScheduleMessage::Counts(vec![progress]));
             }
             return;
         }
@@ -88,7 +88,7 @@ impl Scheduler {
         board: Id,
         request: RunRequest,
     ) {
-        let start = self.boards.get(&board).copied();
+        let boot = self.boards.get(&board).copied();
         let run = self.runs.entry(run_key.clone()).or_default();
         let is_local = |active: &ActiveRun| matches!(active.phase, Phase::Local { .. });
         if run.active.as_ref().is_some_and(is_local) {
@@ -97,11 +97,7 @@ impl Scheduler {
         }
         run.next.take_if(|next| covers(&request.cause, &next.cause));
         let until = now.time + REMOTE_RUN_TIME;
-        let phase = Phase::Remote {
-            board,
-            start,
-            until,
-        };
+        let phase = Phase::Remote { board, boot, until };
         let active = ActiveRun {
             phase,
             request,
@@ -202,29 +198,29 @@ impl Scheduler {
     }
 
     /// Stops waiting for boards that went offline, or restarted and lost their waiting runs.
-    pub(in crate::schedule) fn on_boards_lost(&mut self, gone: &[Id]) {
+    pub(in crate::schedule) fn on_boards_lost(&mut self, lost: &[Id]) {
         for run in self.runs.values_mut() {
             if let Some(next) = &mut run.next {
-                let new = gone.iter().filter(|id| !next.excluded.contains(id));
+                let new = lost.iter().filter(|id| !next.excluded.contains(id));
                 let new: Vec<Id> = new.copied().collect();
                 next.excluded.extend(new);
             }
             if let Some(active) = &mut run.active
                 && let Phase::Announcing { awaited, .. } = &mut active.phase
             {
-                awaited.retain(|id| !gone.contains(id));
+                awaited.retain(|id| !lost.contains(id));
             }
         }
         let writes: Vec<u64> = self.pending_writes.keys().copied().collect();
         for number in writes {
-            gone.iter().for_each(|id| self.on_write_ack(number, id));
+            lost.iter().for_each(|id| self.on_write_ack(number, id));
         }
     }
 
     /// Notifies boards that have become backups of the runs that are active here.
     pub(in crate::schedule) fn notify_new_backups(&mut self, now: Now, ring: &mut dyn Ring) {
-        let subjects: Vec<RunKey> = self.run_numbers.values().cloned().collect();
-        for run_key in subjects {
+        let run_keys: Vec<RunKey> = self.run_numbers.values().cloned().collect();
+        for run_key in run_keys {
             let order = self.order(&run_key, &[], false, ring);
             let run = self.runs.get_mut(&run_key);
             let Some(active) = run.and_then(|run| run.active.as_mut()) else {

@@ -133,10 +133,10 @@ pub(super) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
 }
 
 fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
-    let Some(word) = args.text_of(name)? else {
+    let Some(scope_name) = args.text_of(name)? else {
         return Ok(None);
     };
-    let scope = Scope::from_word(&word).filter(|scope| *scope < Scope::Admin);
+    let scope = Scope::from_word(&scope_name).filter(|scope| *scope < Scope::Admin);
     scope.map(Some).ok_or_else(|| {
         Failure::params(format!(
             "parameter '{name}' is \"read\" or \"write\": no script may do what an administrator \

@@ -34,7 +34,7 @@ const ROUTING_HEADERS: [&str; 11] = [
 ];
 /// Substrings of the names of parameters that hold a secret.
 const SECRET_NAMES: [&str; 7] = ["auth", "token", "key", "secret", "pass", "pw", "sig"];
-/// Shorter text occurs in responses by chance, and is not replaced.
+/// The minimum length of a secret that is replaced. Shorter text occurs in responses by chance.
 const SECRET_BYTES_MIN: usize = 4;
 
 /// Refuses a request that could make the device reveal its headers or send them elsewhere.

@@ -1,10 +1,11 @@
 //! The board as a UPnP device: its services, actions, state variables and icons.
 //!
 //! `table` is the only definition of the actions. The device description, the service descriptions,
-//! SOAP (`service/control`), eventing (`service/subscribe`) and the table in the README derive from
+//! SOAP (`upnp/control`), eventing (`upnp/subscribe`) and the manual's table of actions derive from
 //! it. An action is a method of the JSON-RPC table under another name; that table defines its
-//! behaviour and access rights. Source: UDA 2.0 §2 and §4.3; Round's Zeroconf specification for its
-//! service.
+//! behaviour and access rights.
+//!
+//! Source: UDA 2.0 §2 and §4.3; Round's Zeroconf specification for its service.
 
 mod table;
 

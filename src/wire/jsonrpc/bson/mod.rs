@@ -285,7 +285,7 @@ fn write_string(name: &str, text: &str, out: &mut Vec<u8>) -> u8 {
 
 fn write_number(text: &str, out: &mut Vec<u8>) -> Result<u8, Fault> {
     if text.contains(['.', 'e', 'E']) {
-        let number: f64 = text.parse().expect("a number of JSON is one of Rust");
+        let number: f64 = text.parse().expect("every JSON number parses as f64");
         if !number.is_finite() {
             return unwritable("a number beyond a double");
         }

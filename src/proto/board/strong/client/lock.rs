@@ -97,7 +97,8 @@ impl LockRequest {
         Some(self.wait_op(now, has_queues, Some(since)))
     }
 
-    /// The watch is by prefix, so the page may also have other locks with longer names.
+    /// Returns whether a watch page shows that the lock is free. The watch is by prefix, so the
+    /// page may also have other locks with longer names.
     fn is_released(&self, page: &WatchPage) -> bool {
         let change = page.items.iter().find(|(key, ..)| *key == self.key);
         change.map_or(page.whole, |(_, value, _)| value.is_none())

@@ -37,7 +37,8 @@ use crate::board::context::Context;
 const ACK_TIMEOUT: Duration = Duration::from_millis(600);
 /// An acknowledged request without a reply is sent again after this time.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Write numbers from the oldest unanswered one on. Voters store this many replies for each board.
+/// The maximum span of write numbers, counted from the oldest unanswered write. Voters store this
+/// many replies for each board.
 const WRITE_WINDOW: u64 = 1_000;
 /// Requests in flight, reads and writes together.
 const IN_FLIGHT_MAX: usize = limit::OPERATIONS_MAX;

@@ -166,7 +166,8 @@ fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
     }
 }
 
-/// A single replica counts as degraded in a ring that could have more.
+/// Returns the coverage of a result. A single replica counts as degraded in a ring that could have
+/// more.
 fn coverage(cx: &Context, replicas: u8) -> Coverage {
     Coverage {
         acks: replicas.into(),

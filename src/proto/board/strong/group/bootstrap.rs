@@ -208,10 +208,13 @@ impl Bootstrap {
             return has_yielded.then(|| GrantResult::Retry(grants.iter().copied().collect()));
         }
         grants.insert(from);
-        let holders = cx.storage_member_ids();
-        let count = grants.iter().filter(|id| holders.contains(id)).count();
+        let storage_members = cx.storage_member_ids();
+        let count = grants
+            .iter()
+            .filter(|id| storage_members.contains(id))
+            .count();
         // This board's own grant has to be durable like all others.
-        if !grants.contains(&cx.me) || count < majority(holders.len()) {
+        if !grants.contains(&cx.me) || count < majority(storage_members.len()) {
             return None;
         }
         self.grants = None;
@@ -297,7 +300,8 @@ impl Strong {
         self.process(cx);
     }
 
-    /// Handles a board that wants to found the group. The boards in `yielded` have granted it that.
+    /// Handles a board's request for a grant to found the group. The boards in `yielded` have
+    /// already given it theirs.
     pub(in crate::board::strong) fn handle_grant_request(
         &mut self,
         cx: &mut Context,
@@ -320,7 +324,7 @@ impl Strong {
                 self.bootstrap.grants = None;
                 self.storage.meta.grantee = Some(from);
                 self.strays.expect_adoption();
-                let store = self.storage.save_meta(cx, StorePurpose::StrongNote);
+                let store = self.storage.save_meta(cx, StorePurpose::StrongMeta);
                 self.send_after(cx, from, Body::Granted(from), Some(store));
             }
         }
@@ -344,8 +348,7 @@ impl Strong {
             self.bootstrap.grants = Some(BTreeSet::new());
             self.storage.meta.grantee = Some(cx.me);
             self.strays.expect_adoption();
-            self.storage
-                .save_meta(cx, StorePurpose::StrongPromise(cx.me));
+            self.storage.save_meta(cx, StorePurpose::StrongGrant(cx.me));
         }
         for id in cx.online_storage_peers() {
             self.send(cx, id, Body::Begin { with: Vec::new() });

@@ -16,7 +16,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(in crate::board) struct Leave {
     /// Set while the board waits.
     deadline: Option<Time>,
-    /// The wait is over, and the board has not asked again since.
+    /// The wait is over. Cleared by the next call of [`Strong::delays_leave`].
     is_finished: bool,
 }
 

@@ -99,7 +99,7 @@ impl Recovery {
         self.missing.clear();
     }
 
-    /// A board that has returned is neither lost nor missing.
+    /// Stops treating boards that have returned as lost or missing.
     pub(in crate::board) fn handle_membership_change(&mut self, cx: &Context) {
         self.lost.retain(|id| !cx.is_member(id));
         if self.missing.iter().any(|id| cx.is_online(id)) {
@@ -193,7 +193,8 @@ impl Round {
         Logs(logs)
     }
 
-    /// `known_voters` are waited for if no board reports a log.
+    /// Draws the conclusion from the reports. `known_voters` are waited for if no board reports a
+    /// log.
     fn verdict(&self, cx: &Context, known_voters: Vec<Id>) -> Verdict {
         let epochs = || self.reports.values().map(|(epoch, _)| *epoch);
         let epoch = epochs().max().unwrap_or_default();
@@ -206,9 +207,13 @@ impl Round {
         }
         let lost = self.reports.values().flat_map(|(_, it)| &it.lost);
         let lost: Vec<Id> = lost.copied().filter(|id| !cx.is_member(id)).collect();
-        let holders = cx.storage_member_ids();
+        let storage_members = cx.storage_member_ids();
         let mut needed = BTreeSet::new();
-        needed.extend(holders.iter().filter(|id| !self.legacy.contains(id)));
+        needed.extend(
+            storage_members
+                .iter()
+                .filter(|id| !self.legacy.contains(id)),
+        );
         match logs.best() {
             Some(best) => needed.extend(logs.named_by(&best)),
             // Any board that the ring has ever had may have the only log.
@@ -223,7 +228,9 @@ impl Round {
             return Verdict::Missing(needed.into_iter().collect());
         }
         let bests = epochs().filter_map(|epoch| Some((epoch, self.logs(epoch).best()?)));
-        let first = holders.iter().find(|id| self.reports.contains_key(id));
+        let first = storage_members
+            .iter()
+            .find(|id| self.reports.contains_key(id));
         let chosen = bests.max().map(|(_, board)| board).or(first.copied());
         let next = epoch.saturating_add(1);
         chosen.map_or(Verdict::Healthy, |board| Verdict::Recover(board, next))

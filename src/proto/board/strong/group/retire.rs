@@ -207,7 +207,7 @@ impl Retirement {
 impl Strong {
     /// Resets the metadata and retires the log if they belong to another ring than this board does.
     pub(in crate::board::strong) fn follow_ring(&mut self, cx: &mut Context) {
-        let Some(ring) = cx.ring().filter(|_| self.loader.is_loaded()) else {
+        let Some(ring) = cx.ring_id().filter(|_| self.loader.is_loaded()) else {
             return;
         };
         if self.storage.meta.ring != Some(ring) {

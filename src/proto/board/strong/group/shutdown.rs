@@ -15,14 +15,14 @@ use roundel_wire::peer::strong::Body;
 use crate::board::context::Context;
 use crate::board::strong::Strong;
 
-/// The board stops after this time, even if the handover is not complete.
-const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The board stops after this time, even if the handoff is not complete.
+const HANDOFF_TIMEOUT: Duration = Duration::from_millis(500);
 /// A board that has announced its stop counts as stopping for this long.
 const PEER_STOP_TIME: Duration = Duration::from_secs(5);
 
-/// The stop of this board.
+/// The handoff of this board's vote and leadership before it stops.
 #[derive(Debug)]
-struct Handover {
+struct Handoff {
     /// The call to answer when the board may stop.
     call: CallId,
     deadline: Time,
@@ -33,7 +33,7 @@ struct Handover {
 /// The boards that are about to stop, including this one.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Shutdown {
-    handover: Option<Handover>,
+    handoff: Option<Handoff>,
     /// The board that was asked to take over the leadership. It is asked once.
     successor: Option<Id>,
     /// Other boards that are stopping, each with the end of its [`PEER_STOP_TIME`].
@@ -42,13 +42,13 @@ pub(in crate::board) struct Shutdown {
 
 impl Shutdown {
     pub(in crate::board) fn due(&self) -> Option<Time> {
-        self.handover.as_ref().map(|handover| handover.deadline)
+        self.handoff.as_ref().map(|handoff| handoff.deadline)
     }
 
     /// Returns whether this board is stopping. As the leader it then keeps requests for the next
     /// one.
     pub(in crate::board) fn is_stopping(&self) -> bool {
-        self.handover.is_some()
+        self.handoff.is_some()
     }
 
     /// Returns whether another board that stores replicas is online and not stopping.
@@ -94,19 +94,19 @@ impl Shutdown {
         self.peers.insert(id, now + PEER_STOP_TIME);
     }
 
-    /// Ends the handover if it is complete or has timed out, and returns the call to answer.
+    /// Ends the handoff if it is complete or has timed out, and returns the call to answer.
     fn try_finish(
         &mut self,
         now: Time,
         is_vote_needed: bool,
         has_other_leader: bool,
     ) -> Option<CallId> {
-        let handover = self.handover.take_if(|handover| {
-            let is_complete = !is_vote_needed && (has_other_leader || !handover.was_leader);
-            is_complete || handover.deadline <= now
+        let handoff = self.handoff.take_if(|handoff| {
+            let is_complete = !is_vote_needed && (has_other_leader || !handoff.was_leader);
+            is_complete || handoff.deadline <= now
         })?;
         self.successor = None;
-        Some(handover.call)
+        Some(handoff.call)
     }
 }
 
@@ -118,9 +118,9 @@ impl Strong {
         if others.is_empty() || !self.has_vote(cx) || self.shutdown.is_stopping() {
             return cx.out.answer(call, Ok(Reply::Done));
         }
-        self.shutdown.handover = Some(Handover {
+        self.shutdown.handoff = Some(Handoff {
             call,
-            deadline: cx.now.time + HANDOVER_TIMEOUT,
+            deadline: cx.now.time + HANDOFF_TIMEOUT,
             was_leader: self.leader.is_some(),
         });
         for other in others {

@@ -263,7 +263,7 @@ impl LockQueues {
     }
 
     /// Updates the queues after a change of the keys, or a timeout. Returns the requests to answer
-    /// with [`Told::Turn`].
+    /// with [`ClientReply::Turn`].
     pub(super) fn advance(
         &mut self,
         now: Time,

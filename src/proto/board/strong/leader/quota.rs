@@ -120,15 +120,18 @@ fn exceeded(used: Usage, growth: Usage, reserve: impl Fn(Limit) -> u64) -> Optio
 fn upper_bound(transaction: &Transaction) -> Usage {
     let mut bound = Usage::default();
     for step in transaction.then.iter().chain(&transaction.otherwise) {
-        if let Step::Put(key, value, tie) = step {
+        if let Step::Put(key, value, binding) = step {
             bound.keys += 1;
             bound.bytes += (key.as_str().len() + value.bytes().len()) as u64;
-            bound.leases |= u64::from(matches!(tie, LeaseBinding::Granted(_)));
+            bound.leases |= u64::from(matches!(binding, LeaseBinding::Granted(_)));
         }
     }
     bound
 }
 
 fn is_lock(steps: &[Step]) -> bool {
-    matches!(steps, [Step::Put(key, _, LeaseBinding::Granted(_))] if key.as_str().starts_with(LOCKS))
+    match steps {
+        [Step::Put(key, _, LeaseBinding::Granted(_))] => key.as_str().starts_with(LOCKS),
+        _ => false,
+    }
 }

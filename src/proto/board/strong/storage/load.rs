@@ -141,7 +141,7 @@ impl Strong {
                     store(
                         cx,
                         vec![self.storage.mark_damaged()],
-                        StorePurpose::StrongNote,
+                        StorePurpose::StrongMeta,
                     );
                 }
                 self.loader.invalidate();

@@ -103,7 +103,7 @@ impl Storage {
         let meta = &mut self.meta;
         if !meta.is_founded || meta.epoch < epoch && self.header.is_none() {
             (meta.is_founded, meta.epoch) = (true, epoch.max(meta.epoch));
-            self.save_meta(cx, StorePurpose::StrongNote);
+            self.save_meta(cx, StorePurpose::StrongMeta);
         }
     }
 
@@ -113,7 +113,7 @@ impl Storage {
         store(
             cx,
             vec![Change::ClearRows, self.meta_change()],
-            StorePurpose::StrongNote,
+            StorePurpose::StrongMeta,
         );
     }
 
@@ -321,7 +321,8 @@ pub(super) fn store(cx: &mut Context, changes: Vec<Change>, purpose: StorePurpos
     cx.store(batch, purpose)
 }
 
-/// The index is big-endian, so that the store returns the segments in the order of the log.
+/// Returns the name of a segment's row. The index is big-endian, so that the store returns the
+/// segments in the order of the log.
 fn segment_name(first: u64) -> Bytes {
     let mut name = vec![SEGMENT_PREFIX];
     name.extend(first.to_be_bytes());

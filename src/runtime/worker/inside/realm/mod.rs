@@ -115,7 +115,7 @@ pub struct Instance {
     heap: Heap,
 }
 
-/// The event of the last run. For a call it is the same each time.
+/// The event of the last run. It is cached because every method call has the same event.
 #[derive(Default)]
 struct LastEvent {
     text: String,
@@ -447,15 +447,15 @@ fn compile_error_line(stack: &str) -> Option<u32> {
     let is_ours = frames
         .next()
         .is_none_or(|it| frame_line(it, [PRELUDE_FILE, PRELUDE_FILE]).is_some());
-    let place = format!("({first})");
-    self::frame_line(&place, [CODE_FILE, INPUT_FILE]).filter(|_| is_ours)
+    let location = format!("({first})");
+    self::frame_line(&location, [CODE_FILE, INPUT_FILE]).filter(|_| is_ours)
 }
 
 /// Returns the line of a frame like `at wake (script:3:5)`, if it is in one of these files.
 fn frame_line(frame: &str, files: [&str; 2]) -> Option<u32> {
-    let (_, place) = frame.trim().strip_suffix(')')?.rsplit_once('(')?;
-    let (place, _column) = place.rsplit_once(':')?;
-    let (file, line) = place.rsplit_once(':')?;
+    let (_, location) = frame.trim().strip_suffix(')')?.rsplit_once('(')?;
+    let (location, _column) = location.rsplit_once(':')?;
+    let (file, line) = location.rsplit_once(':')?;
     files.contains(&file).then(|| line.parse().ok())?
 }
 

@@ -12,17 +12,17 @@ struct FakeBoard {
 }
 
 impl Board for FakeBoard {
-    fn ask(&self, _: RunId, asked: HostCall) -> HostReply {
-        let params = asked.params.unwrap_or_default();
-        let mut text = format!("{} {params}", asked.method);
-        if let Some(dest) = asked.dest {
+    fn ask(&self, _: RunId, call: HostCall) -> HostReply {
+        let params = call.params.unwrap_or_default();
+        let mut text = format!("{} {params}", call.method);
+        if let Some(dest) = call.dest {
             text += &format!(" to {dest}");
         }
-        if let Some(quorum) = asked.quorum {
+        if let Some(quorum) = call.quorum {
             text += &format!(" by {quorum}");
         }
         self.output.borrow_mut().push(text);
-        let answer = self.answers.iter().find(|it| it.0 == asked.method);
+        let answer = self.answers.iter().find(|it| it.0 == call.method);
         answer.map_or_else(
             || Err(r#"{"code":-32601,"message":"Method Not Found"}"#.into()),
             |it| it.1.clone(),
