@@ -2,7 +2,7 @@
 //!
 //! One hash runs at a time and only a few may wait, so unauthenticated clients cannot occupy the
 //! board's cores. The policy is in `proto/owner`. When the board's authority is invalidated, the
-//! driver calls [`Keeper::set_generation`]; a claim or password change that began earlier then
+//! driver calls `Keeper::set_generation`; a claim or password change that began earlier then
 //! fails.
 //!
 //! ```text

@@ -20,7 +20,7 @@ pub fn derive(secret: &[u8], salt: &[u8], info: &[&[u8]]) -> [u8; 32] {
     out
 }
 
-/// As [`derive`], for `out` of at most 255 × 32 bytes.
+/// As [`derive()`], for `out` of at most 255 × 32 bytes.
 ///
 /// # Panics
 /// When `out` is longer.

@@ -8,11 +8,11 @@
 //!
 //! | Path below `/presentation/` | Request | Response |
 //! |---|---|---|
-//! | `session` (GET) | – | [`SessionView`] |
-//! | `claim` | `{"code", "password"}`; see `claimed_by` | [`SessionView`], cookie |
-//! | `login` | `{"password"}` | [`SessionView`], cookie |
-//! | `password` | `{"password", "new_password"}`, in a session | [`SessionView`], new cookie |
-//! | `logout` | `{}` | [`SessionView`] |
+//! | `session` (GET) | – | `SessionView` |
+//! | `claim` | `{"code", "password"}`; see `claimed_by` | `SessionView`, cookie |
+//! | `login` | `{"password"}` | `SessionView`, cookie |
+//! | `password` | `{"password", "new_password"}`, in a session | `SessionView`, new cookie |
+//! | `logout` | `{}` | `SessionView` |
 //! | `owner-code` | `{}`, from the board itself | `{"code"}` |
 //!
 //! Sources: RFC 6265 and its revision (SameSite); OWASP Session Management Cheat Sheet.

@@ -44,15 +44,14 @@ fn has_role(role: &str) -> String {
 
 /// Waits for the claim code. A board logs it once it is ready, which is after it becomes a member.
 fn claim_code(ring: &mut Ring) -> String {
-    let code = until("a code is logged", DEADLINE, || {
+    until("a code is logged", DEADLINE, || {
         let log = ring.board(0).log();
         let plain = log.replace("\u{1b}[3mcode\u{1b}[0m\u{1b}[2m=\u{1b}[0m", "code=");
         let code = plain
             .split_once("code=")
             .and_then(|(_, rest)| rest.get(..9));
         code.map(str::to_owned).ok_or(log)
-    });
-    code
+    })
 }
 
 /// Sends a put from a script in the page and returns the response.

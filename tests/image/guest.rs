@@ -412,14 +412,13 @@ impl<'a> Guest<'a> {
         // the shell's echo of the command, however the line editor wraps that.
         let mark = format!("end-of-{before}.");
         write!(input, "\n{line}; echo e''{}\n", &mark[1..]).expect("it reads");
-        let output = wait::until("the shell answers", Duration::from_secs(30), || {
+        wait::until("the shell answers", Duration::from_secs(30), || {
             let text = self.console();
             let new = text.get(before..).unwrap_or_default();
             let end = new.find(&mark);
             end.map(|end| new[..end].to_owned())
                 .ok_or_else(|| new.to_owned())
-        });
-        output
+        })
     }
 
     /// Returns whether QEMU has exited, which it does when the guest reboots.

@@ -1,7 +1,7 @@
 //! `roundel shell`: browses boards and calls methods, interactively or from a script.
 //!
-//! [`scan`] and [`parse`] turn text into commands, and a [`session`] executes them. A script (`-c`,
-//! or piped input) stops at its first error and exits with that error's code. At the [`prompt`],
+//! `scan` and `parse` turn text into commands, and a `session` executes them. A script (`-c`,
+//! or piped input) stops at its first error and exits with that error's code. At the `prompt`,
 //! errors are printed and the shell continues.
 //!
 //! Source: Round's shell (search, list, use, `method(obj, params)`).

@@ -1,8 +1,8 @@
 //! `roundel top`: a live view of the ring in a terminal.
 //!
-//! The verb sends one JSON-RPC batch each interval ([`poll`]), never two at a time, and fails over
-//! to another board if the queried one goes offline ([`poller`]). The content ([`model`], [`view`])
-//! is separate from the drawing ([`draw`]). Without a terminal only `--json` works. The terminal is
+//! The verb sends one JSON-RPC batch each interval (`poll`), never two at a time, and fails over
+//! to another board if the queried one goes offline (`poller`). The content (`model`, `view`)
+//! is separate from the drawing (`draw`). Without a terminal only `--json` works. The terminal is
 //! restored on every exit except SIGKILL.
 
 use std::io::{IsTerminal, Write};

@@ -19,8 +19,8 @@
 //! | `program` | the owner's definitions, replicated to every board |
 //! | `schedule` | timers and triggers: which board runs them, and when |
 //!
-//! A part never calls another part. It reads shared state from the [`context::Context`] and queues
-//! a [`context::Notice`] for the others. The files next to the parts implement `Board` itself.
+//! A part never calls another part. It reads shared state from the `context::Context` and queues
+//! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
 //! `client` and `storage` dispatch client calls and store results, and `message` dispatches peer
 //! messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
 //! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`

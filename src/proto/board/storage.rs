@@ -6,7 +6,7 @@ use roundel_base::store::{LoadId, Loaded, Outcome, StoreError, StoreId};
 use roundel_base::time::Now;
 
 impl Board {
-    /// Handles the result of a [`Load`].
+    /// Handles the result of a `Load`.
     pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
         self.cx.now = now;
         let Some(purpose) = self.cx.loads.remove(&id) else {
@@ -67,7 +67,7 @@ impl Board {
         self.settle();
     }
 
-    /// Handles the result of a [`Batch`].
+    /// Handles the result of a `Batch`.
     pub fn handle_stored(
         &mut self,
         now: Now,

@@ -1,7 +1,7 @@
 //! The script engine of a board: runs JavaScript in separate worker processes.
 //!
 //! No process exists before the first job, and at most [`WORKERS_MAX`] at a time. Each executes one
-//! run and the runs nested in its calls ([`run`]). A process is reused until it has been idle for
+//! run and the runs nested in its calls (`run`). A process is reused until it has been idle for
 //! too long. One that crashes or overruns its deadline is killed and replaced, which loses only its
 //! own runs. [`inside`] is the code that runs in the worker.
 //!

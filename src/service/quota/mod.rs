@@ -2,7 +2,7 @@
 //!
 //! The limits are common to all transports. Unauthenticated clients have a share of their own, so
 //! they take nothing from authenticated clients, other boards or loopback. One address can use only
-//! a part of its share. A request has a [`Ticket`] that holds its charges:
+//! a part of its share. A request has a `Ticket` that holds its charges:
 //!
 //! | State of the request | Holds | Refused with |
 //! |---|---|---|

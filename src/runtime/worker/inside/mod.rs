@@ -1,7 +1,7 @@
 //! The worker process: this executable, spawned again to run the owner's JavaScript and nothing
 //! else.
 //!
-//! The worker enters its [`sandbox`] before it reads any command, reports that it is ready, and
+//! The worker enters its `sandbox` before it reads any command, reports that it is ready, and
 //! then executes commands until the board closes the pipe. Its only resources are that pipe and
 //! another for its reports.
 
