@@ -69,6 +69,7 @@ impl World {
         }
     }
 
+    /// Restores all paths that were cut.
     pub fn heal(&mut self) {
         self.cut.clear();
     }

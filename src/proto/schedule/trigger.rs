@@ -1,4 +1,8 @@
 //! The causes of trigger runs: keys that clients and scripts write, keys that expire, and events.
+//!
+//! The board that sees a change notifies the first boards of the run's order (`order.rs`). The
+//! first of them runs the trigger, and the others stand by in case it fails. `hops` counts the runs
+//! that led to a change, so that triggers which fire each other stop at `HOPS_MAX`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -59,6 +59,7 @@ struct Counts {
     ordinary: Group,
     waiting: Group,
     authenticated: Group,
+    /// The source of connection numbers.
     next: u64,
 }
 

@@ -1,7 +1,8 @@
-//! `split: "lock"`: a board claims a firing in a strong key before it runs it.
+//! Runs a timer or trigger at most once when the network is partitioned (`split: "lock"`).
 //!
-//! The key of a timer or trigger holds the mark of the last claimed firing. A timer's marks
-//! increase with its definition's version and its firing number.
+//! Before a board runs a firing, it claims it with a compare-and-swap on the rule's strong key.
+//! That key holds the *mark* of the last claimed firing: a text that identifies the firing. A
+//! timer's marks increase with its definition's version and its firing number.
 
 use serde_json::json;
 
@@ -24,7 +25,7 @@ const EVENT_MS: u64 = 10_000;
 /// The maximum attempts to claim a key's change. One fails only when another board's succeeds.
 const ATTEMPTS_MAX: usize = 64;
 
-/// The right of this board to run a firing.
+/// The right of this board to run a firing: the claim key, and the revision that it wrote.
 pub(super) struct Claim(Key, Revision);
 
 impl<B: Backend> Service<B> {
