@@ -1,12 +1,10 @@
-//! A ring of 10,000 boards: the hop count of lookups, and the simultaneous failure of half of the
-//! boards.
+//! Large rings: the hop count of lookups, and the simultaneous failure of half of the boards.
 
 use std::time::Instant;
 
 use crate::survey::{Outcome, grow, kill_half, look_up, rounds_until};
 use crate::world::World;
 
-const BOARDS: usize = if cfg!(debug_assertions) { 300 } else { 10_000 };
 const LOOKUPS: usize = 10_000;
 
 fn report(label: &str, outcome: &Outcome) {
@@ -23,19 +21,29 @@ fn report(label: &str, outcome: &Outcome) {
 }
 
 #[test]
-fn large_ring_looks_up_in_few_hops_and_survives_the_loss_of_half() {
+fn ring_of_2000_looks_up_in_few_hops_and_survives_the_loss_of_half() {
+    look_up_and_lose_half(2_000, 5.0, 8);
+}
+
+#[test]
+#[ignore = "takes minutes: ./tests/run --long"]
+fn ring_of_10000_looks_up_in_few_hops_and_survives_the_loss_of_half() {
+    look_up_and_lose_half(10_000, 6.0, 10);
+}
+
+fn look_up_and_lose_half(boards: usize, mean_hops_max: f64, p99_hops_max: usize) {
     let began = Instant::now();
-    let mut world = grow(BOARDS);
+    let mut world = grow(boards);
     let rounds = rounds_until(&mut world, |w| w.is_ideal() && w.has_ideal_fingers());
     println!(
-        "{BOARDS} boards joined; ideal after {rounds} more rounds; {:?}",
+        "{boards} boards joined; ideal after {rounds} more rounds; {:?}",
         began.elapsed()
     );
     world.check_one_ring();
     world.check_lists_and_principals();
     let whole = look_up(&mut world, LOOKUPS);
     report("whole ring", &whole);
-    assert!(whole.bad == 0 && whole.mean() <= 6.0 && whole.p99() <= 10);
+    assert!(whole.bad == 0 && whole.mean() <= mean_hops_max && whole.p99() <= p99_hops_max);
 
     kill_half(&mut world);
     let half = look_up(&mut world, LOOKUPS);

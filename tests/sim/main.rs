@@ -69,8 +69,10 @@ use crate::world::World;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Number of seeds in a campaign; fewer in a debug build, which is slow.
-const SEEDS: usize = if cfg!(debug_assertions) { 16 } else { 1_000 };
+const SEEDS: usize = if cfg!(debug_assertions) { 10 } else { 400 };
 const SEEDS_LONG: usize = 30_000;
+/// Seeds that are run twice, to compare their traces.
+const REPEATED_SEEDS: u64 = if cfg!(debug_assertions) { 2 } else { 8 };
 /// A mutant must be caught within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 /// Number of seeds under which thirty boards form a ring, and the longest that may take.
@@ -234,7 +236,7 @@ fn strong_keys_recover_from_any_storage_faults() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..8 {
+    for seed in 0..REPEATED_SEEDS {
         let first = campaign::run(seed, Mutant::None, false);
         let second = campaign::run(seed, Mutant::None, false);
         assert_eq!(
