@@ -14,7 +14,7 @@ use super::id::Id;
 use super::limit;
 
 /// The membership state of a board. Within one generation it only increases, in the order of `Ord`.
-/// That differs from the order of the variants, which is their encoding on disk and on the wire.
+/// The variants are declared in another order, which is their encoding on disk and on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Standing {
     /// The board is fetching its ranges. It receives writes but is not relied on yet.

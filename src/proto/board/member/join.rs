@@ -84,7 +84,7 @@ impl Member {
             false => Standing::Joining,
         };
         // The joiner is repeating a request whose reply it missed. In contrast, a member that
-        // requests to join has lost its state. It is admitted anew, and counts as empty until it
+        // requests to join has lost its state. It joins again, and counts as empty until it
         // has received all its items.
         let is_repeat = known.is_some_and(|e| e.standing == standing && e.generation > generation);
         if !is_repeat {
