@@ -104,17 +104,26 @@ pub enum Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The client is unauthenticated and the ring is keyed.
-    #[error("this needs the cluster's key; use --key FILE or a token, or ask on the board itself")]
+    #[error(
+        "this requires the cluster key; use --key FILE or a token, or run the command on the \
+         board itself"
+    )]
     Stranger,
     /// The client is unauthenticated, and the call needs more than a ring grants to a trusted LAN.
-    #[error("this needs more than the LAN's trust; ask on the board itself, or use --key FILE")]
+    #[error(
+        "unauthenticated clients on the LAN may not do this; run the command on the board itself, \
+         or use --key FILE"
+    )]
     Trust,
     /// The client is unauthenticated and outside the LAN that the ring trusts.
-    #[error("only this board's LAN is trusted; ask from there, or use --key FILE")]
+    #[error(
+        "only clients on this board's LAN are trusted; connect from that LAN, or use --key FILE"
+    )]
     Distant,
     /// The caller is authenticated, but its scope is too small.
     #[error(
-        "this needs the scope '{needed}', the caller has '{granted}'; use another token or key"
+        "this requires the scope '{needed}', but the caller has '{granted}'; use another token or \
+         the cluster key"
     )]
     Scope {
         /// The scope that the call needs.
@@ -124,8 +133,8 @@ pub enum Refusal {
     },
     /// A script made a call that exceeds the scope of its run.
     #[error(
-        "this needs the scope '{needed}', and this run of a script has '{granted}'; a script may \
-         do what its caller may, or its 'grant', and never 'admin'"
+        "this requires the scope '{needed}', but the script runs with '{granted}'; a script has \
+         the scope of its caller or of its 'grant', and never 'admin'"
     )]
     Script {
         /// The scope that the call needs.
@@ -134,7 +143,10 @@ pub enum Refusal {
         granted: Scope,
     },
     /// The caller is a local process, and the configuration limits its scope.
-    #[error("`loopback = \"{granted}\"` allows no more on this board; use --key FILE or a token")]
+    #[error(
+        "the setting `loopback = \"{granted}\"` does not allow this for local clients; use --key \
+         FILE or a token"
+    )]
     Loopback {
         /// The scope that the configuration grants.
         granted: Scope,

@@ -21,7 +21,7 @@ pub struct JoinCode([u8; DIGITS]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinCodeError {
     /// The text has a character other than digits, spaces and hyphens.
-    #[error("a join code has nothing but digits, like 1234-5678; `roundel key code` makes one")]
+    #[error("a join code contains only digits, like 1234-5678; create one with `roundel key code`")]
     Character,
     /// Too few or too many digits.
     #[error("a join code has {DIGITS} digits, like 1234-5678, and this has {got}")]

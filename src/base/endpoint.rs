@@ -31,10 +31,10 @@ impl fmt::Display for Name {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Empty, or longer than 63 bytes.
-    #[error("a name has 1 to {max} characters; got {0}", max = limit::NAME_BYTES_MAX)]
+    #[error("a name must have 1 to {max} characters; got {0}", max = limit::NAME_BYTES_MAX)]
     Length(usize),
     /// A character that SSDP headers, file names or terminals could mistake.
-    #[error("a name has letters from a to z, digits, '-', '_' and '.' only; got {0:?}")]
+    #[error("a name may contain only the letters a to z, digits, '-', '_' and '.'; got {0:?}")]
     Character(char),
 }
 

@@ -78,7 +78,7 @@ impl Id {
     pub fn plus_power_of_two(&self, exponent: u32) -> Self {
         assert!(
             exponent < Id::BITS,
-            "a finger's exponent is below {}",
+            "a finger's exponent must be below {}",
             Id::BITS
         );
         let mut bytes = self.0;
@@ -158,7 +158,8 @@ impl fmt::Debug for Id {
 /// The text is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "an id is 64 hex digits; got {got_length} characters{}",
+    "an id must be 64 hex digits; got {}{}",
+    crate::text::counted(.got_length, "character"),
     .bad.map(|c| format!(" with '{c}' among them")).unwrap_or_default()
 )]
 pub struct ParseIdError {

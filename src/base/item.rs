@@ -54,7 +54,7 @@ impl Key {
 
 /// The key is empty or too long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a key has 1 to {max} bytes of UTF-8; got {got}", max = limit::KEY_BYTES_MAX)]
+#[error("a key must be 1 to {max} bytes of UTF-8; got {got}", max = limit::KEY_BYTES_MAX)]
 pub struct KeyError {
     /// The key's length in bytes.
     pub got: usize,

@@ -103,10 +103,8 @@ impl Fingerprint {
         match self {
             Fingerprint::Unneeded | Fingerprint::Complete(_) => None,
             Fingerprint::Unavailable(reason) => Some(format!("unavailable {reason}")),
-            Fingerprint::Waiting(boards) if boards.is_empty() => {
-                Some("about to be drawn".to_owned())
-            }
-            Fingerprint::Waiting(boards) => Some(format!("waits for {}", boards.join(", "))),
+            Fingerprint::Waiting(boards) if boards.is_empty() => Some("being computed".to_owned()),
+            Fingerprint::Waiting(boards) => Some(format!("waiting for {}", boards.join(", "))),
         }
     }
 }

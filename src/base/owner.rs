@@ -40,25 +40,25 @@ pub enum Refused {
     },
     /// No password has been set yet.
     #[error(
-        "nobody has claimed this board yet; claim it on its page, or with the code from its \
-         console (`roundel key owner-code` on the board prints it)"
+        "this board has no owner's password yet; set one on its web page, or with the code that \
+         `roundel key owner-code` prints on the board"
     )]
     Unclaimed,
     /// The password is wrong.
     #[error(
-        "the password is wrong; try again, or set a new one with the code that \
-         `roundel key owner-code` prints on the board; a flashed card has it in owner-code.txt"
+        "the password is wrong; try again, or set a new one with the code that `roundel key \
+         owner-code` prints on the board (on a flashed SD card, it is also in owner-code.txt)"
     )]
     WrongPassword,
     /// The code for setting a password is wrong or has expired.
     #[error(
-        "the code is wrong or has run out; `roundel key owner-code` on the board prints the one \
-         that holds; a flashed card has one in owner-code.txt"
+        "the code is wrong or has expired; `roundel key owner-code` on the board prints the \
+         current one (on a flashed SD card, see also owner-code.txt)"
     )]
     WrongCode,
     /// The password is too short or too long.
     #[error(
-        "a password has {min} to {max} bytes, this one {got}; choose another",
+        "a password must have {min} to {max} bytes, but this one has {got}; choose another",
         min = limit::PASSWORD_BYTES_MIN,
         max = limit::PASSWORD_BYTES_MAX
     )]
@@ -67,7 +67,7 @@ pub enum Refused {
         got: usize,
     },
     /// The session does not exist or has ended.
-    #[error("nobody is logged in here, or not any more; log in first")]
+    #[error("you are not logged in, or your session has expired; log in first")]
     NoSession,
     /// The board adopted another ring's cluster key while the request was being checked.
     #[error("this board has just joined another ring; log in with that ring's password")]

@@ -204,7 +204,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// Refused before anything was written: too little free space.
-    #[error("the medium is nearly full: {free_bytes} bytes free, {needed_bytes} needed")]
+    #[error("the disk is nearly full: {free_bytes} bytes free, {needed_bytes} needed")]
     Full {
         /// The bytes that are free.
         free_bytes: u64,
@@ -212,7 +212,7 @@ pub enum StoreError {
         needed_bytes: u64,
     },
     /// Refused before anything was written: the store is not open, is read-only, or does not exist.
-    #[error("the store takes no writes: {0}")]
+    #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// The store is not open yet, or has no disk; nothing was read or written.
     #[error("the store is not open: {0}")]

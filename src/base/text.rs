@@ -1,4 +1,7 @@
-//! Decodes text files saved by editors: ignores a byte-order mark and reports other encodings.
+//! Text for and from users: counts with their nouns, and files saved by editors, whose byte-order
+//! mark is ignored and whose other encodings are reported.
+
+use std::fmt::Display;
 
 /// The UTF-8 byte-order mark, which some editors write before the first character.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -15,6 +18,14 @@ pub enum TextError {
         /// The line, counted from 1.
         line: usize,
     },
+}
+
+/// Formats a count with a noun that has a regular plural: "1 key", "2 keys".
+pub fn counted(count: impl Display, noun: &str) -> String {
+    match count.to_string().as_str() {
+        "1" => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
+    }
 }
 
 /// Strips a leading byte-order mark, if there is one.
@@ -52,6 +63,12 @@ pub fn is_utf16(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn count_agrees_with_its_noun() {
+        let counts = [0, 1, 11].map(|count| counted(count, "key"));
+        assert_eq!(counts, ["0 keys", "1 key", "11 keys"]);
+    }
 
     #[test]
     fn byte_order_mark_is_ignored() {

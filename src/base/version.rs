@@ -65,10 +65,10 @@ impl fmt::Debug for Version {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseVersionError {
     /// The part before the dash is not 16 hex digits.
-    #[error("a version is 16 hex digits, a dash and an id; the stamp reads '{0}'")]
+    #[error("a version must be 16 hex digits, a dash and an id; '{0}' is not a valid timestamp")]
     Stamp(String),
     /// The part after the dash is not an id.
-    #[error("a version is 16 hex digits, a dash and an id: {0}")]
+    #[error("a version must be 16 hex digits, a dash and an id: {0}")]
     Node(#[from] ParseIdError),
 }
 

@@ -456,8 +456,8 @@ mod tests {
     fn invalid_value_error_describes_valid_values() {
         for (text, hint) in [
             ("name = \"\"", "at most 63"),
-            ("name = \"two words\"", "letters from a to z, digits"),
-            ("cluster = \"a/b\"", "letters from a to z, digits"),
+            ("name = \"two words\"", "letters a to z, digits"),
+            ("cluster = \"a/b\"", "letters a to z, digits"),
             ("data = \"\"", "a directory"),
             ("interfaces = [\"\"]", "interface names"),
             ("interfaces = [\"a-name-much-too-long\"]", "interface names"),

@@ -147,8 +147,8 @@ impl CallContext {
         }
         Err(Failure::new(
             Code::BadDestination,
-            "8 runs of scripts have led to this one: they call or set off each other in a circle; \
-             `roundel script log` shows which",
+            "8 script runs in a chain led to this one, so scripts are probably calling or \
+             triggering each other in a loop; see `roundel script log`",
         ))
     }
 }

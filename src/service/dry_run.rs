@@ -60,7 +60,7 @@ impl DryRunState {
 
     fn check_size(&self, would: Box<RawValue>) -> Result<Change, Failure> {
         if lock(&self.changes).bytes + would.get().len() > BYTES_MAX {
-            let reason = "a dry run lists 1 MB of changes at most; try it with less";
+            let reason = "a dry run can list at most 1 MB of changes; try it with fewer changes";
             return Err(Failure::new(Code::TooLarge, reason));
         }
         Ok(Change(would))

@@ -58,7 +58,7 @@ pub enum FieldError {
     #[error("header {0} occurs twice; send it once")]
     Repeated(&'static str),
     /// The value is not UTF-8.
-    #[error("header {0} is not UTF-8; encode it anew")]
+    #[error("header {0} is not valid UTF-8; encode it as UTF-8")]
     Encoding(&'static str),
 }
 

@@ -261,7 +261,7 @@ mod tests {
         };
         let busy = CallError::unavailable("the board is busy; try again in a moment");
         assert_eq!(answer(Unavailability::Busy.into()), answer(busy));
-        let member = CallError::Invalid("this board belongs to the ring already".into());
+        let member = CallError::Invalid("this board is already a member of the ring".into());
         assert_eq!(answer(Rejection::AlreadyMember.into()), answer(member));
     }
 

@@ -15,6 +15,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::strong::{RecoverySource, is_strong};
 use roundel_base::sync::lock;
+use roundel_base::text::counted;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
@@ -116,19 +117,19 @@ impl JournalState {
         match event {
             Event::NodeAdded(id) => {
                 self.down.remove(id);
-                let text = "asked to join and was taken in".to_owned();
+                let text = "joined the ring".to_owned();
                 ("node_added", Some(*id), text)
             }
             Event::NodeRemoved(id, standing) => {
                 self.down.remove(id);
                 let text = match *standing == Standing::Forgotten {
-                    true => "stayed away and was given up, or was struck off by hand",
-                    false => "handed over what it held and left",
+                    true => "was removed, either manually or after being offline for too long",
+                    false => "handed over its data and left",
                 };
                 ("node_removed", Some(*id), text.to_owned())
             }
             Event::NodeSuspected(id) => {
-                let text = "is suspected: it answered no probe, also not through others".to_owned();
+                let text = "may be offline: it did not answer direct or indirect probes".to_owned();
                 ("node_suspected", Some(*id), text)
             }
             Event::NodeDown(id) => {
@@ -136,13 +137,13 @@ impl JournalState {
                     self.down.pop_first();
                 }
                 self.down.insert(*id);
-                let text = "is absent: enough boards agree that it does not answer".to_owned();
+                let text = "is offline: enough boards agree that it does not answer".to_owned();
                 ("node_down", Some(*id), text)
             }
             Event::NodeUp(id) => {
                 let text = match self.down.remove(id) {
-                    true => "is back: it answers again",
-                    false => "is present: it answers",
+                    true => "is back online",
+                    false => "is online",
                 };
                 ("node_up", Some(*id), text.to_owned())
             }
@@ -159,7 +160,7 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
     match event {
         Event::Founded(_) => (
             "founded",
-            "This board heard no other board of its cluster and founded a ring.".to_owned(),
+            "This board found no other board of its cluster and started a new ring.".to_owned(),
         ),
         Event::Joined(_) => (
             "joined",
@@ -168,31 +169,36 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
         Event::ModeAdopted(mode) => (
             "mode_adopted",
             format!(
-                "The ring runs in mode {}; that holds, not this board's ring_mode.",
+                "The ring runs in mode {}, which overrides this board's ring_mode.",
                 mode.as_str()
             ),
         ),
         Event::Merged { survivor, ended } => (
             "merged",
-            format!("Two rings of this cluster met and became one: {ended} is part of {survivor}."),
+            format!("Two rings of this cluster merged: {ended} is now part of {survivor}."),
         ),
         Event::ClonedCard { endpoint, yields } => (
             "cloned_card",
             format!(
-                "A board with this board's identity answers at {endpoint}: one card is a clone of \
-                 the other. Stop one of the two{}.",
-                if *yields { "; this one stops" } else { "" }
+                "A board with this board's identity answers at {endpoint}: one SD card is a clone \
+                 of the other. Stop one of the two{}.",
+                if *yields {
+                    "; this one is stopping"
+                } else {
+                    ""
+                }
             ),
         ),
         Event::Conflict { key, .. } => {
             let shown: String = key.as_str().chars().take(SHOWN_KEY_CHARS).collect();
             let text = match is_strong(key) {
                 true => format!(
-                    "{shown:?} was there in both rings that met, or was put on a board without \
-                     strong keys; the value of the ring that goes on stands."
+                    "{shown:?} existed in both merged rings, or was written on a board without \
+                     strong keys; the value of the surviving ring was kept."
                 ),
                 false => format!(
-                    "{shown:?} was written on both sides of a split; the later write stands."
+                    "{shown:?} was written on both sides of a network partition; the later write \
+                     was kept."
                 ),
             };
             ("conflict", text)
@@ -200,13 +206,13 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
         Event::Recovered { from, keys } => ("recovered", describe_recovery(*from, *keys)),
         Event::OwnerChanged(_) => (
             "owner_changed",
-            "The owner's password is that of the ring.".to_owned(),
+            "This board now uses the owner's password of the ring.".to_owned(),
         ),
         Event::Fingerprint { digits, members } => (
             "fingerprint",
             format!(
-                "The {members} boards of this ring show the fingerprint {digits}: compare it on \
-                 each, then confirm the ring."
+                "The ring's fingerprint is {digits} (boards: {members}). Compare it on each \
+                 board, then confirm the ring."
             ),
         ),
         Event::Departed => ("departed", "This board has left its ring.".to_owned()),
@@ -219,25 +225,27 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
 }
 
 fn describe_recovery(from: RecoverySource, keys: usize) -> String {
+    let keys = counted(keys, "strong key");
     let rest = match from {
         RecoverySource::Whole => format!(
-            "They go on from this board's card, which has {keys}. Check the latest writes: they \
-             may be missing."
+            "They were recovered from this board's storage, which has {keys}. Check the latest \
+             writes: they may be missing."
         ),
         RecoverySource::Damaged => format!(
-            "They go on from this board's damaged card, which has {keys}. Check them: any may be \
-             old or missing."
+            "They were recovered from this board's damaged storage, which has {keys}. Check them: \
+             any may be old or missing."
         ),
         RecoverySource::Nothing => {
-            "No card has any, so they begin empty. Put them again.".to_owned()
+            "No board has any left, so they start empty. Put them again.".to_owned()
         }
     };
-    format!("Too many cards with strong keys have failed. {rest}")
+    format!("Too many boards that stored the strong keys have failed. {rest}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundel_base::text::counted;
     use roundel_base::time::{Time, WallTime};
 
     fn at(ms: u64) -> Now {
@@ -255,7 +263,7 @@ mod tests {
         journal.note(at(9), &Event::NodeUp(id));
         let all = journal.after(0);
         let texts: Vec<&str> = all.iter().map(|entry| entry.text.as_str()).collect();
-        assert!(texts[0].contains("present") && texts[1].contains("absent"));
+        assert!(texts[0].contains("is online") && texts[1].contains("is offline"));
         assert!(texts[2].contains("back"), "{texts:?}");
         assert_eq!((all[1].uptime_ms, all[1].node), (7, Some(id)));
         assert_eq!(all[1].time_ms, Some(UNSET_BELOW_MS + 7));
@@ -273,7 +281,7 @@ mod tests {
             journal.note(at(0), &event);
         }
         let all = journal.after(1);
-        assert!(all[0].text.contains("given up"), "{all:?}");
+        assert!(all[0].text.contains("was removed"), "{all:?}");
         assert!(all[1].text.contains("handed over"), "{all:?}");
     }
 

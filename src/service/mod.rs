@@ -261,7 +261,7 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(unreadable);
                 Ok(overview)
             }
-            _ => Err(CallError::Internal("the board answered no overview".into())),
+            _ => Err(CallError::Internal("the board returned no overview".into())),
         }
     }
 

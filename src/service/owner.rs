@@ -74,7 +74,7 @@ pub enum OwnerError {
     #[error("other attempts are being checked; try again in a moment")]
     Busy,
     /// The password could not be stored. Nothing has changed.
-    #[error("the password could not be kept ({0}); free some room or check the card")]
+    #[error("the password could not be saved ({0}); free some space or check the SD card")]
     Storage(std::io::ErrorKind),
     /// The system's random source failed.
     #[error("the system's random source failed; restart the board")]
@@ -220,7 +220,7 @@ impl<B: Backend> Service<B> {
             let url = https_url(request, fields);
             return refuse(
                 403,
-                format!("secrets are taken only over TLS or on the board itself; open {url}"),
+                format!("secrets are accepted only over TLS or on the board itself; open {url}"),
             );
         }
         let ask = match name {
@@ -274,14 +274,14 @@ impl<B: Backend> Service<B> {
         if !is_local(request) {
             return refuse(
                 403,
-                "the code is shown on the board itself alone; run `roundel key owner-code` there",
+                "the code is shown only on the board itself; run `roundel key owner-code` there",
             );
         }
         if self.granted_scope(caller) < Scope::Admin {
             return refuse(
                 403,
-                "processes on this board may not have the code, as `loopback` says; prove the \
-                 cluster's key: `roundel key owner-code --key cluster.key`",
+                "the `loopback` setting does not let local processes read the code; authenticate \
+                 with the cluster key: `roundel key owner-code --key cluster.key`",
             );
         }
         let code = self.env().owner.code();
@@ -371,8 +371,12 @@ fn https_url(request: &Request, fields: &Fields) -> String {
 
 fn parse_body<'r, T: Deserialize<'r>>(request: &'r Request, shape: &str) -> Result<T, Refusal> {
     // The body holds a secret, so the error does not quote it.
-    serde_json::from_slice(without_mark(&request.body))
-        .or_else(|_| refuse(400, format!("the body does not fit; send {shape} as JSON")))
+    serde_json::from_slice(without_mark(&request.body)).or_else(|_| {
+        refuse(
+            400,
+            format!("the request body is invalid; send {shape} as JSON"),
+        )
+    })
 }
 
 // Released names, kept for programs that use them.

@@ -130,8 +130,8 @@ impl Log {
         if let Some(keeper) = &self.keeper {
             return keeper(request);
         }
-        let reason = "the message log is off on this board; write `on = true` into [relay] of its \
-                      configuration and restart it";
+        let reason = "the message log is off on this board; set `on = true` under [relay] in its \
+             configuration and restart it";
         Box::pin(async move { Err(Failure::new(Code::Unavailable, reason)) })
     }
 }

@@ -100,18 +100,18 @@ pub enum Refused {
     NoImage,
     /// The image has no public key.
     #[error(
-        "this board's image was built without a signing key and takes no updates; write its \
-             card anew, built with --sign"
+        "this board has no update key, so it accepts no updates; flash its SD card again and put a \
+         public update key on the boot partition, or use an image built with --sign"
     )]
     NoKey,
     /// The board has no data partition to store the update on.
-    #[error("this board has no data partition to keep an update on; write its card anew")]
+    #[error("this board has no data partition to store an update on; flash its SD card again")]
     Diskless,
     /// The header is invalid.
-    #[error("this is no update file: {0}; take one of image/build.sh --sign")]
+    #[error("this is not an update file: {0}; use a file made by image/build.sh --sign")]
     Head(#[from] UpdateError),
     /// The signature is invalid.
-    #[error("the update is not signed with the key of this board's image; nothing was written")]
+    #[error("the update is not signed with this board's update key; nothing was written")]
     Signature,
     /// The update is not suitable for this board.
     #[error(transparent)]
@@ -120,10 +120,10 @@ pub enum Refused {
     #[error("{0}; try again in a minute")]
     Busy(&'static str),
     /// No update was begun, or it was abandoned.
-    #[error("no update was begun here; begin with its head (begin_update)")]
+    #[error("no update is in progress; start one with begin_update")]
     NotBegun,
     /// A part does not follow the previous one.
-    #[error("the next part begins at byte {expected}, not {got}; go on from there")]
+    #[error("the next part begins at byte {expected}, not {got}; continue from there")]
     Offset {
         /// The offset at which the next part must begin.
         expected: u64,
@@ -131,13 +131,13 @@ pub enum Refused {
         got: u64,
     },
     /// The upload is longer than the header declares.
-    #[error("the update has {length} bytes; leave out what comes after")]
+    #[error("the update has only {length} bytes; do not send more")]
     TooLong {
         /// The length in the header, in bytes.
         length: u64,
     },
     /// The upload is shorter than the header declares.
-    #[error("{written} of {length} bytes came; send the others first")]
+    #[error("only {written} of {length} bytes were received; send the rest first")]
     Incomplete {
         /// Bytes received.
         written: u64,
@@ -145,10 +145,10 @@ pub enum Refused {
         length: u64,
     },
     /// The uploaded bytes do not match the signed ones.
-    #[error("the update was damaged on its way or in its file; copy the file anew and try again")]
+    #[error("the update file is corrupt or was damaged in transit; copy the file again and retry")]
     Damaged,
     /// The update could not be stored.
-    #[error("the update could not be kept ({0}); free some room or check the card")]
+    #[error("the update could not be saved ({0}); free some space or check the SD card")]
     Storage(std::io::ErrorKind),
 }
 

@@ -4,11 +4,13 @@
 
 use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;
+use roundel_base::text::counted;
 
 fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
     format!(
-        "{name:?} has failed {failures} times in a row and begins again in {wait_s} s. `roundel \
-         script log {name}` says why; `roundel script pause {name}` ends it for now."
+        "Script {name:?} has failed {failures} times in a row and will be retried in {wait_s} s. \
+         See `roundel script log {name}` for the cause, or stop it with `roundel script pause \
+         {name}`."
     )
 }
 
@@ -38,14 +40,14 @@ fn unreadable(boards: &[String], definitions: &[String]) -> String {
 fn names_unknown(lacking: &[(String, String)]) -> String {
     let named = lacking.iter().take(NAMED_MAX);
     let mut named: Vec<_> = named
-        .map(|(name, lacks)| format!("{name:?} lacks {lacks:?}"))
+        .map(|(name, lacks)| format!("{name:?} needs {lacks:?}"))
         .collect();
     if lacking.len() > NAMED_MAX {
         named.push(format!("and {} more", lacking.len() - NAMED_MAX));
     }
     format!(
-        "Rules cannot run, since they name what is not defined: {}. Define it or correct the \
-         name; `roundel script list` shows what there is.",
+        "Some rules cannot run because they refer to undefined names: {}. Add the missing \
+         definitions or correct the names; `roundel script list` shows what is defined.",
         named.join(", ")
     )
 }
@@ -55,10 +57,10 @@ fn names_unknown(lacking: &[(String, String)]) -> String {
 pub(super) fn describe_problem(problem: &HealthProblem) -> String {
     match problem {
         HealthProblem::StoreUnusable(reason) => {
-            format!("The store cannot be used: {reason}. Put it right and start the board again.")
+            format!("The store cannot be used: {reason}. Fix the cause and restart the board.")
         }
         HealthProblem::NotAdmitted(reason) => {
-            format!("The ring that was asked does not admit it: {reason}.")
+            format!("The ring refused to admit this board: {reason}.")
         }
         HealthProblem::Absent {
             names,
@@ -80,8 +82,8 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
         HealthProblem::TriggerOverflowed(name) => trigger_overflowed(name),
         HealthProblem::NamesUnknown(lacking) => names_unknown(lacking),
         HealthProblem::ProgramPassedOver(names) => format!(
-            "No script runs on {}, of an older release, and what is written there sets off no \
-             trigger. Update it.",
+            "The older software on {} does not run scripts, and writes made there do not fire \
+             triggers. Update it.",
             names.join(", ")
         ),
         HealthProblem::DefinitionsUnreadable {
@@ -89,19 +91,22 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
             definitions,
         } => unreadable(boards, definitions),
         HealthProblem::StrongKeysPassedOver(names) => format!(
-            "Strong keys are unknown to {}, of an older release: a get there misses them, and a \
-             put there does not change them. Ask another board, and update that one.",
+            "The older software on {} does not support strong keys: a get there does not find \
+             them, and a put there does not change them. Update it, and use another board until \
+             then.",
             names.join(", ")
         ),
         HealthProblem::StrongKeysWait(count) => format!(
-            "{count} strong keys of a ring that this one met wait on this board: there is no room \
-             for them among 16,384 keys and 8 MiB. Remove strong keys that nobody needs, and they \
-             follow within ten minutes."
+            "This board holds {} from a merged ring that cannot be added within the limits of \
+             16,384 keys and 8 MiB. Remove strong keys that you no longer need; waiting keys are \
+             then added within ten minutes.",
+            counted(*count, "strong key")
         ),
         HealthProblem::StrongKeysOrdinary { names, count } => format!(
-            "{count} keys below strong/ are from an older release and have no room among 16,384 \
-             strong keys and 8 MiB: {}{}. They stay ordinary keys. Remove strong keys that nobody \
-             needs, and put these again.",
+            "The limits of 16,384 strong keys and 8 MiB leave no room for {} that an older \
+             release stored below strong/: {}{}. Such keys remain ordinary keys. Remove strong \
+             keys that you no longer need, then put these again.",
+            counted(*count, "key"),
             names.join(", "),
             if *count > names.len() { ", ..." } else { "" }
         ),
@@ -112,18 +117,18 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
             limit.remedy()
         ),
         HealthProblem::Diskless(reason) => format!(
-            "This board has no data partition: {reason}. It keeps no copies, and when the power \
-             goes it forgets everything, its identity too. Check the card (`dmesg`), replace it if \
-             it is worn out, and restart the board."
+            "This board has no data partition: {reason}. It stores no replicas, and loses \
+             everything, including its identity, when it is powered off. Check the SD card \
+             (`dmesg`), replace it if it is worn out, and restart the board."
         ),
         HealthProblem::DisklessMember(name) => format!(
-            "{name} runs without a data partition and keeps no copies. Check its card; its own \
-             `roundel status` says more."
+            "{name} runs without a data partition and stores no replicas. Check its SD card, and \
+             run `roundel status` on it for details."
         ),
         HealthProblem::Unreached { name, id, endpoint } => format!(
-            "{name} ({}) would join and stays outside: it hears this board, and does not answer at \
-             {endpoint}. Let port {} (TCP and UDP) through its firewall, or give both boards \
-             addresses of one network.",
+            "{name} ({}) cannot join: it has discovered this board, but is unreachable at \
+             {endpoint}. Open port {} (TCP and UDP) in its firewall, or put both boards on the \
+             same subnet.",
             id.short(),
             endpoint.port()
         ),
@@ -133,32 +138,36 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
              `roundel key private off`."
         ),
         HealthProblem::Clone(endpoint) => format!(
-            "Another board with this board's identity answered at {endpoint}: its card is a clone \
-             of this one, and it ended. Remove identity.pk8 and the rest of its data directory, so \
-             that it starts as a board of its own."
+            "Another board with this board's identity answered at {endpoint} and has stopped: its \
+             SD card is a clone of this one. Delete identity.pk8 and the rest of its data \
+             directory, so that it starts with a new identity."
         ),
         HealthProblem::RosterNotStored(reason) => {
-            format!("The roster could not be stored: {reason}. Check the medium.")
+            format!("The member list could not be saved: {reason}. Check the SD card or disk.")
         }
         HealthProblem::KeysNotStored(reason) => format!(
-            "The cluster's keys could not be stored: {reason}. Check the medium; a restart now may \
-             lock this board out."
+            "The cluster keys could not be saved: {reason}. Check the SD card or disk; a restart \
+             now may lock this board out of the ring."
         ),
         HealthProblem::Lacking(keys) => {
-            format!("{keys} keys held here lack a copy until the absent are back.")
+            format!(
+                "Replicas are missing for {} on this board until the offline boards return.",
+                counted(*keys, "key")
+            )
         }
         HealthProblem::Store { state, reason } => format!("The store is {state}: {reason}"),
         HealthProblem::MediumFull {
             free_bytes,
             needed_bytes,
         } => format!(
-            "Its medium is nearly full ({} MiB free, {} needed), so it takes no puts: free some \
-             space, or give it a larger one.",
+            "This board's disk is nearly full ({} MiB free, {} needed), so it refuses puts. Free \
+             some space, or use a larger SD card or disk.",
             free_bytes >> 20,
             needed_bytes >> 20
         ),
         HealthProblem::Corrupt(records) => format!(
-            "{records} records failed their check and are not served; a new write heals each."
+            "This board has {}. A corrupt record is not served; write its key again to repair it.",
+            counted(*records, "corrupt record")
         ),
         HealthProblem::InDoubt
         | HealthProblem::NoRing
@@ -169,14 +178,15 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
 }
 
 fn voters_offline(names: &[String], voters: usize, needed: usize) -> String {
-    let casting = match voters {
-        2 => ", the one with the casting vote",
+    let tie_breaker = match voters {
+        2 => ", including the tie-breaker",
         _ => "",
     };
     format!(
-        "Strong keys and locks stand still: of the {voters} boards that decide on them {needed} \
-         have to be there{casting}. Absent: {}. Bring one back, or strike it off with `roundel \
-         nodes --forget ID` if it is lost for good.",
+        "Strong keys and locks are unavailable: {needed} of {} must be online{tie_breaker}. \
+         Offline: {}. Reconnect a board, or remove it with `roundel nodes --forget ID` if it is \
+         permanently lost.",
+        counted(voters, "voter"),
         names.join(", ")
     )
 }
@@ -193,9 +203,9 @@ fn puts_not_adopted(names: &[String], count: usize) -> String {
 
 fn logs_offline(names: &[String]) -> String {
     format!(
-        "Strong keys and locks stand still: too few of the boards that are there have them, and \
-         another may have newer ones. Absent: {}. Bring it back, or strike it off with `roundel \
-         nodes --forget ID` if it is lost for good.",
+        "Strong keys and locks are unavailable: too few online boards have them, and an offline \
+         board may have newer values. Offline: {}. Reconnect it, or remove it with `roundel nodes \
+         --forget ID` if it is permanently lost.",
         names.join(", ")
     )
 }
@@ -204,31 +214,32 @@ fn logs_offline(names: &[String]) -> String {
 fn fixed_text(problem: &HealthProblem) -> &'static str {
     match problem {
         HealthProblem::InDoubt => {
-            "Its card was damaged, or put back from a copy: what it holds may be long overwritten. \
-             It drops that and takes its share anew once it meets the others; if there are none, \
-             it goes on with what it has after the grace time."
+            "This board's storage was damaged or restored from a backup, so its data may be out \
+             of date. When it reaches the other boards, it discards that data and is \
+             resynchronised. If it finds none within the grace period, it continues with the data \
+             it has."
         }
         HealthProblem::NoRing => {
-            "This board is in no ring yet; `roundel doctor` says what it hears."
+            "This board is not in a ring yet. Run `roundel doctor` to check the network."
         }
         HealthProblem::NoRingToFound => {
-            "This board is in no ring: without a data partition it founds none and waits for one; \
-             `roundel doctor` says what it hears."
+            "This board is not in a ring. Without a data partition it cannot start one, so it is \
+             waiting to join one. Run `roundel doctor` to check the network."
         }
         HealthProblem::Left { handed_over: true } => {
-            "This board has left. Bring it back with `roundel join ADDRESS`, or unplug it."
+            "This board has left its ring. Rejoin with `roundel join ADDRESS`, or unplug it."
         }
         HealthProblem::Left { handed_over: false } => {
-            "This board has left without handing over. Bring it back with `roundel join ADDRESS`: \
-             some of what it holds may be nowhere else."
+            "This board has left without handing over its data, some of which may exist nowhere \
+             else. Rejoin with `roundel join ADDRESS`."
         }
         HealthProblem::Damaged { lost: true } => {
-            "A part of its store was damaged and is lost: no other board had it. It goes on with \
-             the rest; if this comes again, replace the card."
+            "Part of this board's store was damaged and is lost, because no other board had a \
+             replica. The rest is still available. If this happens again, replace the SD card."
         }
         HealthProblem::Damaged { lost: false } => {
-            "A part of its store was damaged and is taken anew from the others; if this comes \
-             again, replace the card."
+            "Part of this board's store was damaged and is being resynchronised from the other \
+             boards. If this happens again, replace the SD card."
         }
         other => unreachable!("{other:?} has a sentence of its own"),
     }
@@ -241,24 +252,27 @@ fn boards_offline(
     holders: usize,
 ) -> String {
     let alone = match alone {
-        true => " Until it is back, what this board is given has one copy.",
+        true => " Until it is back, new writes have only one replica.",
         false => "",
     };
-    let given_up = match first {
+    let removal = match first {
         None => String::new(),
         Some(it) if it.present < it.needed => format!(
-            " Nobody is given up: {} of {holders} boards are there, {} would have to agree.",
+            " Automatic removal needs a majority: {} of {holders} boards online, {} needed.",
             it.present, it.needed
         ),
         Some(it) if it.after.is_zero() => format!(
-            " It is being given up: {} of the {} boards needed agree.",
+            " Automatic removal is in progress: {} of {} required votes.",
             it.votes, it.needed
         ),
-        Some(it) => format!(" It will be given up in {} s.", it.after.as_secs().max(1)),
+        Some(it) => format!(
+            " It will be removed automatically in {} s.",
+            it.after.as_secs().max(1)
+        ),
     };
     format!(
-        "Absent: {}. Plug it in again, or strike it from the ring for good with \
-         `roundel nodes --forget ID`.{alone}{given_up}",
+        "Offline: {}. Plug it in again, or remove it permanently with `roundel nodes --forget \
+         ID`.{alone}{removal}",
         names.join(", ")
     )
 }
@@ -268,23 +282,24 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
     let fixed = match risk {
         None => "",
         Some(Risk::LeftAtOnce) => {
-            "it left without handing over, so some of its data may be nowhere else"
+            "it left without handing over its data, some of which may exist nowhere else"
         }
-        Some(Risk::NoRing) => "the board is in no ring, so nobody else has its data",
+        Some(Risk::NoRing) => "the board is not in a ring, so no other board has its data",
         Some(Risk::OnlyHolder) => {
-            "it is the only board that keeps copies, so nobody else has its data"
+            "it is the only board that stores replicas, so no other board has its data"
         }
         Some(Risk::Unsettled) => "boards are joining or leaving; wait until that is done",
-        Some(Risk::Copying(None)) => "copies are still being made; wait a moment",
+        Some(Risk::Copying(None)) => "data is still being replicated; wait a moment",
         Some(Risk::Copying(Some(keys))) => {
-            return format!("copies are still being made ({keys} keys); wait a moment");
+            let keys = counted(*keys, "key");
+            return format!("data is still being replicated ({keys}); wait a moment");
         }
         Some(Risk::Absent(names)) => {
-            return format!("another board is absent already: {}", names.join(", "));
+            return format!("another board is already offline: {}", names.join(", "));
         }
         Some(Risk::Filling(names)) => {
             let names = names.join(", ");
-            return format!("copies are still being made on {names}; wait a moment");
+            return format!("data is still being replicated to {names}; wait a moment");
         }
     };
     fixed.to_owned()
@@ -293,7 +308,7 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
 /// Returns which service stops without this board, even though no data is lost.
 pub(super) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
     let is_needed = strong.voters.len() == 2 && strong.voters[0] == *board;
-    is_needed.then_some("strong keys and locks stand still without it: it has the casting vote")
+    is_needed.then_some("strong keys and locks stop without it, because it is the tie-breaker")
 }
 
 #[cfg(test)]
@@ -319,13 +334,13 @@ mod tests {
 
     #[test]
     fn offline_boards_are_named_with_their_removal_status() {
-        assert!(describe_offline(9, 2).starts_with("Absent: cellar, shed. Plug it in again"));
-        assert!(describe_offline(9, 2).ends_with(" It will be given up in 9 s."));
+        assert!(describe_offline(9, 2).starts_with("Offline: cellar, shed. Plug it in again"));
+        assert!(describe_offline(9, 2).ends_with(" It will be removed automatically in 9 s."));
         assert!(
             describe_offline(0, 2)
-                .ends_with(" It is being given up: 1 of the 2 boards needed agree.")
+                .ends_with(" Automatic removal is in progress: 1 of 2 required votes.")
         );
-        let nobody = " Nobody is given up: 1 of 3 boards are there, 2 would have to agree.";
+        let nobody = " Automatic removal needs a majority: 1 of 3 boards online, 2 needed.";
         assert!(describe_offline(9, 1).ends_with(nobody));
     }
 
@@ -365,7 +380,7 @@ mod tests {
         let copying = unplug_reason(Some(&Risk::Copying(Some(7))));
         assert_eq!(
             copying,
-            "copies are still being made (7 keys); wait a moment"
+            "data is still being replicated (7 keys); wait a moment"
         );
     }
 }

@@ -56,8 +56,8 @@ pub type Peers = Arc<dyn Fn(ZreRequest) -> ZreFuture + Send + Sync>;
 /// Returns the handle for a board with ZRE disabled, which fails every request.
 pub fn off() -> Peers {
     Arc::new(|_| {
-        let reason = "ZRE is off on this board; write `on = true` into [zre] of its configuration \
-                      and restart it";
+        let reason = "ZRE is off on this board; set `on = true` under [zre] in its \
+                      configuration and restart it";
         Box::pin(async move { Err(Failure::new(Code::Unavailable, reason)) })
     })
 }

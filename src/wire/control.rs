@@ -141,7 +141,7 @@ pub fn answer(body: &[u8]) -> Result<Answer, XmlError> {
     let root = Element::parse(body)?;
     let first = find_child(&root, "Body").and_then(|body| body.children.first());
     let Some(first) = first else {
-        return Ok(Answer::Refused(None, "it answered nothing".into()));
+        return Ok(Answer::Refused(None, "the response was empty".into()));
     };
     if first.name != "Fault" {
         let arguments = first.children.iter();

@@ -38,7 +38,7 @@ pub enum FrameError {
         got: u8,
     },
     /// The payload is longer than a message may be.
-    #[error("frame payload of {got} bytes, at most {max} fit", max = limit::FRAME_BYTES_MAX)]
+    #[error("frame payload of {got} bytes; the limit is {max}", max = limit::FRAME_BYTES_MAX)]
     TooLong {
         /// The payload length in the header, in bytes.
         got: usize,

@@ -69,16 +69,18 @@ pub enum Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GenaError {
     /// SID is combined with NT or CALLBACK (400).
-    #[error("SID stands beside NT or CALLBACK; renew by SID alone")]
+    #[error("SID cannot be combined with NT or CALLBACK; to renew, send only SID")]
     Incompatible,
     /// SID is missing or malformed (412).
-    #[error("SID is missing or malformed; send the one of the subscription")]
+    #[error("SID is missing or malformed; send the subscription's SID")]
     Sid,
     /// NT is not `upnp:event` (412).
     #[error("NT is missing or not upnp:event")]
     Nt,
     /// CALLBACK is missing, or has no http URL whose host is an IP address (412).
-    #[error("CALLBACK is missing, or has no http URL with an address for host, in <>; send one")]
+    #[error(
+        "CALLBACK is missing or invalid; send an http URL with a numeric address, enclosed in <>"
+    )]
     Callback,
 }
 

@@ -183,12 +183,16 @@ fn head_length(
 ) -> Result<usize, HttpuError> {
     match status {
         Ok(httparse::Status::Complete(length)) if length <= limit::HEAD_BYTES_MAX => Ok(length),
-        Ok(httparse::Status::Complete(_)) => Err(HttpuError::Malformed("its head is too long")),
-        Ok(httparse::Status::Partial) => Err(HttpuError::Malformed("its head has no end")),
+        Ok(httparse::Status::Complete(_)) => {
+            Err(HttpuError::Malformed("its header section is too long"))
+        }
+        Ok(httparse::Status::Partial) => {
+            Err(HttpuError::Malformed("its header section is incomplete"))
+        }
         Err(httparse::Error::TooManyHeaders) => {
             Err(HttpuError::Malformed("it has more than 64 header fields"))
         }
-        Err(_) => Err(HttpuError::Malformed("its head cannot be read")),
+        Err(_) => Err(HttpuError::Malformed("its header section is malformed")),
     }
 }
 
@@ -206,7 +210,9 @@ fn owned_headers(fields: &[httparse::Header<'_>]) -> Result<Headers, HttpuError>
 
 fn extract_body(datagram: &Bytes, head: usize, headers: &Headers) -> Result<Bytes, HttpuError> {
     if headers.only("transfer-encoding")?.is_some() {
-        return Err(HttpuError::Malformed("a datagram has no transfer coding"));
+        return Err(HttpuError::Malformed(
+            "a datagram cannot use a transfer coding",
+        ));
     }
     let body = datagram.slice(head..);
     match headers.only("content-length")? {

@@ -122,7 +122,7 @@ pub struct Received {
 
 /// The bytes are not a valid DNS packet, or a message cannot be encoded as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a packet of DNS")]
+#[error("not a DNS packet")]
 pub struct MdnsError;
 
 impl From<SimpleDnsError> for MdnsError {

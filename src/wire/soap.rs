@@ -40,7 +40,7 @@ pub enum SoapError {
     #[error("SOAPACTION is not \"service type#action\" of the action in the body")]
     Action,
     /// A header entry for this device is marked `mustUnderstand`.
-    #[error("the SOAP header has an entry that must be understood, and none is; send none")]
+    #[error("the SOAP header has a mustUnderstand entry, which is not supported; leave it out")]
     MustUnderstand,
 }
 

@@ -45,13 +45,13 @@ pub enum UpdateError {
     #[error("it does not begin with '{FORMAT}'")]
     NoUpdate,
     /// The file has only this many bytes, fewer than a header.
-    #[error("it ends within its head of {HEAD_BYTES} bytes; got {0}")]
+    #[error("it is shorter than its header of {HEAD_BYTES} bytes; got {0}")]
     Short(usize),
     /// The named line is missing, out of order or has an invalid value.
     #[error("its line '{0}' is missing or malformed")]
     Line(&'static str),
     /// Something other than zero padding follows the signature.
-    #[error("bytes that belong to nothing follow its signature")]
+    #[error("unexpected bytes follow its signature")]
     Trailing,
 }
 
@@ -126,7 +126,7 @@ pub struct Installed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
     /// The update is for other hardware.
-    #[error("this update is for the board {update}, this is a {own}; take the file for {own}")]
+    #[error("this update is for the board {update}, but this is a {own}; use the file for {own}")]
     Board {
         /// The model that the update is for.
         update: String,
@@ -136,8 +136,8 @@ pub enum Unfit {
     /// The update is for another kernel. The kernel is outside the slots, so an update cannot
     /// replace it.
     #[error(
-        "this update is for the kernel {update}, the card has {own}; build it with \
-         `--kernel {own}`, or write the card anew"
+        "this update is for the kernel {update}, but the SD card has {own}; build it with \
+         `--kernel {own}`, or flash the SD card again"
     )]
     Kernel {
         /// The kernel that the update is for.
@@ -148,8 +148,8 @@ pub enum Unfit {
     /// The update cannot write the current store format, so a rollback would lose what it had
     /// written.
     #[error(
-        "this update writes the store's formats {} to {}, this board's is {own}; update to a \
-         version in between first",
+        "this update supports store formats {} to {}, but this board has format {own}; update to \
+         an intermediate version first",
         .update.0, .update.1
     )]
     Store {
@@ -160,7 +160,8 @@ pub enum Unfit {
     },
     /// The update is older than the running version.
     #[error(
-        "this update is older ({update}) than what runs ({own}); if that is meant: --downgrade"
+        "this update ({update}) is older than the running version ({own}); to install it anyway, \
+         add --downgrade"
     )]
     Older {
         /// The update's version and time.
@@ -434,9 +435,9 @@ mod tests {
                 .map_err(|it| it.to_string())
         };
         let text = other(|it| it.board = "rpi5".into()).unwrap_err();
-        assert!(text.contains("take the file for rpi4"), "{text}");
+        assert!(text.contains("use the file for rpi4"), "{text}");
         let text = other(|it| it.kernel = "6.2".into()).unwrap_err();
-        assert!(text.contains("write the card anew"), "{text}");
+        assert!(text.contains("flash the SD card again"), "{text}");
         assert_eq!(other(|_| {}), Ok(()));
     }
 

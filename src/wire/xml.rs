@@ -43,7 +43,7 @@ pub struct Element {
 pub enum XmlError {
     /// More than 64 KiB.
     #[error(
-        "an XML document of {got} bytes is too long; at most {max} are read",
+        "an XML document of {got} bytes is too long; the limit is {max}",
         max = limit::XML_BYTES_MAX
     )]
     TooLong {
@@ -51,7 +51,7 @@ pub enum XmlError {
         got: usize,
     },
     /// Nested more than 32 deep.
-    #[error("an XML document is at most {max} deep", max = limit::XML_DEPTH_MAX)]
+    #[error("an XML document may be nested at most {max} levels deep", max = limit::XML_DEPTH_MAX)]
     TooDeep,
     /// The document has a DOCTYPE, which could define entities.
     #[error("a DOCTYPE is refused")]

@@ -346,7 +346,7 @@ fn unconfirmed_ring_shows_banner() {
 fn open_ring_shows_red_banner_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::open("attic");
-        let message = "This ring is open: whoever reaches it may change everything in it.";
+        let message = "This ring is open: anyone who can reach it can change everything in it.";
         let answer = ring.board(0).client().get("/presentation");
         let document = answer.expect("it answers").body;
         let row = format!("<div data-tone=\"bad\"><p>{message}</p></div>");

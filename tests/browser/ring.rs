@@ -125,10 +125,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
             &format!("{} === 4", count_boards("[data-tone=good]")),
         );
         let log = browser.text("#events");
-        assert!(
-            log.contains("cellar asked to join and was taken in"),
-            "{log}"
-        );
+        assert!(log.contains("cellar joined the ring"), "{log}");
 
         ring.board(3).kill();
         let any_offline = |nodes: &[Value]| nodes.iter().any(|node| node["alive"] == false);
@@ -146,7 +143,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
             "document.getElementById('health-wrong').innerText.includes('Absent')",
         );
         assert!(browser.text("#health-unplug").starts_with("no"));
-        assert!(browser.text("#events").contains("cellar is absent"));
+        assert!(browser.text("#events").contains("cellar is offline"));
         browser.capture_page("absent", None);
 
         ring.board(3).start();
@@ -206,7 +203,7 @@ fn suspicion_recovery_and_leave_appear_within_a_second() {
         browser.wait(
             "its event",
             "document.getElementById('events').innerText\
-             .includes('cellar handed over what it held and left')",
+             .includes('cellar handed over its data and left')",
         );
         browser.assert_console_clean();
     });
@@ -242,7 +239,7 @@ fn ring_merge_appears_on_page() {
         assert!(delay <= DISPLAY_LAG_MAX);
         browser.wait(
             "its event",
-            "/became one|attic asked to join/.test(document.getElementById('events').innerText)",
+            "/ merged|attic joined the ring/.test(document.getElementById('events').innerText)",
         );
         browser.assert_console_clean();
     });

@@ -25,8 +25,8 @@ fn page_lists_voters_and_reports_lost_quorum() {
         }
         ring.board(1).kill();
         ring.board(2).kill();
-        browser.wait_for_text("#health-voters", "too few of them are there");
-        browser.wait_for_text("#health-wrong", "Strong keys and locks stand still");
+        browser.wait_for_text("#health-voters", "too few are online");
+        browser.wait_for_text("#health-wrong", "Strong keys and locks are unavailable");
         browser.capture_page("voters", Some(1_100));
     });
 }

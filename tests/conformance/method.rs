@@ -308,7 +308,7 @@ async fn bad_put_error_names_the_parameter() {
             "put",
             json!({"key": "k", "value": 1, "expect": "x"}),
             -32602,
-            "for strong keys alone; name this one 'strong/k'",
+            "only to strong keys; name the key 'strong/k'",
         ),
         ("put", json!({"key": "k", "valeu": 1}), -32602, "'value'"),
         (
@@ -429,7 +429,7 @@ async fn unsupported_features_are_refused_not_ignored() {
     let (status, body) = served.rpc(request).await;
     let (status, code, reason) = parse_error(status, &body);
     assert_eq!((status, code), (400, -32602));
-    assert!(reason.contains("type is"), "{reason}");
+    assert!(reason.contains("type must be"), "{reason}");
     assert!(
         served.board.state().items.is_empty(),
         "nothing was carried out"

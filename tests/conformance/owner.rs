@@ -177,7 +177,7 @@ async fn board_is_claimed_with_the_code_of_its_console() {
     assert_refused(
         &board.post(TLS, "login", body, "").await,
         409,
-        "code from its console",
+        "roundel key owner-code",
     );
     let body = json!({"code": "0000-0000", "password": PASSWORD});
     assert_refused(
@@ -348,7 +348,7 @@ async fn owner_code_is_shown_only_on_loopback_and_resets_the_password() {
     let board = OwnedBoard::new();
     let session = board.claim().await;
     let refused = board.post(TLS, "owner-code", json!({}), &session).await;
-    assert_refused(&refused, 403, "on the board itself alone");
+    assert_refused(&refused, 403, "shown only on the board itself");
     let reply = json(&board.post(LOCAL, "owner-code", json!({}), "").await);
     let body = json!({"code": reply["code"], "password": "battery staple"});
     let claimed = board.post(TLS, "claim", body, "").await;
@@ -424,7 +424,7 @@ async fn owner_survives_a_restart_and_the_file_is_private() {
     let refused = damaged
         .post(TLS, "login", json!({"password": PASSWORD}), "")
         .await;
-    assert_refused(&refused, 409, "nobody has claimed");
+    assert_refused(&refused, 409, "no owner's password yet");
     damaged.claim().await;
 }
 
@@ -443,6 +443,6 @@ async fn a_password_that_cannot_be_stored_is_not_set() {
     };
     let body = json!({"code": board.owner_store().code().unwrap(), "password": PASSWORD});
     let refused = board.post(TLS, "claim", body, "").await;
-    assert_refused(&refused, 503, "could not be kept");
+    assert_refused(&refused, 503, "could not be saved");
     assert!(!board.owner_store().is_claimed());
 }

@@ -87,11 +87,11 @@ fn invalid_delay_is_rejected_and_dry_run_starts_none() {
         for (change, hint) in [
             (json!({"duration": 5}), "milliseconds"),
             (json!({"duration": 1.5}), "milliseconds"),
-            (json!({"name": "a/b"}), "letters"),
+            (json!({"name": "a/b"}), "from a to z"),
             (json!({"method": "missing"}), "not defined"),
             (json!({"method": "leave_ring"}), "administrator"),
-            (json!({"method": "post_job"}), "brings code"),
-            (json!({"method": "code"}), "brings code"),
+            (json!({"method": "post_job"}), "takes code"),
+            (json!({"method": "code"}), "takes code"),
             (json!({"params": "x".repeat(1_023)}), "1,024 bytes"),
         ] {
             let error = board.call("set_delay", set(change)).unwrap_err();

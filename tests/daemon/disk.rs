@@ -63,7 +63,7 @@ fn full_disk_rejects_only_puts_and_recovers() {
         }
         let (refused, error) = fill_until_rejected(daemon, ballast);
         assert_eq!(error["code"], -32003, "{error}");
-        daemon.wait_for_log("the medium is nearly full");
+        daemon.wait_for_log("the disk is nearly full");
         let read = daemon.call("get", json!({"key": "a"})).expect("a get");
         assert_eq!(read["value"], "v");
         let removed = daemon
@@ -88,6 +88,6 @@ fn put_on_full_disk_reports_reason() {
         let (_, error) = fill_until_rejected(daemon, ballast);
         assert_eq!(error["data"]["outcome"], "not_written", "{error}");
         let reason = error["data"]["reason"].as_str().unwrap_or_default();
-        assert!(reason.contains("the medium is nearly full"), "{error}");
+        assert!(reason.contains("the disk is nearly full"), "{error}");
     });
 }

@@ -75,7 +75,7 @@ fn invalid_frames_close_stream() {
         version_2[0] = 2;
         let cases = [
             (damaged, "frame checksum"),
-            (too_long, "at most 1048656 fit"),
+            (too_long, "the limit is 1048656"),
             (version_2, "frame version 0x02"),
         ];
         for (bytes, reason) in cases {

@@ -83,7 +83,7 @@ fn device_secret_survives_pull_and_push_and_is_bound_to_url() {
         let error = board
             .call("set_device", device("http://127.0.0.1:9/", "…"))
             .unwrap_err();
-        assert!(reason(&error).contains("write the value"), "{error}");
+        assert!(reason(&error).contains("give the real value"), "{error}");
         script(board, &["pause", "lamp"]);
         script(board, &["resume", "lamp"]);
         let server = std::thread::spawn(move || {
@@ -316,12 +316,12 @@ fn rule_with_undefined_name_is_reported_until_defined() {
             let reply = board.call("set_route", route).unwrap();
             assert_eq!(reply["warning"].is_string(), name == "d", "{reply}");
         }
-        assert_eq!(problems().matches("lacks").count(), 2, "{}", problems());
+        assert_eq!(problems().matches(" needs ").count(), 2, "{}", problems());
         board
             .call("set_alias", json!({"name": "wakeup", "method": "wake"}))
             .unwrap();
         define(board, "evening", "");
-        assert!(!problems().contains("lacks"), "{}", problems());
+        assert!(!problems().contains(" needs "), "{}", problems());
         board
             .call("remove_method", json!({"name": "wake"}))
             .unwrap();

@@ -233,7 +233,7 @@ fn read_only_data_directory_runs_diskless() {
             health.body
         );
         let text = status(&diskless);
-        assert!(text.contains("founds none and waits for one"), "{text}");
+        assert!(text.contains("so it is waiting to join one"), "{text}");
         // A second process on the same directory is still rejected.
         let exit = run_to_exit(command(data.path(), &[]));
         assert_refused(&exit, 1, &["in use by another roundel", &path]);
@@ -252,7 +252,7 @@ fn read_only_data_directory_runs_diskless() {
             "This board has no data partition",
             &path,
             "Read-only file system",
-            "forgets everything",
+            "loses everything",
             "restart the board",
             "Safe to unplug  yes",
         ] {

@@ -41,7 +41,10 @@ fn transaction_stores_null_and_explains_invalid_condition() {
         assert_eq!(got.get("value"), Some(&Value::Null));
         let wrong = json!({"if": [{"key": "strong/a", "version": 3}], "then": then});
         let error = board.call("transact", wrong).unwrap_err();
-        assert!(reason(&error).contains("'version' of an answer"), "{error}");
+        assert!(
+            reason(&error).contains("'version' (from an earlier response"),
+            "{error}"
+        );
     });
 }
 

@@ -49,7 +49,7 @@ fn board_on_full_card_starts_serves_reads_and_uses_reserve_for_removes() {
             assert_eq!(remove.is_ok(), has_reserve, "{remove:?}");
             let stats = board.call("get_node_stats", json!({}));
             let problems = stats.expect("it says how it is")["problems"].to_string();
-            assert!(problems.contains("free some space"), "{problems}");
+            assert!(problems.contains("Free some space"), "{problems}");
             kill_board(board);
             fs::remove_file(card.path().join("others")).expect("our file");
         }

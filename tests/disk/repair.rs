@@ -29,7 +29,7 @@ const QUARANTINE_WORKERS: usize = 8;
 /// The log message for a corrupt journal.
 const DAMAGE_MESSAGE: &str = "the log of the store is damaged";
 /// The problem that a quarantined board reports.
-const QUARANTINE_MESSAGE: &str = "Its card was damaged, or put back";
+const QUARANTINE_MESSAGE: &str = "storage was damaged or restored from a backup";
 
 fn key(number: usize) -> String {
     format!("key {number}")
@@ -272,7 +272,7 @@ fn every_crash_point_of_repair_leaves_board_quarantined() {
             refusals.fetch_add(usize::from(refused), Ordering::Relaxed);
             // After the grace time without reaching another board, it serves the valid records that
             // it has.
-            until("it goes on with what it has", READY_TIME_MAX, || {
+            until("it continues with the data it has", READY_TIME_MAX, || {
                 let stats = stats(&board);
                 let is_serving = !is_quarantined(&stats) && stats.contains("doubts_dismissed");
                 is_serving.then_some(()).ok_or(stats)

@@ -230,7 +230,7 @@ fn update_file_is_verified_with_its_image() {
     write_update(&path, &flipped[HEAD_BYTES..], &signing_key());
     let another = fs::read(&path).expect("it was written");
     for (bytes, part) in [
-        (&foreign, "not signed with the key"),
+        (&foreign, "not signed with this board's update key"),
         (&flipped, "not what its head says"),
         (&another, "another than the image's"),
         (
@@ -286,7 +286,10 @@ fn good_update_is_committed_and_bad_updates_change_nothing() {
     write_update(&foreign, &good[HEAD_BYTES..], &key);
     let (code, text) = bench.update(&guest, &foreign).recv().expect("it ends");
     assert_eq!(code, Some(5), "{text}");
-    assert!(text.contains("not signed with the key"), "{text}");
+    assert!(
+        text.contains("not signed with this board's update key"),
+        "{text}"
+    );
     let corrupt = lab.directory().join("corrupt.update");
     let mut bytes = good;
     bytes[5_000_000] ^= 1;

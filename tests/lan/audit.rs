@@ -15,7 +15,7 @@ use crate::zre::{connect_peer, start_board};
 use crate::zre_load::{LOG_PORT, SETTINGS, connect, idle_log_connections};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const FORGED: &str = "rotate_key by a holder of the key: done";
+const FORGED: &str = "rotate_key by a client with the cluster key: done";
 
 /// Logs a line from one of the lab's hosts, and expects it to be acknowledged.
 fn log(lab: &Lab, host: usize, line: String) {

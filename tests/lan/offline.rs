@@ -176,7 +176,7 @@ fn partitioned_minority_removes_no_board_and_rejoins() {
     );
     let state = nodes[3].call("get_node_stats", json!({})).expect("it runs");
     let problems = state["problems"].to_string();
-    assert!(problems.contains("2 of 5 boards are there"), "{problems}");
+    assert!(problems.contains("2 of 5 boards online"), "{problems}");
     bucket.fill(&nodes[..3], 20);
     lab.heal();
     println!(

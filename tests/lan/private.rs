@@ -235,7 +235,7 @@ fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
     for node in &nodes {
         let url = format!("https://{}/presentation/login", node.endpoint());
         let login = output(curl(url, json!({"password": "an intruder's"})));
-        assert!(login.contains("nobody has claimed"), "{login}");
+        assert!(login.contains("no owner's password yet"), "{login}");
     }
     assert!(!lab.directory().join("data2/owner").exists());
 }

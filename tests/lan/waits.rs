@@ -204,7 +204,10 @@ fn large_waiting_calls_are_limited_with_and_without_async_responses() {
         }
         counts
     };
-    let texts = ["202 Accepted", "too many answers are still to be posted"];
+    let texts = [
+        "202 Accepted",
+        "too many responses are waiting to be posted",
+    ];
     let location = |last| format!("X-Async-Location: http://10.77.8.{last}:9/\r\n");
     assert_eq!(send(1, &location(1), texts, 150), [6, 144]);
     assert_eq!(send(2, &location(2), texts, 1), [1, 0], "another source");

@@ -148,7 +148,7 @@ fn wrong_codes_are_reported_and_a_correct_sixth_attempt_fails() {
         let start = world.now;
         let error_text = error_text(&enter_code(&mut world, 2, &wrong));
         let expected = match left {
-            0 => "the code is wrong, and its attempts are used up".to_owned(),
+            0 => "the code is wrong, and no attempts are left".to_owned(),
             left => format!("the code is wrong, attempts left: {left}"),
         };
         assert!(error_text.starts_with(&expected), "{error_text}");
@@ -157,10 +157,7 @@ fn wrong_codes_are_reported_and_a_correct_sixth_attempt_fails() {
         assert_eq!(attempts(&mut world, 0), Some(left));
     }
     let refused = error_text(&enter_code(&mut world, 2, &code));
-    assert!(
-        refused.contains("none has a join code that holds"),
-        "{refused}"
-    );
+    assert!(refused.contains("has a valid join code"), "{refused}");
     assert_eq!(world.overview(2).members.len(), 1);
     assert_ne!(current_kid(&world, 2), current_kid(&world, 0));
     // The board keeps requesting admission, and a new code admits it.
@@ -218,10 +215,7 @@ fn restart_invalidates_the_code() {
     assert_eq!(attempts(&mut world, 0), None);
     let start = world.now;
     let refused = error_text(&enter_code(&mut world, 2, &code));
-    assert!(
-        refused.contains("none has a join code that holds"),
-        "{refused}"
-    );
+    assert!(refused.contains("has a valid join code"), "{refused}");
     assert_eq!(world.now.since(start), limit::JOIN_CODE_TRIED_MAX);
     assert_eq!(world.overview(2).members.len(), 1);
 }

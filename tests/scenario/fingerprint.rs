@@ -202,7 +202,7 @@ fn confirmation_excludes_boards_that_paired_and_left() {
         panic!("{refused:?}");
     };
     let text = reason.to_string();
-    assert!(text.contains("over 2 boards"), "{text}");
+    assert!(text.contains("(boards: 2)"), "{text}");
     let Ok(Reply::Keys(keys)) = world.request(0, Call::Confirm { seen }) else {
         panic!("it is confirmed");
     };

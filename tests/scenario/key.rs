@@ -401,7 +401,7 @@ fn key_changes_are_acknowledged_only_after_the_keyring_is_written() {
     });
     let error = replies[0].as_ref().unwrap_err().to_string();
     assert!(
-        error.contains("in force") && error.contains("no space"),
+        error.contains("in effect") && error.contains("no space"),
         "{error}"
     );
     assert!(replies[1..].iter().all(Result::is_ok), "{replies:?}");

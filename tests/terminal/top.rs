@@ -76,12 +76,12 @@ fn top_lists_voters_and_reports_lost_quorum() {
         boards[2].kill();
         top.wait_for_screen(&[
             "too few of them are there",
-            "Strong keys and locks stand still",
+            "Strong keys and locks are unavailable",
             "roundel nodes --forget ID",
         ]);
         let (_, state, _) = roundel(&["call", "get_strong_state"]);
         assert!(
-            state.contains(r#""reason":"Strong keys and locks stand still"#),
+            state.contains(r#""reason":"Strong keys and locks are unavailable"#),
             "{state}"
         );
         top.type_text("q");

@@ -363,12 +363,12 @@ pub enum CallError {
         version: Option<Version>,
     },
     /// The lease has expired or was revoked.
-    #[error("lease {0} is over: it ran out or was ended; take the lock anew")]
+    #[error("lease {0} has expired or was released; take the lock again")]
     Over(u64),
     /// The strong keys are full.
     #[error(
-        "the strong keys are full: they have room for 16,384 keys of 8 MiB in all, and for 4,096 \
-         leases; remove some, or keep large values under other names"
+        "the strong keys are full: the limits are 16,384 keys, 8 MiB in total and 4,096 leases; \
+         remove some, or store large values under ordinary keys"
     )]
     Full,
     /// No board of that id is in the roster.
@@ -378,7 +378,7 @@ pub enum CallError {
     #[error("{0}")]
     Invalid(String),
     /// A key or a value is too large.
-    #[error("{what} has {got} bytes; at most {max} fit")]
+    #[error("{what} has {got} bytes; the limit is {max}")]
     TooLarge {
         /// The name of the part that is too large.
         what: &'static str,

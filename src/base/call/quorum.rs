@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::id::Id;
 
-const ADVICE: &str =
-    "bring it back, or strike it off with `roundel nodes --forget ID` if it is lost for good";
+const ADVICE: &str = "reconnect the offline boards, or remove any that are permanently lost \
+     with `roundel nodes --forget ID`";
 
 /// The state of the voters when a call on strong keys timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,38 +57,37 @@ impl fmt::Display for QuorumTimeout {
         match self.cause {
             QuorumTimeoutCause::LogsOffline => write!(
                 f,
-                "too few of the boards that are there have the strong keys, and another may have \
-                 newer ones. Absent: {names}; {ADVICE}"
+                "too few online boards have the strong keys, and an offline board may have newer \
+                 values. Offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::AllVotersOffline => write!(
                 f,
-                "no board that decides on strong keys is online. Absent: {names}; {ADVICE}"
+                "no voter for strong keys is online. Offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::TooFewToBootstrap { online } => write!(
                 f,
-                "nobody decides on strong keys yet: that begins once {needed} of the boards that \
-                 keep copies are there, and {online} are. Absent: {names}; {ADVICE}"
+                "strong keys are not available yet: they need {needed} of the boards that store \
+                 replicas to be online (now: {online}). Offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::BootstrapBlocked => write!(
                 f,
-                "the boards have not agreed on who decides on strong keys, and may be waiting for \
-                 another. Absent: {names}; {ADVICE}"
+                "the boards have not elected a leader for strong keys, and may be waiting for an \
+                 offline board. Offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::Bootstrapping => {
-                f.write_str("the boards are agreeing on who decides on strong keys; try again")
+                f.write_str("the boards are electing a leader for strong keys; try again")
             }
             QuorumTimeoutCause::NoAnswer => {
-                f.write_str("the boards that decide on strong keys did not answer; try again")
+                f.write_str("the voters for strong keys did not answer; try again")
             }
             QuorumTimeoutCause::CastingVoteOffline => write!(
                 f,
-                "of the two boards that decide on strong keys the one with the casting vote is \
-                 absent: {names}; {ADVICE}"
+                "strong keys have two voters, and the tie-breaker is offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::TooFewVoters { online, voters } => write!(
                 f,
-                "{online} of the {voters} boards that decide on strong keys are there, and \
-                 {needed} have to be. Absent: {names}; {ADVICE}"
+                "strong keys have no quorum: {online} of {voters} voters online, {needed} needed. \
+                 Offline: {names}; {ADVICE}"
             ),
         }?;
         if self.outdated_names.is_empty() {
@@ -97,7 +96,7 @@ impl fmt::Display for QuorumTimeout {
         let names = self.outdated_names.join(", ");
         write!(
             f,
-            ". Update {names}: a release without strong keys runs there"
+            ". Update {names}: the installed release does not support strong keys"
         )
     }
 }

@@ -9,7 +9,7 @@ use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
 use crate::keys::Digits;
 
-const ANOTHER_CODE: &str = "make another with `roundel key code` on a board of the ring";
+const ANOTHER_CODE: &str = "create a new one with `roundel key code` on a board of the ring";
 
 /// The reason why a board cannot serve a valid call in its current state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,42 +24,44 @@ pub enum Unavailability {
     #[error("the store cannot be used: {0}; see `roundel status`")]
     StoreFailed(String),
     /// The board is still looking for a ring.
-    #[error("this board is in no ring yet; it is looking for others, try again in a second")]
+    #[error(
+        "this board is not in a ring yet and is searching for other boards; try again in a second"
+    )]
     Searching,
     /// The board has no roster yet.
-    #[error("no ring yet")]
+    #[error("this board is not in a ring yet; try again in a second")]
     NoRoster,
     /// The board has left its ring.
-    #[error("this board has left its ring; bring it back with `roundel join ADDRESS`")]
+    #[error("this board has left its ring; rejoin with `roundel join ADDRESS`")]
     Left,
     /// The board is alone, so its finger table is empty.
-    #[error("this board is alone and has no fingers")]
+    #[error("this board is alone, so its finger table is empty")]
     NoFingers,
     /// The board cannot route lookups yet (mode partial).
-    #[error("this board is finding its place in the ring; try again")]
+    #[error("this board is still looking for its successor in the ring; try again")]
     NoSuccessorYet,
     /// Too few boards on the path of a lookup answered.
-    #[error("too few boards on the way answer; try again in a second")]
+    #[error("the lookup failed because too few boards answered; try again in a second")]
     LookupFailed,
     /// The ring is too large for a scan (mode partial).
-    #[error("the ring has too many boards to be scanned; list them one by one")]
+    #[error("the ring has too many boards to scan; list the keys of each board separately")]
     TooManyToScan,
     /// A scan found no successor that answers.
     #[error("no successor answers; try again in a second")]
     NoSuccessorAnswers,
     /// The board of this name, to which a request was to be forwarded, is offline.
-    #[error("board {0} is absent")]
+    #[error("board {0} is offline")]
     BoardOffline(String),
     /// The board with this id did not answer a forwarded request.
     #[error("board {} does not answer; try again", .0.short())]
     NoAnswer(Id),
     /// Another call to join is running.
-    #[error("another join is under way; try again")]
+    #[error("another join is in progress; try again")]
     JoinInProgress,
     /// No ring could be joined at an address.
     #[error(
-        "no ring of cluster '{cluster}' can be joined at {address}: {cause}; check the address \
-         and the cluster's name"
+        "cannot join a ring of cluster '{cluster}' at {address}: {cause}; check the address and \
+         the cluster name"
     )]
     JoinFailed {
         /// The cluster name of this board.
@@ -70,58 +72,59 @@ pub enum Unavailability {
         cause: JoinFailure,
     },
     /// The board is already leaving.
-    #[error("this board is leaving already")]
+    #[error("this board is already leaving")]
     LeaveInProgress,
     /// No other board is online to take over the items of this one.
-    #[error("no other board is there to take over; there is `roundel leave --immediate`")]
+    #[error(
+        "no other board is online to take over the data; to leave without handing it over, run \
+         `roundel leave --immediate`"
+    )]
     NoBoardToTakeOver,
     /// An immediate leave replaced the orderly one.
-    #[error("this board was told to leave at once meanwhile")]
+    #[error("the handover was cancelled by a request to leave immediately")]
     LeftImmediately,
     /// The handoff of this board's items did not finish in time.
-    #[error(
-        "not everything was taken over in time; this board stays a member: see `roundel status`"
-    )]
+    #[error("the handover timed out, so this board stays a member; see `roundel status`")]
     HandoffTimedOut,
     /// The boards of these names are offline and cannot confirm the handoff.
     #[error(
-        "absent boards cannot confirm what they are to take over, so this board stays a member. \
-         Absent: {}. Wait for them, strike them off with `roundel nodes --forget ID`, or go \
-         without handing over: `roundel leave --immediate`",
+        "offline boards cannot confirm the handover, so this board stays a member. Offline: {}. \
+         Wait for them, remove them with `roundel nodes --forget ID`, or leave without a \
+         handover: `roundel leave --immediate`",
         .0.join(", ")
     )]
     HandoffBlocked(Vec<String>),
     /// The keyring was changed in memory, and could not be stored for this reason.
     #[error(
-        "it is in force, but this board could not keep it and forgets it at its next start: {0}; \
-         put that right and ask again"
+        "the change is in effect, but this board could not save it and will lose it on restart: \
+         {0}; fix the storage and repeat the request"
     )]
     KeyringNotStored(String),
     /// Another rotation of the cluster key is running.
-    #[error("another rotation is under way; try again in a few seconds")]
+    #[error("another rotation of the cluster key is in progress; try again in a few seconds")]
     RotationInProgress,
     /// Another board replaced the cluster key during this rotation.
-    #[error("another board replaced the key meanwhile; ask again")]
+    #[error("another board replaced the cluster key at the same time; try again")]
     RotationSuperseded,
     /// The board is starting or has left, so it cannot try a join code.
-    #[error("this board is starting, or has left; `roundel status` says more")]
+    #[error("this board is starting or has left its ring; see `roundel status`")]
     NotReadyForCode,
     /// Another join code replaced this one.
-    #[error("another code was entered meanwhile; wait for that one")]
+    #[error("another join code was entered in the meantime; wait for its result")]
     CodeSuperseded,
     /// The join code was correct, and the ring has not admitted this board yet.
     #[error(
-        "the code was right, and the ring has not taken this board in yet; `roundel status` says \
-         how far it is"
+        "the join code is correct, but the ring has not admitted this board yet; see `roundel \
+         status` for progress"
     )]
     AdmissionPending,
     /// No board with this cluster name was discovered.
-    #[error("no board of cluster '{0}' was heard; `roundel doctor` says what this board hears")]
+    #[error("no board of cluster '{0}' was discovered; run `roundel doctor` to check the network")]
     NoBoardDiscovered(Name),
     /// None of the discovered boards has a valid join code.
     #[error(
-        "of {boards} boards heard of cluster '{cluster}' none has a join code that holds: it is \
-         void after ten minutes, five attempts or one board; {ANOTHER_CODE}"
+        "no board of cluster '{cluster}' has a valid join code ({boards} discovered): a code \
+         expires after ten minutes, five attempts or one use; {ANOTHER_CODE}"
     )]
     NoBoardHasCode {
         /// The cluster name.
@@ -130,16 +133,16 @@ pub enum Unavailability {
         boards: usize,
     },
     /// Too many changes of the program are queued.
-    #[error("other changes of the program are waiting; try again in a second")]
+    #[error("other changes to the program are queued; try again in a second")]
     ProgramBusy,
     /// The program could not be stored, so it is unchanged.
     #[error(
-        "this board could not write the program to its medium, so nothing has changed; see \
-         `roundel status`, or define it at another board"
+        "this board could not save the program, so nothing has changed; see `roundel status`, or \
+         send the definition to another board"
     )]
     ProgramNotStored,
     /// A later release wrote the stored strong keys, and this one cannot read them.
-    #[error("a later release has kept strong keys on this board's card; update this board")]
+    #[error("the strong keys on this board were written by a newer release; update this board")]
     StrongKeysTooNew,
     /// The voters did not answer a call on strong keys in time.
     #[error("{0}")]
@@ -150,10 +153,10 @@ pub enum Unavailability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinFailure {
     /// No link to the address could be established.
-    #[error("no board answers there, or it has another key (`roundel key --help`)")]
+    #[error("no board answers there, or it has a different cluster key (see `roundel key --help`)")]
     Unreachable,
     /// The board at the address is in no ring that can be joined.
-    #[error("the board there belongs to no ring that can be joined")]
+    #[error("the board there is not in a ring that can be joined")]
     NoRing,
 }
 
@@ -162,17 +165,16 @@ pub enum JoinFailure {
 pub enum Rejection {
     /// The board with this id is online, so it must leave instead of being removed.
     #[error(
-        "board {} cannot be forgotten: it is alive; make it leave with `roundel leave --node \
-         ITS-ADDRESS`",
+        "board {} cannot be removed because it is online; run `roundel leave --node ITS-ADDRESS` \
+         instead",
         .0.short()
     )]
     BoardOnline(Id),
     /// The board with this id holds the only replica of the data, so it cannot be removed.
     #[error(
-        "board {} cannot be forgotten: no other board has the data of this ring; plug it in \
-         again. If it is lost for good, begin a new ring: stop the boards that are left, move \
-         their data directories away (a board without a data partition loses power instead) and \
-         start them",
+        "board {} cannot be removed: no other board has the data of this ring; reconnect it. If \
+         it is permanently lost, start a new ring: stop the remaining boards, move their data \
+         directories away and start them again (power-cycle a board that has no data partition)",
         .0.short()
     )]
     LastReplica(Id),
@@ -186,39 +188,42 @@ pub enum Rejection {
     #[error("this cluster is open: every board may join")]
     OpenClusterAcceptsAll,
     /// An open cluster has no cluster key to confirm.
-    #[error("this cluster is open: it has no key to confirm")]
+    #[error("this cluster is open: it has no cluster key to confirm")]
     NoKeyToConfirm,
     /// An open cluster has no cluster key to rotate.
-    #[error("this cluster is open: it has no key to replace")]
+    #[error("this cluster is open: it has no cluster key to replace")]
     NoKeyToRotate,
     /// A revoked board cannot be accepted again.
     #[error(
-        "this board was revoked, and its key may be known; give it a new identity: stop it, move \
-         its data directory away and start it"
+        "this board was revoked, and its private key may be compromised; give it a new identity: \
+         stop it, move its data directory away and start it"
     )]
     BoardRevoked,
     /// The board to accept is already a member.
-    #[error("this board belongs to the ring already")]
+    #[error("this board is already a member of the ring")]
     AlreadyMember,
     /// A board cannot revoke itself.
-    #[error("a board cannot revoke itself: ask another board to, or let it leave")]
+    #[error(
+        "a board cannot revoke itself; send the request to another board, or run `roundel leave`"
+    )]
     RevokesItself,
     /// Only a board that is alone can ask to join another ring.
     #[error(
-        "this board is in a ring with others; one of them that is to go elsewhere leaves first: \
-         `roundel leave` on it"
+        "this board is in a ring with others; to move it to another ring, first run `roundel \
+         leave` on it"
     )]
     NotAlone,
     /// The cluster key was configured, so pairing cannot replace it.
     #[error(
-        "this board's key came from a file; give it that of the other ring: `roundel key import`"
+        "this board's cluster key came from a file; install the other ring's cluster key with \
+         `roundel key import`"
     )]
     KeyFromFile,
     /// The fingerprint differs from the one that the owner compared.
     #[error(
-        "the fingerprint has changed: it is {}, over {boards} boards; compare it on every board \
+        "the fingerprint has changed: it is now {} (boards: {boards}); compare it on every board \
          again",
-        .digits.map_or("not drawn yet".to_owned(), |digits| digits.to_string())
+        .digits.map_or("not computed yet".to_owned(), |digits| digits.to_string())
     )]
     FingerprintChanged {
         /// The current fingerprint; none if it is not computed yet.
@@ -227,24 +232,25 @@ pub enum Rejection {
         boards: usize,
     },
     /// The members changed while the fingerprint was being confirmed.
-    #[error("boards came or went meanwhile; compare the fingerprint again")]
+    #[error("boards joined or left in the meantime; compare the fingerprint again")]
     MembersChanged,
     /// An open cluster makes no join codes.
     #[error("this cluster is open: every board may join without a code")]
     OpenClusterNeedsNoCode,
     /// This board is trying a join code, so it cannot make one.
-    #[error("a code is being tried on this board; wait until that has ended")]
+    #[error("this board is verifying a join code; wait until it has finished")]
     CodeInProgress,
     /// An open board cannot join a ring that has a cluster key.
     #[error(
-        "this board is open, a code is of a ring with a key: take `open = true` out of its \
-         configuration and restart it"
+        "this board is open, but join codes are for rings with a cluster key; remove `open = \
+         true` from its configuration and restart it"
     )]
     OpenBoardTakesNoCode,
     /// A join code cannot replace a configured or confirmed cluster key.
     #[error(
-        "this board holds a key that its owner gave or confirmed, and takes no other by a code; \
-         `roundel key export` on a board of the ring and `roundel key import` here replace it"
+        "this board's cluster key was set or confirmed by its owner, so a join code cannot \
+         replace it; run `roundel key export` on a board of the ring, then `roundel key import` \
+         here"
     )]
     KeyConfirmed,
     /// A join code admits only a board that is alone; its ring has this many boards.
@@ -252,12 +258,12 @@ pub enum Rejection {
     CodeNeedsSingleBoard(usize),
     /// The board joined a ring before its join code was verified.
     #[error(
-        "this board came into a ring by itself before the code was proved; `roundel nodes` shows \
-         which"
+        "this board joined a ring on its own before the join code was verified; `roundel nodes` \
+         shows which ring"
     )]
     JoinedWithoutCode,
     /// The join code is wrong, and no attempts are left.
-    #[error("the code is wrong, and its attempts are used up; {ANOTHER_CODE}")]
+    #[error("the code is wrong, and no attempts are left; {ANOTHER_CODE}")]
     CodeAttemptsExhausted,
     /// The join code is wrong, and this many attempts are left.
     #[error(
@@ -267,12 +273,12 @@ pub enum Rejection {
     WrongCode(u32),
     /// A board declined the join code without a reason.
     #[error(
-        "a board had a code, did not take this one and did not say why; compare it with what was \
-         shown, or {ANOTHER_CODE}"
+        "a board rejected the code without giving a reason; compare it with what was shown, or \
+         {ANOTHER_CODE}"
     )]
     CodeDeclined,
     /// The join code was already used, or has expired.
-    #[error("the code is used up or void; {ANOTHER_CODE}")]
+    #[error("the code has been used or has expired; {ANOTHER_CODE}")]
     CodeExpired,
     /// An open ring cannot be private.
     #[error(
@@ -298,23 +304,25 @@ pub enum Rejection {
     PrivacyNeedsUpdate(Vec<String>),
     /// A ring in mode partial has no program.
     #[error(
-        "this ring runs in mode partial, where no board knows all others, so it takes no \
-         program; set up a ring in mode full for that"
+        "scripts are not available in mode partial, where no board knows all the others; set up a \
+         ring in mode full"
     )]
     ProgramNeedsFullMode,
     /// The board of this name runs a release without programs.
     #[error(
-        "board {0} runs an older release, which cannot keep a program; update it, or take it out \
-         of the ring, and try again"
+        "board {0} runs an older release that does not support scripts; update it or remove it \
+         from the ring, and try again"
     )]
     ProgramNeedsUpdate(String),
     /// A ring in mode partial has no strong keys.
-    #[error("a ring in mode \"partial\" has no strong keys; found one with ring_mode = \"full\"")]
+    #[error(
+        "a ring in mode \"partial\" has no strong keys; set up a ring with ring_mode = \"full\""
+    )]
     StrongKeysNeedFullMode,
     /// A board of the ring runs a release without strong keys.
     #[error(
-        "a board of this ring runs a release that knows no strong keys; update it (`roundel \
-         nodes` shows the versions)"
+        "a board of this ring runs a release that does not support strong keys; update it \
+         (`roundel nodes` shows the versions)"
     )]
     StrongKeysNeedUpdate,
 }

@@ -24,7 +24,7 @@ const WATCH_WAIT_S_DEFAULT: u64 = 30;
 
 /// A number of seconds lies outside its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("parameter '{name}' is a whole number from {min} to {max}")]
+#[error("parameter '{name}' must be a whole number from {min} to {max}")]
 pub struct OutOfRange {
     /// The name of the parameter.
     pub name: &'static str,
@@ -37,7 +37,8 @@ pub struct OutOfRange {
 /// A transaction has too many steps and conditions, or too many bytes of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a transaction has {STEPS_MAX} steps and conditions and {kib} KiB of values at most; split it",
+    "a transaction is limited to {STEPS_MAX} steps and conditions and {kib} KiB of values; split \
+     it",
     kib = limit::VALUE_BYTES_MAX / 1_024
 )]
 pub struct TransactionTooLarge {
@@ -147,7 +148,7 @@ mod tests {
         let error = Transaction::new(held(), vec![put(0); 31], vec![put(0); 32]).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "a transaction has 64 steps and conditions and 512 KiB of values at most; split it"
+            "a transaction is limited to 64 steps and conditions and 512 KiB of values; split it"
         );
         let half = limit::VALUE_BYTES_MAX / 2;
         assert!(Transaction::new(vec![], vec![put(half)], vec![put(half)]).is_ok());
@@ -165,7 +166,7 @@ mod tests {
             let text = LeaseBinding::with_ttl(ttl_s).unwrap_err().to_string();
             assert_eq!(
                 text,
-                "parameter 'ttl_s' is a whole number from 1 to 2592000"
+                "parameter 'ttl_s' must be a whole number from 1 to 2592000"
             );
         }
         let ttls = [None, Some(4), Some(5), Some(3_600), Some(3_601)];

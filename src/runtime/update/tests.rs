@@ -165,10 +165,10 @@ fn board_without_update_support_reports_the_reason() {
     let system = system();
     let reported = ask(&Images::new(system.root.path(), None));
     assert!(reported.contains("no data partition"), "{reported}");
-    assert!(ask(&system.images).contains("no update file"));
+    assert!(ask(&system.images).contains("not an update file"));
     fs::remove_file(system.root.path().join(PUBLIC_KEY)).unwrap();
     let reported = ask(&Images::new(system.root.path(), Some(empty.path())));
-    assert!(reported.contains("without a signing key"), "{reported}");
+    assert!(reported.contains("has no update key"), "{reported}");
 }
 
 #[test]

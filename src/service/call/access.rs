@@ -19,8 +19,8 @@ pub enum Denial {
     NeedsTls,
     /// The method of this name takes or returns a secret, and other hosts could read it.
     #[error(
-        "{0} has to do with a secret, which others could read on its way; ask the board itself, \
-         on its own machine or over https://"
+        "{0} carries a secret that others could read on an unencrypted connection; run it on the \
+         board itself, or use https://"
     )]
     Secret(&'static str),
     /// The caller asked to skip triggers, and is no administrator.

@@ -98,7 +98,7 @@ impl AuditedCall {
     fn record(self, log: &Log, kind: EntryKind, how: &str) -> LogFuture {
         let who = match self.caller {
             Caller::Loopback(_) => "a process on this board",
-            Caller::Member => "a holder of the key",
+            Caller::Member => "a client with the cluster key",
             Caller::Token(_) => "a token",
             Caller::Owner => "the owner",
             Caller::Relayed(_) => "another board",

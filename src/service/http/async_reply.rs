@@ -66,20 +66,20 @@ impl<B: Backend> Service<B> {
         self.check_post_allowed(request)?;
         let callback = Callback::parse(location).ok_or_else(|| {
             Failure::params(
-                "header X-Async-Location is http://ADDRESS:PORT/PATH or httpu://ADDRESS:PORT",
+                "header X-Async-Location must be http://ADDRESS:PORT/PATH or httpu://ADDRESS:PORT",
             )
         })?;
         if callback.to.ip().to_canonical() != request.from.ip().to_canonical() {
             return Err(Failure::params(
-                "header X-Async-Location names another host than the one that asks; answers are \
-                 posted to that alone",
+                "header X-Async-Location must name the host that sent the request; responses are \
+                 not posted to other hosts",
             ));
         }
         if request.transport == Transport::Udp && principal.seal.is_none() {
             return Err(Failure::new(
                 Code::Unauthorized,
-                "over UDP a source can be forged, so answers are posted within a session alone; \
-                 ask over TCP, or use --key FILE",
+                "over UDP, responses are posted only for authenticated requests, because the \
+                 source address can be forged; use TCP or --key FILE",
             ));
         }
         let source = match &self.ticket {

@@ -33,8 +33,8 @@ use crate::principal::{Principal, Refusal, is_local, refuse};
 use crate::{Backend, Environment, Failure, Service};
 
 /// The reason given for any invalid RND1 credentials, whatever is wrong with them.
-const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid here; ask /rnd1 for a \
-     challenge and sign with this cluster's key";
+const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid for this board; get a \
+     challenge from /rnd1 and sign with this cluster's key";
 
 /// The access state of the ring, and its cluster keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// -32002 with the next step.
     pub(crate) fn check_generation(&self, generation: u64) -> Result<(), Failure> {
-        let reason = "this board took another cluster key while the request waited; send it again";
+        let reason = "the cluster key changed while the request was waiting; send it again";
         match self.generation() == generation {
             true => Ok(()),
             false => Err(Failure::new(Code::Unauthorized, reason)),
@@ -286,12 +286,16 @@ impl<B: Backend> Service<B> {
         if !request.secure && !is_local(request) {
             return refuse(
                 401,
-                "tokens are taken over TLS or on the board itself, others could read this one; \
-                 use https:// and make a new token",
+                "tokens are accepted only over TLS or on the board itself, and this one was sent \
+                 in clear text; create a new token and use https://",
             );
         }
         let Some(keyring) = &keys.keyring else {
-            return refuse(401, "this board has no key and so no tokens; leave it out");
+            return refuse(
+                401,
+                "this board has no cluster key, so it accepts no tokens; send the request without \
+                 one",
+            );
         };
         let policy = &self.env().entrance;
         let wall = (policy.now)().wall;

@@ -129,7 +129,7 @@ impl<B: Backend> Service<B> {
             return Ok(None);
         };
         let address = Address::parse(text).ok_or_else(|| {
-            Failure::params("reply-to is an address and port like 192.168.1.7:38400")
+            Failure::params("reply-to must be an address and port like 192.168.1.7:38400")
         })?;
         let own = request.transport != Transport::Udp
             && address.endpoint.ip().to_canonical() == request.from.ip().to_canonical();
@@ -142,7 +142,8 @@ impl<B: Backend> Service<B> {
         if matches!(caller, Caller::Stranger { .. }) && self.keys().access == Access::Keyed {
             return Err(Failure::new(
                 Code::Unauthorized,
-                "a stranger is answered where it asks; leave reply-to out, or use --key FILE",
+                "an unauthenticated client cannot redirect the reply; leave reply-to out, or use \
+                 --key FILE",
             ));
         }
         let overview = self.overview().await?;
@@ -152,8 +153,8 @@ impl<B: Backend> Service<B> {
             .any(|member| member.endpoint == Some(address.endpoint));
         if !member {
             return Err(Failure::params(
-                "reply-to is neither a member of the ring nor, over TCP, the sender; leave it \
-                    out to get the reply here",
+                "reply-to must be a member of the ring or, over TCP, the sender; leave it out to \
+                 get the reply directly",
             ));
         }
         Ok(Some(address))
@@ -209,7 +210,7 @@ fn parse_message(body: &[u8]) -> Result<Option<RingMessage<'_>>, Failure> {
     let members = document.members().ok_or_else(|| {
         Failure::new(
             Code::InvalidRequest,
-            "the message is a JSON object; send {\"do\": \"get\", \"data\": {\"key\": …}}",
+            "the message must be a JSON object; send {\"do\": \"get\", \"data\": {\"key\": …}}",
         )
     })?;
     if members.iter().any(|(name, _)| name == "reply") {
@@ -223,13 +224,13 @@ fn parse_message(body: &[u8]) -> Result<Option<RingMessage<'_>>, Failure> {
                 message.method = value.as_string().ok_or_else(|| {
                     Failure::new(
                         Code::InvalidRequest,
-                        "member 'do' is a string: a method's name",
+                        "member 'do' must be a string with the name of a method",
                     )
                 })?;
             }
             "reply-to" => {
                 let address = value.as_string().ok_or_else(|| {
-                    Failure::params("member 'reply-to' is a string: an address and port")
+                    Failure::params("member 'reply-to' must be a string with an address and port")
                 })?;
                 message.reply_to = Some(address);
                 reply_to = Some(value);
@@ -240,7 +241,7 @@ fn parse_message(body: &[u8]) -> Result<Option<RingMessage<'_>>, Failure> {
             "data" => {
                 message.data = Some(value);
                 let data = value.members().ok_or_else(|| {
-                    Failure::params("member 'data' is an object; put key and value into it")
+                    Failure::params("member 'data' must be an object; put key and value into it")
                 })?;
                 for (name, value) in data {
                     message.push(name, value)?;

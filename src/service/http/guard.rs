@@ -25,7 +25,7 @@ pub(crate) fn check_head<'r>(
         Err(error) => return refuse(400, error.to_string()),
     };
     if !request.target.starts_with('/') {
-        return refuse(400, "the request target starts with /; send a path");
+        return refuse(400, "the request target must start with /; send a path");
     }
     match &fields.host {
         None if request.minor >= 1 => {
@@ -57,7 +57,8 @@ pub(crate) fn check_head<'r>(
         if !same {
             return refuse(
                 403,
-                "pages of other sites may not ask this board; open the page from the board itself",
+                "requests from pages of other sites are not allowed; open the page from the board \
+                 itself",
             );
         }
     }
@@ -99,7 +100,10 @@ pub(super) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
     let kind = parts.next().unwrap_or_default().trim();
     if !kind.eq_ignore_ascii_case("text/xml") {
         let shown: String = kind.chars().take(64).collect();
-        return refuse(415, format!("content type '{shown}' is no SOAP; {USE_XML}"));
+        return refuse(
+            415,
+            format!("content type '{shown}' is not valid for SOAP; {USE_XML}"),
+        );
     }
     check_utf8(fields, parts.map(str::trim))
 }
@@ -122,9 +126,10 @@ fn check_utf8<'a>(
 /// Checks that the body is not compressed.
 fn check_uncompressed(fields: &Fields) -> Result<(), Refusal> {
     match &fields.content_encoding {
-        Some(coding) if !coding.eq_ignore_ascii_case("identity") => {
-            refuse(415, "compressed bodies are not supported; send it as it is")
-        }
+        Some(coding) if !coding.eq_ignore_ascii_case("identity") => refuse(
+            415,
+            "compressed bodies are not supported; send the body uncompressed",
+        ),
         _ => Ok(()),
     }
 }

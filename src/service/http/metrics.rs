@@ -13,189 +13,226 @@ use crate::{Backend, Service};
 
 /// Gauges of the board's state, exported as `roundel_NAME`.
 const GAUGES: &[(&str, &str)] = &[
-    ("uptime_seconds", "Time since the start."),
-    ("boot", "Starts of this board so far."),
-    ("members", "Boards of the ring, absent ones among them."),
-    ("members_alive", "Boards of the ring that are there."),
+    ("uptime_seconds", "Time since the process started."),
+    ("boot", "Number of times this board has started."),
+    ("members", "Boards in the ring, including offline ones."),
+    ("members_alive", "Boards in the ring that are online."),
     (
         "settled",
-        "1: nobody joins or leaves, and all copies are where they belong.",
+        "1 if no board is joining or leaving and all replicas are in place.",
     ),
     ("items", "Items on this board."),
     (
         "tombstones",
-        "Removed items on this board of which a trace is kept.",
+        "Tombstones (records of removed items) on this board.",
     ),
     (
         "handover_pending",
-        "Items that others are still to be given.",
+        "Items waiting to be sent to other boards.",
     ),
-    ("under_replicated", "Items that have too few copies."),
+    ("under_replicated", "Items that have too few replicas."),
     (
         "diskless",
-        "1: the data directory cannot be written, and no copies are kept.",
+        "1 if the data directory is not writable, so this board stores no replicas.",
     ),
-    ("safe_to_unplug", "1: unplugging this board loses nothing."),
-    ("problems", "Problems that `roundel status` explains."),
-    ("operations_running", "Puts, gets and removes under way."),
+    (
+        "safe_to_unplug",
+        "1 if this board can be unplugged without losing data.",
+    ),
+    (
+        "problems",
+        "Current problems; `roundel status` describes them.",
+    ),
+    ("operations_running", "Puts, gets and removes in progress."),
     (
         "link_bytes_waiting",
-        "Bytes that wait for links to other boards.",
+        "Bytes queued for sending to other boards.",
     ),
     ("links_up", "Links to other boards."),
-    ("store_disk_bytes", "Size of the store on the medium."),
-    ("store_free_bytes", "Free space of the medium."),
+    ("store_disk_bytes", "Size of the store on disk."),
+    ("store_free_bytes", "Free space on the disk."),
 ];
 
 /// The board's counters, exported as `roundel_NAME_total`.
 const COUNTERS: &[(&str, &str)] = &[
-    ("boards_given_up", "Boards struck off after a long absence."),
+    (
+        "boards_given_up",
+        "Boards removed automatically after being offline for too long.",
+    ),
     (
         "boards_unreached",
-        "Boards that could call this one and not be called.",
+        "Boards that could connect to this one but were unreachable from it.",
     ),
     (
         "boots_raised",
-        "Starts that others remembered and this board did not.",
+        "Times that other boards knew of a later start of this board than it had recorded.",
     ),
-    ("calls", "Calls of clients and of the page."),
+    ("calls", "Calls from clients and the web page."),
     (
         "cells_differing",
-        "Parts of the key space in which two copies differed.",
+        "Key ranges in which two replicas differed.",
     ),
-    ("censuses", "Votes held on an absent board."),
+    (
+        "censuses",
+        "Counts of the ring's members before a removal, in mode partial.",
+    ),
     (
         "censuses_of_a_minority",
-        "Such votes with too few boards there.",
+        "Counts of the ring's members that found no majority online.",
     ),
     (
         "clock_corrections",
-        "Times that the others' clocks set this one right.",
+        "Times that this board's clock was corrected from the other boards' clocks.",
     ),
-    ("codes_made", "One-time codes made."),
-    ("codes_proved", "One-time codes that let a board in."),
-    ("codes_refused", "One-time codes that were wrong."),
+    ("codes_made", "Join codes created."),
+    ("codes_proved", "Join codes that admitted a board."),
+    ("codes_refused", "Wrong join codes entered."),
     (
         "conflicts",
-        "Writes that lost against one of a ring that had formed apart.",
+        "Writes that lost a conflict when two separately formed rings merged.",
     ),
     (
         "datagrams_dropped",
-        "Datagrams of boards that made no sense or had no valid tag.",
+        "Datagrams from boards that were malformed or failed authentication.",
     ),
     (
         "doubts_dismissed",
-        "Times that a damaged store turned out to be whole enough.",
+        "Times that a damaged store was found usable without resynchronisation.",
     ),
     (
         "frames_malformed",
-        "Messages on links that could not be read.",
+        "Messages from other boards that could not be decoded.",
     ),
-    ("frames_misplaced", "Messages that belong elsewhere."),
-    ("frames_refused", "Messages on links with a wrong tag."),
+    (
+        "frames_misplaced",
+        "Messages of a type that was not expected on their link.",
+    ),
+    (
+        "frames_refused",
+        "Messages from other boards that failed authentication.",
+    ),
     (
         "links_unencrypted_refused",
         "Links that a private ring refused because the other board cannot encrypt.",
     ),
     (
         "hellos_refused",
-        "Boards turned away as they introduced themselves.",
+        "Boards rejected during the link handshake.",
     ),
-    ("hints_kept", "Items kept for an absent board."),
+    (
+        "hints_kept",
+        "Items stored on behalf of an offline board (hinted handoff).",
+    ),
     (
         "hints_of_strangers",
-        "Announcements of boards without the key.",
+        "Announcements from boards without the cluster key.",
     ),
     (
         "items_dropped",
-        "Items given away to the boards where they belong.",
+        "Items handed over to the boards responsible for them.",
     ),
-    ("items_handed_over", "Items given to other boards."),
+    ("items_handed_over", "Items sent to other boards."),
     (
         "keys_malformed",
-        "Keys of other boards that could not be read.",
+        "Cluster keys from other boards that could not be read.",
     ),
-    ("keys_taken", "Keys taken over from other boards."),
+    ("keys_taken", "Cluster keys adopted from other boards."),
     (
         "link_queue_full",
-        "Messages dropped as too many waited for a link.",
+        "Messages dropped because a link's queue was full.",
     ),
     ("logs_damaged", "Starts with a damaged store."),
     (
         "marks_refused",
         "Fingerprints of other boards that were refused.",
     ),
-    ("members_down", "Times that a board was found absent."),
-    ("merges_refused", "Rings met that differ in name or mode."),
+    (
+        "members_down",
+        "Times that a board was detected as offline.",
+    ),
+    (
+        "merges_refused",
+        "Rings discovered with a different cluster name or mode.",
+    ),
     (
         "messages_too_large",
         "Messages to other boards that exceeded a frame and were refused.",
     ),
     (
         "owners_malformed",
-        "Owners' records of other boards that could not be read.",
+        "Owner records from other boards that could not be read.",
     ),
     (
         "programs_unreadable",
-        "Programs on this board's card that could not be read.",
+        "Programs stored on this board that could not be read.",
     ),
-    ("read_repairs", "Stale copies that a read found and mended."),
+    ("read_repairs", "Stale replicas repaired by a read."),
     (
         "replies_late",
-        "Answers of boards that came after their time.",
+        "Responses from other boards that arrived after the timeout.",
     ),
-    ("restamps", "Writes begun anew as a copy had a newer one."),
+    (
+        "restamps",
+        "Writes retried because a replica had a newer version.",
+    ),
     (
         "returns",
-        "Times that this board came back after it was struck off.",
+        "Times that this board rejoined after it was removed.",
     ),
-    ("rotations", "Keys replaced."),
+    ("rotations", "Rotations of the cluster key."),
     (
         "shares_refused",
-        "Keys and passwords not shared, as the other's key was invalid.",
+        "Times that cluster keys and passwords were not shared because the other board's public \
+         key was invalid.",
     ),
     (
         "stamps_quarantined",
-        "Items kept back as a wrong clock had stamped them.",
+        "Items withheld because their timestamps came from a wrong clock.",
     ),
     (
         "stamps_refused",
-        "Writes refused as they were stamped far in the future.",
+        "Writes refused because their timestamps were far in the future.",
     ),
-    ("stamps_renewed", "Items stamped anew."),
+    ("stamps_renewed", "Items given a new timestamp."),
     (
         "starts_forgotten",
-        "Times that this card turned out to be an older copy.",
+        "Times that this board's storage was found to be restored from an older copy.",
     ),
     ("store_batches", "Writes to the store."),
     (
         "store_commits",
-        "Syncs of the store, of one write or several.",
+        "Syncs of the store to disk, each covering one or more writes.",
     ),
-    ("store_corrupt", "Damaged places found in the store."),
+    ("store_corrupt", "Corrupt parts found in the store."),
     (
         "store_reopened",
-        "Times that the store was opened anew after an error.",
+        "Times that the store was reopened after an error.",
     ),
     (
         "stores_emptied",
-        "Times that this board's copies were taken anew from the others.",
+        "Times that this board was resynchronised from the other boards.",
     ),
-    ("strays_dropped", "Items dropped that had no business here."),
-    ("syncs", "Comparisons with another copy."),
-    ("syncs_equal", "Those of them that found no difference."),
-    ("tombstones_collected", "Traces of removed items that went."),
+    (
+        "strays_dropped",
+        "Items dropped because this board is not responsible for them.",
+    ),
+    ("syncs", "Comparisons with another replica."),
+    (
+        "syncs_equal",
+        "Comparisons with another replica that found no difference.",
+    ),
+    ("tombstones_collected", "Tombstones purged."),
     (
         "views_exchanged",
-        "Operations that met another list of members.",
+        "Operations during which another board had a different member list.",
     ),
     (
         "views_heard",
-        "Lists of members asked for as another board had a newer one.",
+        "Member lists requested because another board had a newer one.",
     ),
     (
         "writes_forgotten",
-        "Times that another board had lost what it had acknowledged.",
+        "Times that another board had lost writes that it had acknowledged.",
     ),
 ];
 
@@ -214,7 +251,7 @@ impl<B: Backend> Service<B> {
         let version = &self.env().version;
         write_line(&mut page, format_args!("{name}{{version=\"{version}\"}} 1"));
         if let Some(bytes) = (self.env().written_bytes)() {
-            let help = "Bytes written to media by this process.";
+            let help = "Bytes written to storage by this process.";
             write_metric(
                 &mut page,
                 "counter",
@@ -224,7 +261,7 @@ impl<B: Backend> Service<B> {
             );
         }
         if let Some(bytes) = (self.env().memory_bytes)() {
-            let help = "Memory that this process takes.";
+            let help = "Memory used by this process.";
             write_metric(&mut page, "gauge", "resident_memory_bytes", help, bytes);
         }
         if let Some(overview) = self.try_overview().await {

@@ -64,8 +64,8 @@ impl Notation {
             _ if names(&["*/*", "application/*"]) => Ok(Notation::of_body(fields)),
             _ => refuse(
                 406,
-                "answers are JSON or BSON; send Accept: application/json, application/bson or no \
-                 Accept",
+                "responses are JSON or BSON; send Accept: application/json, application/bson or \
+                 no Accept",
             ),
         }
     }
@@ -127,7 +127,7 @@ impl<B: Backend> Service<B> {
     /// Returns the error that replaces a response which BSON cannot represent.
     fn unencodable_error(&self, text: &str, fault: &Fault) -> Vec<u8> {
         let reason = format!(
-            "the request was carried out, but its answer has what BSON has not: {fault}; ask with \
+            "the request was carried out, but its result cannot be encoded in BSON: {fault}; use \
              Accept: application/json"
         );
         let failure = Failure::new(Code::InvalidRequest, reason);
@@ -142,7 +142,8 @@ impl<B: Backend> Service<B> {
     pub fn too_large(&self, body: &[u8], content_type: &str, location: String) -> Answer {
         let failure = Failure::new(
             Code::TooLarge,
-            "the answer does not fit a datagram; ask over TCP at Location",
+            "the response is too large for a datagram; repeat the request over TCP at the URL in \
+             Location",
         );
         let notation = match content_type {
             BSON => Notation::Bson,

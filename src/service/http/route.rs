@@ -252,7 +252,7 @@ impl<B: Backend> Service<B> {
             "description.xml" => Ok(self.not_allowed("GET, HEAD")),
             "control" | "event" if request.transport == Transport::Udp => refuse(
                 400,
-                "actions and events are asked for over TCP; a datagram's source can be forged",
+                "actions and events require TCP, because the source of a datagram can be forged",
             ),
             "control" if method == "POST" => match check_xml(fields) {
                 Ok(()) => self.handle_control(service, request, fields, caller).await,
@@ -294,7 +294,7 @@ impl<B: Backend> Service<B> {
     }
 
     pub(crate) fn not_allowed(&self, allow: &'static str) -> Answer {
-        let reason = format!("this cannot be asked by that HTTP method; use one of {allow}");
+        let reason = format!("this HTTP method is not allowed here; use one of {allow}");
         self.refuse_with(405, &reason).with("Allow", allow)
     }
 

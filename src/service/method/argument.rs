@@ -55,12 +55,13 @@ impl<'a> Args<'a> {
             Params::Bare(_) => {
                 return Err(Failure::new(
                     Code::InvalidRequest,
-                    "params is an object or an array; leave it out when there are none",
+                    "params must be an object or an array; leave it out when there are none",
                 ));
             }
             Params::Positional(elements) if elements.len() > params.len() => {
                 return Err(Failure::params(format!(
-                    "{} takes at most {} parameters and got {}; leave the rest out",
+                    "too many parameters for {}: it takes at most {} and got {}; leave the rest \
+                     out",
                     method.name,
                     params.len(),
                     elements.len()
@@ -100,7 +101,7 @@ impl<'a> Args<'a> {
     /// -32602 that names the argument.
     pub(crate) fn of(method: &Method, object: Json<'a>) -> Result<Self, Failure> {
         let members = object.members();
-        let members = members.ok_or_else(|| Failure::params("it is no object; use {…}"))?;
+        let members = members.ok_or_else(|| Failure::params("it must be an object; use {…}"))?;
         let request = Request {
             params: Params::Named(members),
             params_text: Some(object),
@@ -136,7 +137,7 @@ impl<'a> Args<'a> {
             None => Ok(None),
             Some(value) => value.as_string().map(Some).ok_or_else(|| {
                 Failure::params(format!(
-                    "parameter '{name}' is a string; put it into quotes"
+                    "parameter '{name}' must be a string; put it in quotes"
                 ))
             }),
         }
@@ -155,7 +156,9 @@ impl<'a> Args<'a> {
         {
             None => Ok(false),
             Some(Some(fires)) => Ok(!fires),
-            Some(None) => Err(Failure::params("parameter 'triggers' is true or false")),
+            Some(None) => Err(Failure::params(
+                "parameter 'triggers' must be true or false",
+            )),
         }
     }
 
@@ -231,7 +234,7 @@ impl<'a> Args<'a> {
             .map(|address| address.endpoint)
             .ok_or_else(|| {
                 Failure::params(format!(
-                    "parameter '{name}' is a numeric address and port like 192.168.1.7:38400"
+                    "parameter '{name}' must be a numeric address and port like 192.168.1.7:38400"
                 ))
             })
     }
@@ -256,7 +259,7 @@ impl<'a> Args<'a> {
             .map(Some)
             .ok_or_else(|| {
                 Failure::params(format!(
-                    "parameter '{name}' is a whole number from {min} to {max}"
+                    "parameter '{name}' must be a whole number from {min} to {max}"
                 ))
             })
     }
@@ -272,7 +275,7 @@ impl<'a> Args<'a> {
         let bytes = base64::engine::general_purpose::STANDARD.decode(text.as_bytes());
         bytes.map(|bytes| Some(bytes.into())).map_err(|_| {
             Failure::params(format!(
-                "parameter '{name}' is base64 with padding (RFC 4648 §4); encode it anew"
+                "parameter '{name}' must be base64 with padding (RFC 4648 §4); check its encoding"
             ))
         })
     }
@@ -289,11 +292,11 @@ impl<'a> Args<'a> {
             Some("all") => Ok(Consistency::All),
             Some("strong") if is_strong(key) => Ok(Consistency::Quorum),
             Some("strong") => Err(Failure::params(
-                "consistency \"strong\" is that of keys whose names begin with strong/; name this \
-                 one so, or use \"quorum\" or \"all\"",
+                "consistency \"strong\" applies only to keys that begin with strong/; rename the \
+                 key, or use \"quorum\" or \"all\"",
             )),
             Some(_) => Err(Failure::params(
-                "consistency is \"one\", \"quorum\" or \"all\"; leave it out for \"quorum\"",
+                "consistency must be \"one\", \"quorum\" or \"all\"; leave it out for \"quorum\"",
             )),
         }
     }

@@ -36,15 +36,19 @@ pub(super) const METHODS: &[Method] = &[
             KEY,
             Param::optional("value", "any JSON"),
             CONSISTENCY,
-            Param::optional("value_base64", "bytes in base64, in place of value"),
+            Param::optional("value_base64", "bytes in base64, instead of value"),
             strong::EXPECT,
             strong::TTL,
             strong::LEASE,
             strong::HELD,
-            Param::optional("triggers", "false: no trigger fires; needs the scope admin"),
+            Param::optional(
+                "triggers",
+                "false: do not fire triggers; requires the scope admin",
+            ),
         ]),
         result: "{key, node, version, acks, hinted, degraded}",
-        doc: "Stores a value under a key, on stable storage on as many copies as asked for.",
+        doc: "Stores a value under a key, and waits until the requested number of replicas is on \
+             disk.",
         run: Run::Board {
             call: |args| {
                 let (key, value) = (args.key_required("key")?, value(args)?);
@@ -84,7 +88,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Write,
         takes: Takes::Params(&[KEY, CONSISTENCY, strong::EXPECT, strong::HELD]),
         result: "{key, node, removed, version, acks, hinted, degraded}",
-        doc: "Removes a key; says whether it held a value.",
+        doc: "Removes a key and reports whether it had a value.",
         run: Run::Board {
             call: |args| {
                 let key = args.key_required("key")?;
@@ -102,7 +106,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(PAGE),
         result: "{items: [{key, value | value_base64, version}], next}",
-        doc: "Lists a page of the items this board holds, in key order.",
+        doc: "Lists one page of the items stored on this board, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ListItems),
             result: |_, _, reply| page_result(&reply, false),
@@ -115,7 +119,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(PAGE),
         result: "{items: [{key, value | value_base64, version, ttl_s?, locked?}], next, degraded}",
-        doc: "Lists a page of the items of the whole ring, in key order.",
+        doc: "Lists one page of the items in the whole ring, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ScanItems),
             result: |_, _, reply| page_result(&reply, true),
@@ -144,7 +148,8 @@ fn value(args: &Args<'_>) -> Result<Value, Failure> {
         return Err(Failure::new(
             Code::TooLarge,
             format!(
-                "the value has {got} bytes and at most {} fit; store it in several smaller pieces",
+                "the value has {got} bytes, but the limit is {}; store it in several smaller \
+                 pieces",
                 limit::VALUE_BYTES_MAX
             ),
         ));

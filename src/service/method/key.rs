@@ -34,7 +34,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(&[]),
         result: RESULT,
-        doc: "Shows which key this board signs with, by name, and which boards ask to come in.",
+        doc: "Shows the id of this board's cluster key, and the boards requesting to join.",
         run: Run::Board {
             call: |_| Ok(Call::KeyState),
             result: key_state_result,
@@ -47,7 +47,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
         result: RESULT,
-        doc: "Lets a board in that holds no key of the cluster: it is given the key, sealed.",
+        doc: "Admits a board that does not have the cluster key, and sends it the key encrypted.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Accept {
@@ -64,8 +64,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
         result: RESULT,
-        doc: "Passes over a board that asks to come in: this board names it no more until it is \
-              started anew or the other is let in.",
+        doc: "Ignores a board's request to join. This board stops listing it until this board \
+             restarts or the other is admitted.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Refuse {
@@ -82,8 +82,9 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: RESULT,
-        doc: "Has a board that is alone give up its key and ask the rings it hears to let it in: \
-              what it holds comes along, the ring that accepts keeps its owner, key and removals.",
+        doc: "Makes a board that is alone discard its cluster key and request to join the rings it \
+             discovers. It keeps its data; the accepting ring keeps its owner, cluster key and \
+             removals.",
         run: Run::Board {
             call: |_| Ok(Call::AskIn),
             result: key_state_result,
@@ -96,8 +97,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: "{code, left_s, attempts}",
-        doc: "Makes a code with which one board comes in, within ten minutes and five attempts; it \
-              replaces the one before. Over TLS or on the board itself.",
+        doc: "Creates a join code that admits one board, valid for ten minutes and five attempts. \
+             It replaces the previous code. Only over TLS or on the board itself.",
         run: Run::Board {
             call: |_| Ok(Call::MakeCode),
             result: join_code_result,
@@ -110,9 +111,9 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("code", "eight digits")]),
         result: RESULT,
-        doc: "Has this board, which is alone and has no key of its owner's, come into the ring \
-              whose member made the code; answers once it is in, or after 30 s. Over TLS or on \
-              the board itself.",
+        doc: "Joins the ring that created the code. This board must be alone and have no cluster \
+             key set by its owner. Returns once it has joined, or after 30 s. Only over TLS or on \
+             the board itself.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::EnterCode {
@@ -129,11 +130,11 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::optional(
             "fingerprint",
-            "the six digits that were compared; refused if there are others by now",
+            "the six digits that you compared; the call fails if they have changed",
         )]),
         result: RESULT,
-        doc: "Ends pairing: the boards of the ring, and nobody else, are given a new key; \
-              strangers only read from then on, and no board comes in unasked.",
+        doc: "Ends pairing and gives the current members a new cluster key. From then on, \
+             unauthenticated clients can only read, and new boards need approval.",
         run: Run::Board {
             call: |args| {
                 let seen = args.text_of("fingerprint")?;
@@ -158,8 +159,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: RESULT,
-        doc: "Replaces the cluster's key once every board that is there holds the next; absent \
-              boards are given it when they return.",
+        doc: "Replaces the cluster key once every online board has the new one. Offline boards \
+             receive it when they return.",
         run: Run::Board {
             call: |_| Ok(Call::Rotate { without: None }),
             result: rotation_result,
@@ -190,8 +191,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
         result: RESULT,
-        doc: "Replaces the cluster's key without a board, which is struck off and cannot come \
-              back.",
+        doc: "Removes a board, bars it from rejoining, and replaces the cluster key.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Rotate {

@@ -25,7 +25,7 @@ pub(super) const METHODS: &[Method] = &[
             match text.len() {
                 1..=TEXT_BYTES_MAX => Ok(submit(env, LogRequest::Log(text.into_owned()))),
                 got => Err(Failure::params(format!(
-                    "parameter 'text' has 1 to {TEXT_BYTES_MAX} bytes; got {got}"
+                    "parameter 'text' must have 1 to {TEXT_BYTES_MAX} bytes; got {got}"
                 ))),
             }
         }),
@@ -36,12 +36,12 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[
-            Param::optional("after", "the number of a message"),
-            Param::optional("limit", "at most so many, 100 without it"),
+            Param::optional("after", "a message's sequence number"),
+            Param::optional("limit", "the maximum number to return, 100 by default"),
             Param::optional("kind", "only \"message\", \"audit\" or \"refusal\""),
         ]),
         result: "{messages: [{number, time, board, kind, text}]}",
-        doc: "Shows what this board has logged since its start, the latest last.",
+        doc: "Shows what this board has logged since it started, oldest first.",
         run: Run::Later(|env, args| {
             #[derive(Serialize)]
             struct Messages<'a> {
@@ -68,13 +68,13 @@ pub(super) const METHODS: &[Method] = &[
         reads: false,
         scope: Scope::Admin,
         takes: Takes::Params(&[
-            Param::required("origin", "the id of the board that was given it"),
-            Param::required("number", "its number there"),
+            Param::required("origin", "the id of the board where the message originated"),
+            Param::required("number", "its sequence number on that board"),
             Param::required("wrap", "0, 1 or 2"),
-            Param::required("text", "what it says"),
+            Param::required("text", "the text of the message"),
         ]),
         result: "{logged}",
-        doc: "Passes a message of the log on; boards ask this of each other.",
+        doc: "Forwards a log message. Used between boards.",
         run: Run::Later(|env, args| {
             let message = Message {
                 origin: args.id_required("origin")?,
@@ -88,7 +88,7 @@ pub(super) const METHODS: &[Method] = &[
             };
             if message.text.len() > limit::LOG_LINE_BYTES_MAX {
                 return Err(Failure::params(format!(
-                    "parameter 'text' has {} bytes at most; send a shorter one",
+                    "parameter 'text' is limited to {} bytes; send a shorter one",
                     limit::LOG_LINE_BYTES_MAX
                 )));
             }
@@ -106,7 +106,7 @@ fn parse_kind(kind_name: &str) -> Result<EntryKind, Failure> {
         "audit" => Ok(EntryKind::Audit),
         "refusal" => Ok(EntryKind::Refusal),
         _ => Err(Failure::params(
-            "parameter 'kind' is \"message\", \"audit\" or \"refusal\"; leave it out for all",
+            "parameter 'kind' must be \"message\", \"audit\" or \"refusal\"; leave it out for all",
         )),
     }
 }

@@ -13,8 +13,8 @@ use super::{Later, Method, Param, Run, Scope, Takes};
 
 /// The maximum size of a whisper or a shout.
 const CONTENT_BYTES_MAX: usize = 512 * 1_024;
-const TEXT: Param = Param::optional("text", "what is said");
-const BASE64: Param = Param::optional("base64", "the same as bytes, in place of text");
+const TEXT: Param = Param::optional("text", "the text to send");
+const BASE64: Param = Param::optional("base64", "bytes in base64, instead of text");
 
 /// The methods for ZRE peers.
 pub(super) const METHODS: &[Method] = &[
@@ -25,7 +25,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(&[]),
         result: "{peers: [{id, name, address, groups, headers}]}",
-        doc: "Lists the ZRE peers that this board hears of.",
+        doc: "Lists the ZRE peers that this board has discovered.",
         run: Run::Later(|env, _| Ok(request(env, ZreRequest::Peers))),
     },
     Method {
@@ -34,12 +34,12 @@ pub(super) const METHODS: &[Method] = &[
         reads: false,
         scope: Scope::Write,
         takes: Takes::Params(&[
-            Param::required("peer", "the id of a ZRE peer, its start, or a name"),
+            Param::required("peer", "a ZRE peer's id, id prefix or name"),
             TEXT,
             BASE64,
         ]),
         result: "{heard}",
-        doc: "Says something to one ZRE peer.",
+        doc: "Sends a message to one ZRE peer.",
         run: Run::Later(|env, args| {
             let peer = args.text_of("peer")?.unwrap_or_default().into_owned();
             Ok(request(env, ZreRequest::Whisper(peer, content(args)?)))
@@ -56,7 +56,7 @@ pub(super) const METHODS: &[Method] = &[
             BASE64,
         ]),
         result: "{heard}",
-        doc: "Says something to the ZRE peers of a group.",
+        doc: "Sends a message to the ZRE peers in a group.",
         run: Run::Later(|env, args| {
             let group = args.text_of("group")?.unwrap_or_default().into_owned();
             Ok(request(env, ZreRequest::Shout(group, content(args)?)))
@@ -74,7 +74,7 @@ fn content(args: &Args<'_>) -> Result<Bytes, Failure> {
         ..=CONTENT_BYTES_MAX => Ok(content),
         got => Err(Failure::new(
             Code::TooLarge,
-            format!("{got} bytes are too many to be said at once; say {CONTENT_BYTES_MAX} at most"),
+            format!("the message has {got} bytes; send at most {CONTENT_BYTES_MAX}"),
         )),
     }
 }

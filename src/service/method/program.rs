@@ -39,16 +39,19 @@ pub enum ProgramMethod {
 }
 
 const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
-const PAUSED: Param = Param::optional("paused", "true: it is kept and does not run");
+const PAUSED: Param = Param::optional("paused", "true: keep the definition but do not run it");
 const LANG: Param = Param::optional("lang", "\"js\"");
-const LANGUAGE: Param = Param::optional("language", "as lang");
+const LANGUAGE: Param = Param::optional("language", "alias of lang");
 const ENC: Param = Param::optional("enc", "\"none\" or \"base64\"");
-const ENCODING: Param = Param::optional("encoding", "as enc");
-const TIMEOUT: Param = Param::optional("timeout", "milliseconds that a run has, 1000 by default");
-const METHOD: Param = Param::optional("method", "the method that is called");
+const ENCODING: Param = Param::optional("encoding", "alias of enc");
+const TIMEOUT: Param = Param::optional(
+    "timeout",
+    "time limit of a run in milliseconds, 1000 by default",
+);
+const METHOD: Param = Param::optional("method", "the method to call");
 const PARAMS: Param = Param::optional("params", "its parameters");
 const DEST: Param = Param::optional("dest", "\"?\" (one board), \"*\" (each) or a board's id");
-const RETRY: Param = Param::optional("retry", "true: a run that was interrupted begins again");
+const RETRY: Param = Param::optional("retry", "true: restart a run that was interrupted");
 const SPLIT: Param = Param::optional("split", "\"both\", \"majority\" or \"lock\"");
 const VALUE: Param = Param::optional("value", "any JSON");
 const KEY: Param = Param::required("key", "text");
@@ -113,29 +116,29 @@ pub(super) const METHODS: &[Method] = &[
             ENC,
             ENCODING,
             TIMEOUT,
-            Param::optional("parallel", "true: several calls run at once on a board"),
-            Param::optional("scope", "what a caller needs, \"read\" or \"write\""),
+            Param::optional("parallel", "true: allow concurrent calls on a board"),
+            Param::optional(
+                "scope",
+                "the scope that a caller needs, \"read\" or \"write\"",
+            ),
             Param::optional(
                 "grant",
-                "what a run may do whoever calls, \"read\" or \"write\"",
+                "the scope that the script runs with, regardless of the caller: \"read\" or \
+                 \"write\"",
             ),
             PAUSED,
         ],
         "Defines a method in JavaScript, on every board. Empty code removes it.",
     ),
-    remove(
-        Kind::Method,
-        "remove_method",
-        "Removes a method that was defined.",
-    ),
+    remove(Kind::Method, "remove_method", "Removes a script method."),
     set(
         Kind::Timer,
         "set_timer",
         &[
             NAME,
             Param::optional("duration", "milliseconds"),
-            Param::optional("loop", "true: again and again"),
-            Param::optional("at", "a time of day like \"07:30\", in place of duration"),
+            Param::optional("loop", "true: repeat"),
+            Param::optional("at", "a time of day like \"07:30\", instead of duration"),
             Param::optional("zone", "an IANA name or a POSIX rule; UTC by default"),
             METHOD,
             PARAMS,
@@ -148,7 +151,7 @@ pub(super) const METHODS: &[Method] = &[
                 "with at: days like \"mon-fri\" or [\"sat\", \"sun\"]",
             ),
         ],
-        "Has a method run after a time, or at a time of day.",
+        "Defines a timer, which calls a method after a duration or at a time of day.",
     ),
     remove(Kind::Timer, "remove_timer", "Removes a timer."),
     set(
@@ -156,11 +159,11 @@ pub(super) const METHODS: &[Method] = &[
         "set_trigger",
         &[
             NAME,
-            Param::optional("prefix", "how the names of keys begin; \"\" for all"),
-            Param::optional("event", "an event, in place of prefix"),
-            Param::optional("sweep", "true: keys that are there count as well"),
-            Param::optional("each", "true: every value of a key runs, in order"),
-            Param::optional("expired", "true: it also runs when a key's ttl runs out"),
+            Param::optional("prefix", "a key prefix; \"\" for all keys"),
+            Param::optional("event", "an event, instead of prefix"),
+            Param::optional("sweep", "true: also run for keys that already exist"),
+            Param::optional("each", "true: run for every value of a key, in order"),
+            Param::optional("expired", "true: also run when a key's ttl expires"),
             METHOD,
             PARAMS,
             DEST,
@@ -168,7 +171,7 @@ pub(super) const METHODS: &[Method] = &[
             SPLIT,
             PAUSED,
         ],
-        "Has a method run when keys change, or when something happens.",
+        "Defines a trigger, which calls a method when keys change or an event occurs.",
     ),
     remove(Kind::Trigger, "remove_trigger", "Removes a trigger."),
     set(
@@ -177,22 +180,28 @@ pub(super) const METHODS: &[Method] = &[
         &[
             Param::required("src", "a method, timer, trigger or event"),
             Param::required("dest", "[cluster.][node.]method"),
-            Param::optional("name", "a name; another route of that name is replaced"),
-            Param::optional("type", "\"pipe\" or \"event\": its result counts, or not"),
-            Param::optional("cond", "JavaScript over result and params"),
-            Param::optional("params", "{name: JavaScript over result and params}"),
+            Param::optional("name", "a name; replaces an existing route of that name"),
+            Param::optional(
+                "type",
+                "\"pipe\" (return the destination's result) or \"event\" (ignore it)",
+            ),
+            Param::optional("cond", "a JavaScript expression using result and params"),
+            Param::optional(
+                "params",
+                "{name: a JavaScript expression using result and params}",
+            ),
             PAUSED,
         ],
-        "Has a method run after another one, with its result.",
+        "Defines a route, which calls a method with the result of another.",
     ),
     method(
         "remove_route",
         Scope::Admin,
         ProgramMethod::Remove(Kind::Route),
         &[
-            Param::optional("name", "its name"),
-            Param::optional("src", "without a name: its source"),
-            Param::optional("dest", "and its destination"),
+            Param::optional("name", "the route's name"),
+            Param::optional("src", "the route's source, if no name is given"),
+            Param::optional("dest", "the route's destination, if no name is given"),
         ],
         "{name}",
         "Removes a route.",
@@ -202,11 +211,11 @@ pub(super) const METHODS: &[Method] = &[
         "set_alias",
         &[
             NAME,
-            Param::required("method", "the method that it stands for"),
-            Param::optional("defaults", "parameters that are added to those of a call"),
+            Param::required("method", "the method to call"),
+            Param::optional("defaults", "parameters to add to each call"),
             PAUSED,
         ],
-        "Gives a method another name, with parameters.",
+        "Defines another name for a method, with preset parameters.",
     ),
     remove(Kind::Alias, "remove_alias", "Removes an alias."),
     set(
@@ -214,21 +223,21 @@ pub(super) const METHODS: &[Method] = &[
         "set_device",
         &[
             NAME,
-            Param::optional("url", "where it listens"),
-            Param::optional("usn", "of a UPnP device, in place of url"),
+            Param::optional("url", "the device's base URL"),
+            Param::optional("usn", "the USN of a UPnP device, instead of url"),
             Param::optional(
                 "headers",
                 "{name: text}, sent with each request and never shown",
             ),
             PAUSED,
             Param::optional("user", "for Digest or Basic authentication; never shown"),
-            Param::optional("password", "of that user; never shown"),
+            Param::optional("password", "the user's password; never shown"),
             Param::optional(
                 "certificate",
-                "SHA-256 fingerprint of the only one to accept; never shown",
+                "SHA-256 fingerprint of the only certificate to accept; never shown",
             ),
         ],
-        "Lets scripts speak to a device in the home.",
+        "Registers a device on the LAN that scripts may send requests to.",
     ),
     remove(Kind::Device, "remove_device", "Removes a device."),
     method(
@@ -236,18 +245,21 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Admin,
         ProgramMethod::SetProgram,
         &[
-            Param::optional("methods", "a list, each entry as set_method takes it"),
-            Param::optional("timers", "the same"),
-            Param::optional("triggers", "the same"),
-            Param::optional("routes", "the same"),
-            Param::optional("aliases", "the same"),
-            Param::optional("devices", "the same"),
-            Param::optional("replace", "true: whatever is not in the lists is removed"),
-            Param::optional("dry", "true: only say what would change"),
+            Param::optional("methods", "a list of set_method parameters"),
+            Param::optional("timers", "a list of set_timer parameters"),
+            Param::optional("triggers", "a list of set_trigger parameters"),
+            Param::optional("routes", "a list of set_route parameters"),
+            Param::optional("aliases", "a list of set_alias parameters"),
+            Param::optional("devices", "a list of set_device parameters"),
+            Param::optional(
+                "replace",
+                "true: remove definitions that are not in the lists",
+            ),
+            Param::optional("dry", "true: only report what would change"),
             Param::optional("zone", "the time zone of Date in scripts; \"\" removes it"),
         ],
         "{added: […], changed: […], removed: […], warnings?: […]}",
-        "Defines many things together, or none of them.",
+        "Applies many definitions atomically.",
     ),
     method(
         "get_program",
@@ -256,7 +268,7 @@ pub(super) const METHODS: &[Method] = &[
         &[],
         "{methods: […], timers: […], triggers: […], routes: […], aliases: […], devices: […], \
          unreadable, older: […], zone?}",
-        "Shows all that is defined, who defined it, and how timers and triggers stand.",
+        "Shows all definitions, who made them, and the state of timers and triggers.",
     ),
     method(
         "export_program",
@@ -281,23 +293,26 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("params", "any JSON, which the code sees as params"),
         ],
         "the value of its last statement",
-        "Runs JavaScript once. The caller has to prove who it is.",
+        "Runs JavaScript once. Requires an authenticated caller.",
     ),
     method(
         "get_script_log",
         Scope::Write,
         ProgramMethod::Log,
         &[
-            Param::optional("name", "only of this definition; \"job\" for posted code"),
-            Param::optional("after", "the number of a run"),
+            Param::optional(
+                "name",
+                "only runs of this definition; \"job\" for posted code",
+            ),
+            Param::optional("after", "a run's sequence number"),
             Param::optional(
                 "last",
-                "true: the last run of each definition, without lines",
+                "true: only the last run of each definition, without its output",
             ),
         ],
         "{runs: [{number, name, cause, via?, time_ms, ms, cpu_ms, outcome, reason?, wrote}], \
          lines: [{run, text}], next}",
-        "Shows which scripts have run on this board lately, and what they printed.",
+        "Shows recent script runs on this board and their output.",
     ),
     method(
         "set_delay",
@@ -306,11 +321,11 @@ pub(super) const METHODS: &[Method] = &[
         &[
             NAME,
             Param::required("duration", "milliseconds, from 100 to a year"),
-            Param::required("method", "the method that is called"),
-            Param::optional("params", "its parameters, 1,024 bytes at most"),
+            Param::required("method", "the method to call"),
+            Param::optional("params", "its parameters, at most 1,024 bytes"),
         ],
         "{name}",
-        "Has a method called once, later. A pending delay of that name starts again.",
+        "Calls a method once after a delay. A pending delay of the same name is restarted.",
     ),
     method(
         "remove_delay",
@@ -332,9 +347,9 @@ pub(super) const METHODS: &[Method] = &[
         "set_registry",
         Scope::Write,
         ProgramMethod::SetRegistry,
-        &[KEY, VALUE, Param::optional("val", "as value")],
+        &[KEY, VALUE, Param::optional("val", "alias of value")],
         "null",
-        "Keeps a value in the memory of this board, until it stops.",
+        "Stores a value in this board's memory until the board stops.",
     ),
     method(
         "get_registry",

@@ -15,8 +15,11 @@ use super::shape::{FingerRow, Node, json, nodes, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
 const TARGET: &[Param] = &[
-    Param::optional("key", "a key: who owns it"),
-    Param::optional("id", "a point of the ring, 64 hex digits, in place of key"),
+    Param::optional("key", "a key whose primary to find"),
+    Param::optional(
+        "id",
+        "a position on the ring, 64 hex digits, instead of key",
+    ),
 ];
 const LOOKUP: &str = "{id, name, address, alive, hops, path, point?, copies?}";
 
@@ -46,7 +49,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::optional("mode", "\"orderly\" or \"immediate\"")]),
         result: "{transferred, to}",
-        doc: "Leaves the ring, by default after handing everything over.",
+        doc: "Leaves the ring, by default after handing over all data.",
         run: Run::Board {
             call: leave_call,
             result: |_, _, reply| leave_result(&reply),
@@ -72,7 +75,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: "{count}",
-        doc: "Computes every finger anew.",
+        doc: "Recomputes the whole finger table.",
         run: Run::Board {
             call: |_| Ok(Call::InitFingers),
             result: |_, _, reply| match reply {
@@ -88,7 +91,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: "{index, finger: {index, start, id, address}}",
-        doc: "Computes the next finger anew.",
+        doc: "Recomputes the next entry of the finger table.",
         run: Run::Board {
             call: |_| Ok(Call::FixFingers),
             result: |_, _, reply| match reply {
@@ -107,7 +110,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's ip:port")]),
         result: "{accepted, predecessor}",
-        doc: "Tells this board that the one at that address believes to be its predecessor.",
+        doc: "Notifies this board that the board at that address may be its predecessor.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Notify {
@@ -146,8 +149,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(TARGET),
         result: LOOKUP,
-        doc: "Finds the board that follows a point or owns a key; without either, this board's \
-            own successor.",
+        doc: "Finds the successor of a ring position or the primary of a key; without either, this \
+             board's own successor.",
         run: Run::Board {
             call: |args| target(args).map(Call::FindSuccessor),
             result: |_, args, reply| lookup_result(args, &reply),
@@ -160,8 +163,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(TARGET),
         result: LOOKUP,
-        doc: "Finds the board before a point or a key; without either, this board's own \
-            predecessor.",
+        doc: "Finds the predecessor of a ring position or a key; without either, this board's own \
+             predecessor.",
         run: Run::Board {
             call: |args| target(args).map(Call::FindPredecessor),
             result: |_, args, reply| lookup_result(args, &reply),
@@ -174,7 +177,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[Param::required("node", "a board's id, 64 hex digits")]),
         result: "{forgotten}",
-        doc: "Strikes an absent board from the roster for good.",
+        doc: "Permanently removes an offline board from the ring.",
         run: Run::Board {
             call: |args| {
                 Ok(Call::Forget {
@@ -218,7 +221,7 @@ fn leave_call(args: &Args<'_>) -> Result<Call, Failure> {
         None | Some("orderly") => Ok(Call::Leave(LeaveMode::Orderly)),
         Some("immediate") => Ok(Call::Leave(LeaveMode::Immediate)),
         Some(_) => Err(Failure::params(
-            "parameter 'mode' is \"orderly\" or \"immediate\"; leave it out for \"orderly\"",
+            "parameter 'mode' must be \"orderly\" or \"immediate\"; leave it out for \"orderly\"",
         )),
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn json(result: &impl Serialize) -> Outcome {
     to_raw_value(result).map_err(|error| {
         Failure::new(
             Code::InternalError,
-            format!("the result cannot be written ({error}); please report this"),
+            format!("the result cannot be serialised ({error}); please report this"),
         )
     })
 }
@@ -40,7 +40,7 @@ pub(super) fn json(result: &impl Serialize) -> Outcome {
 pub(super) fn unexpected_reply() -> Failure {
     Failure::new(
         Code::InternalError,
-        "the board answered something else than was asked; please report this with its log",
+        "the board returned the wrong type of result; please report this with its log",
     )
 }
 
@@ -133,7 +133,7 @@ impl<'a> Content<'a> {
                 .map_err(|_| {
                     Failure::new(
                         Code::InternalError,
-                        "a stored value is not the JSON it is said to be; put it anew",
+                        "a stored value is marked as JSON but is not valid JSON; put it again",
                     )
                 }),
         }

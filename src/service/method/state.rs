@@ -49,7 +49,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Anything,
         result: "the parameters",
-        doc: "Answers its parameters as they were sent.",
+        doc: "Returns its parameters unchanged.",
         run: Run::Here(|_, args| {
             Ok(args
                 .text()
@@ -61,7 +61,7 @@ pub(super) const METHODS: &[Method] = &[
         &["get-node-state"],
         "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
          medium?, clock_set, problems, image?}",
-        "Shows this board.",
+        "Shows this board's identity and state.",
         |env, _, reply| with_overview(reply, |overview| render_view(View::Node, env, overview)),
     ),
     view(
@@ -75,14 +75,14 @@ pub(super) const METHODS: &[Method] = &[
         "get_network_state",
         &["get-network-state"],
         "{clusters: [{name, nodes: […]}]}",
-        "Shows every cluster this board hears of on the LAN.",
+        "Shows every cluster that this board has discovered on the LAN.",
         |env, _, reply| with_overview(reply, |overview| network(overview, &(env.discovered)())),
     ),
     view(
         "get_node_stats",
         &["get-node-stats"],
         "{hash, name, uptime_ms, state, items, …, safe_to_unplug, problems, store, counters}",
-        "Shows this board's figures and what is wrong with it.",
+        "Shows this board's statistics and problems.",
         |env, _, reply| with_overview(reply, |overview| render_view(View::Stats, env, overview)),
     ),
     Method {
@@ -90,9 +90,9 @@ pub(super) const METHODS: &[Method] = &[
         aliases: &["get-node-events"],
         reads: true,
         scope: Scope::Read,
-        takes: Takes::Params(&[Param::optional("after", "the number of an event")]),
+        takes: Takes::Params(&[Param::optional("after", "an event's sequence number")]),
         result: "{events: [{number, uptime_ms, time_ms, event, node, text}]}",
-        doc: "Shows what happened to the ring lately, as this board saw it since its start.",
+        doc: "Shows recent events in the ring, as observed by this board since it started.",
         run: Run::Here(|env, args| {
             let after = args.number("after", 0, u64::MAX)?;
             events(&env.journal.after(after.unwrap_or_default()))

@@ -26,15 +26,21 @@ use super::{Method, Outcome, Param, Run, Scope, Takes, watch};
 /// The first of a put's parameters for strong keys. Remove takes only `expect` and `held`.
 pub(super) const EXPECT: Param = Param::optional(
     "expect",
-    "of a strong key: the version that stands there, null for none",
+    "strong keys only: the expected current version, or null if the key must not exist",
 );
-pub(super) const TTL: Param =
-    Param::optional("ttl_s", "of a strong key: it goes after so many seconds");
-pub(super) const LEASE: Param =
-    Param::optional("lease", "of a strong key: it goes with this lease");
-pub(super) const HELD: Param =
-    Param::optional("held", "of a strong key: only while this lease runs");
-const LEASE_REQUIRED: Param = Param::required("lease", "a lease, as take_lock named it");
+pub(super) const TTL: Param = Param::optional(
+    "ttl_s",
+    "strong keys only: remove the key after this many seconds",
+);
+pub(super) const LEASE: Param = Param::optional(
+    "lease",
+    "strong keys only: remove the key when this lease ends",
+);
+pub(super) const HELD: Param = Param::optional(
+    "held",
+    "strong keys only: succeed only while this lease is valid",
+);
+const LEASE_REQUIRED: Param = Param::required("lease", "a lease, as returned by take_lock");
 
 /// The methods for strong keys.
 pub(super) const METHODS: &[Method] = &[
@@ -46,13 +52,13 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[
             Param::required(
                 "then",
-                "[{put, get or remove: {key, …}}], run if all of `if` holds",
+                "[{put, get or remove: {key, …}}], run if all conditions in `if` are true",
             ),
             Param::optional("if", "[{key, version or null} or {lease}]"),
-            Param::optional("else", "as then, run if something of `if` does not hold"),
+            Param::optional("else", "like then, run if a condition in `if` is false"),
         ]),
         result: "{done, results, revision}",
-        doc: "Runs steps on strong keys together, or none of them.",
+        doc: "Runs several steps on strong keys atomically.",
         run: Run::Board {
             call: |args| transaction(args).map(|it| Call::Strong(StrongCall::Transact(it))),
             result: transaction_result,
@@ -65,13 +71,13 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(&[
             Param::required("prefix", "text that begins with strong/"),
-            Param::optional("since", "the `since` of the answer before"),
-            Param::optional("wait_s", "0 to 60 seconds, 30 without it"),
-            Param::optional("after", "the `next` of the answer before"),
-            Param::optional("exact", "true: `prefix` is the whole name of one key"),
+            Param::optional("since", "`since` from the previous response"),
+            Param::optional("wait_s", "0 to 60 seconds, 30 by default"),
+            Param::optional("after", "`next` from the previous response"),
+            Param::optional("exact", "true: `prefix` is one complete key"),
         ]),
         result: "{items: [{key, value | value_base64 | removed, version}], since, whole, next}",
-        doc: "Waits until something changes below a prefix of strong keys, or one of them does.",
+        doc: "Waits until a strong key, or any strong key with a prefix, changes.",
         run: Run::Board {
             call: watch::call,
             result: watch::result,
@@ -84,12 +90,12 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Write,
         takes: Takes::Params(&[
             Param::required("name", "text"),
-            Param::optional("ttl_s", "5 to 3,600 seconds, 15 without it"),
+            Param::optional("ttl_s", "5 to 3,600 seconds, 15 by default"),
             Param::optional("wait_s", "0 to 30 seconds"),
-            Param::optional("value", "any JSON: who holds it"),
+            Param::optional("value", "any JSON that identifies the lock's holder"),
         ]),
         result: "{lease, ttl_s}",
-        doc: "Takes a lock, which is the key strong/lock/NAME, until its lease ends.",
+        doc: "Acquires a lock (the key strong/lock/NAME) and holds it until its lease ends.",
         run: Run::Board {
             call: lock_call,
             result: lease_result,
@@ -102,7 +108,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Write,
         takes: Takes::Params(&[LEASE_REQUIRED]),
         result: "{lease, ttl_s}",
-        doc: "Has a lease run for its full time again.",
+        doc: "Renews a lease for its full duration.",
         run: Run::Board {
             call: |args| Ok(Call::Strong(StrongCall::Renew(lease_required(args)?))),
             result: lease_result,
@@ -115,7 +121,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Write,
         takes: Takes::Params(&[LEASE_REQUIRED]),
         result: "{removed}",
-        doc: "Ends a lease, and removes what goes with it.",
+        doc: "Ends a lease and removes the keys attached to it.",
         run: Run::Board {
             call: |args| Ok(Call::Strong(StrongCall::End(lease_required(args)?))),
             result: |_, _, reply| match reply {
@@ -135,7 +141,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "{state, epoch, revision, leader, voters, absent, needed, election, items, bytes, \
                  leases, reason}",
-        doc: "Shows which boards decide on strong keys, and how much there is.",
+        doc: "Shows the voters for strong keys and how much is stored.",
         run: Run::Board {
             call: |_| Ok(Call::Strong(StrongCall::State)),
             result: state_result,
@@ -161,7 +167,8 @@ fn expected(args: &Args<'_>) -> Result<Option<Option<Revision>>, Failure> {
         .and_then(|text| text.parse::<Version>().ok());
     let version = version.ok_or_else(|| {
         Failure::params(
-            "parameter 'expect' is the `version` of an answer, or null where no such key may be",
+            "parameter 'expect' must be a `version` from an earlier response, or null if the key \
+             must not exist",
         )
     })?;
     Ok(Some(Some(version.into())))
@@ -178,7 +185,7 @@ fn check_strong(key: &Key, name: &str) -> Result<(), Failure> {
     match is_strong(key) {
         true => Ok(()),
         false => Err(Failure::params(format!(
-            "parameter '{name}' is for strong keys alone; name this one '{PREFIX}{key}'"
+            "parameter '{name}' applies only to strong keys; name the key '{PREFIX}{key}'"
         ))),
     }
 }
@@ -230,7 +237,10 @@ pub(super) fn remove(args: &Args<'_>, key: &Key) -> Result<Option<Call>, Failure
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
-#[serde(expecting = "a condition has 'key' and the 'version' of an answer (or null), or 'lease'")]
+#[serde(
+    expecting = "a condition needs either 'key' and 'version' (from an earlier response, or \
+                 null), or 'lease'"
+)]
 enum ConditionText {
     Version { key: Key, version: Option<Version> },
     Held { lease: u64 },
@@ -293,13 +303,14 @@ fn read_step(step: StepText<'_>, name: &str) -> Result<Step, Failure> {
                 (None, Some(text)) => {
                     let bytes = base64::engine::general_purpose::STANDARD.decode(text.as_bytes());
                     let bytes = bytes.map_err(|_| {
-                        Failure::params("'value_base64' is base64 with padding (RFC 4648 §4)")
+                        Failure::params("'value_base64' must be base64 with padding (RFC 4648 §4)")
                     })?;
                     Value::Binary(bytes.into())
                 }
                 _ => {
                     return Err(Failure::params(
-                        "each put has 'value' (any JSON) or 'value_base64' (bytes), and not both",
+                        "each put needs 'value' (any JSON) or 'value_base64' (bytes), but not \
+                         both",
                     ));
                 }
             };
@@ -310,7 +321,7 @@ fn read_step(step: StepText<'_>, name: &str) -> Result<Step, Failure> {
                 (None, None) => LeaseBinding::Free,
                 _ => {
                     return Err(Failure::params(
-                        "a put has 'ttl_s' (1 second to 30 days) or 'lease', and not both",
+                        "a put takes 'ttl_s' (1 second to 30 days) or 'lease', but not both",
                     ));
                 }
             };

@@ -21,18 +21,23 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[
             Param::required("head_base64", "the first 4,096 bytes of an update file"),
-            Param::optional("downgrade", "true: it may be older than what runs"),
+            Param::optional(
+                "downgrade",
+                "true: allow a version older than the running one",
+            ),
         ]),
         result: RESULT,
-        doc: "Begins an update of the board's image, if its signature holds and it fits; one that \
-              was begun before and left is given up.",
+        doc: "Starts an update of the board's image if it is correctly signed and compatible. \
+             Discards any unfinished update.",
         run: Run::Later(|env, args| {
             let head = bytes(args, "head_base64")?;
             let downgrade = args.raw("downgrade").filter(|value| !value.is_null());
             let downgrade = downgrade.map_or(Ok(false), |value| match value.text() {
                 "true" => Ok(true),
                 "false" => Ok(false),
-                _ => Err(Failure::params("parameter 'downgrade' is true or false")),
+                _ => Err(Failure::params(
+                    "parameter 'downgrade' must be true or false",
+                )),
             })?;
             if downgrade && env.entrance.keys.borrow().is_private {
                 return Err(Failure::params(
@@ -49,11 +54,14 @@ pub(super) const METHODS: &[Method] = &[
         reads: false,
         scope: Scope::Admin,
         takes: Takes::Params(&[
-            Param::required("offset", "bytes of the root before these"),
-            Param::required("bytes_base64", "at most 512 KiB that follow"),
+            Param::required(
+                "offset",
+                "the offset of this part in the root image, in bytes",
+            ),
+            Param::required("bytes_base64", "the next part, at most 512 KiB"),
         ]),
         result: RESULT,
-        doc: "Keeps the next bytes of the update that was begun, beside what runs.",
+        doc: "Stores the next part of the update, without touching the running system.",
         run: Run::Later(|env, args| {
             let max = roundel_wire::update::ROOT_BYTES_MAX;
             let offset = args.number("offset", 0, max)?.unwrap_or_default();
@@ -68,8 +76,8 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: RESULT,
-        doc: "Checks the whole update and has it tried: the board restarts from its other slot, \
-              and falls back by itself unless it is in its ring again.",
+        doc: "Verifies the update and restarts the board from its other slot. The update is rolled \
+             back automatically if the board does not rejoin its ring.",
         run: Run::Later(|env, _| Ok(request(env, UpdateRequest::Finish))),
     },
 ];
@@ -80,7 +88,7 @@ fn bytes(args: &Args<'_>, name: &str) -> Result<Bytes, Failure> {
     match bytes.len() {
         1..=limit::UPDATE_PART_BYTES_MAX => Ok(bytes),
         got => Err(Failure::params(format!(
-            "parameter '{name}' has 1 to {} bytes; got {got}",
+            "parameter '{name}' must have 1 to {} bytes; got {got}",
             limit::UPDATE_PART_BYTES_MAX
         ))),
     }

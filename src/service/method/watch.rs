@@ -16,8 +16,8 @@ pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
     let prefix = args.prefix()?;
     if !prefix.starts_with(PREFIX) {
         return Err(Failure::params(format!(
-            "only strong keys can be watched; name the keys, and parameter 'prefix', \
-             '{PREFIX}{prefix}'"
+            "only strong keys can be watched; use '{PREFIX}{prefix}' for the keys and for \
+             parameter 'prefix'"
         )));
     }
     if is_exact(args)? && args.key("after")?.is_some() {
@@ -45,7 +45,7 @@ fn is_exact(args: &Args<'_>) -> Result<bool, Failure> {
         return Ok(false);
     };
     let exact = value.as_bool();
-    exact.ok_or_else(|| Failure::params("parameter 'exact' is true or false"))
+    exact.ok_or_else(|| Failure::params("parameter 'exact' must be true or false"))
 }
 
 #[derive(Serialize)]

@@ -131,8 +131,8 @@ impl<B: Backend> Service<B> {
         let duration_ms = duration_ms.filter(|ms| (DURATION_MS_MIN..=DURATION_MS_MAX).contains(ms));
         let duration_ms = duration_ms.ok_or_else(|| {
             Failure::params(
-                "a delay's duration is a whole number of milliseconds, from 100 to a year; for \
-                 five minutes write 300000",
+                "a delay's duration must be a whole number of milliseconds, from 100 to a year; \
+                 for five minutes write 300000",
             )
         })?;
         let method = args.text_of("method")?.unwrap_or_default().into_owned();
@@ -140,7 +140,7 @@ impl<B: Backend> Service<B> {
         let params = args.raw("params").filter(|value| !value.is_null());
         let params = params.map(|value| value.text());
         if params.is_some_and(|text| text.len() > PARAMS_BYTES_MAX) {
-            let reason = "a delay's params have 1,024 bytes at most; put the rest under a key";
+            let reason = "a delay's params are limited to 1,024 bytes; store the rest under a key";
             return Err(Failure::new(Code::TooLarge, reason));
         }
         Ok(Delay {
@@ -155,16 +155,16 @@ impl<B: Backend> Service<B> {
         let Some(callee) = self.resolve(method) else {
             let shown: String = method.chars().take(64).collect();
             return Err(Failure::params(format!(
-                "a delay calls a method by its name, and '{shown}' is not defined or is paused; \
-                 `roundel script list` shows what there is"
+                "the delay's method '{shown}' is not defined or is paused; `roundel script list` \
+                 shows the definitions"
             )));
         };
         // Code that could restart itself would outlive the token of the client that submitted it.
         if callee.scope() > Scope::Write || callee.program_method() == Some(ProgramMethod::PostJob)
         {
             return Err(Failure::params(format!(
-                "a delay cannot call '{method}', which brings code or needs an administrator; \
-                 define a method with set_method, and name that"
+                "a delay cannot call '{method}', which takes code or requires an administrator; \
+                 define a method with set_method, and call that"
             )));
         }
         Ok(())

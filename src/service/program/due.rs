@@ -55,25 +55,29 @@ fn can_wait(cause: &Cause) -> bool {
 fn describe_misfire(misfire_reason: MisfireReason) -> (RunStatus, String) {
     let skipped = |reason: &str| (RunStatus::Skipped, reason.to_owned());
     match misfire_reason {
-        MisfireReason::Overlap => skipped("the run before it had not ended"),
+        MisfireReason::Overlap => skipped("the previous run had not finished"),
         MisfireReason::Full => skipped("the trigger's queue was full"),
         MisfireReason::Postponed => (
             RunStatus::Postponed,
-            "its method is paused, busy, or has used this minute's processor time, writes or \
+            "its method is paused, busy, or has used up this minute's processor time, writes or \
              requests"
                 .to_owned(),
         ),
-        MisfireReason::Circle => skipped("8 runs have led to this one: they set off each other"),
-        MisfireReason::Minority => skipped("it needs most of the boards, and too few are there"),
+        MisfireReason::Circle => {
+            skipped("8 runs in a chain led to this one: they trigger each other in a loop")
+        }
+        MisfireReason::Minority => {
+            skipped("it needs a majority of the boards, and too few are online")
+        }
         MisfireReason::Interrupted(id) => (
             RunStatus::Interrupted,
-            format!("board {} had begun it, and is gone", id.short()),
+            format!("board {} started it and then went offline", id.short()),
         ),
         MisfireReason::Split(id) => {
             let id = id.short();
             (
                 RunStatus::Split,
-                format!("it ran here while board {id} was cut off, and maybe there too"),
+                format!("it ran here while board {id} was unreachable, and may have run there too"),
             )
         }
     }
@@ -122,7 +126,7 @@ impl<B: Backend> Service<B> {
                 .and_then(|catalog| catalog.rules.get(firing.name.as_str()).cloned()),
         };
         let Some(rule) = rule else {
-            return skip("its definition is gone, or was replaced");
+            return skip("its definition was removed or replaced");
         };
         // No later firing makes up for a delay or an `each` trigger, so these wait out a pause.
         let outlasts_pause = rule.each || matches!(firing.cause, Cause::Delay { .. });
@@ -150,11 +154,11 @@ impl<B: Backend> Service<B> {
             }
             // No other board needs to try.
             Ok(None) => {
-                skip("another board has begun this one");
+                skip("another board has already started this run");
                 RunOutcome::Done
             }
             Err(failure) => skip(&format!(
-                "no board can be sure to be alone: {}",
+                "cannot ensure that only one board runs it: {}",
                 failure.reason()
             )),
         }

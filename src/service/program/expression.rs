@@ -57,10 +57,10 @@ impl<B: Backend> Service<B> {
         let unmet = |reason: String| Err(Failure::new(Code::Unmet, reason));
         match outcome {
             Ok(result) if result.get() == "true" => Ok(()),
-            Ok(_) => unmet("'cond' is false, and nothing was done".into()),
+            Ok(_) => unmet("'cond' is false, so nothing was done".into()),
             Err(failure) if failure.code == Code::ScriptEngine.number() => Err(failure),
             Err(failure) => unmet(format!(
-                "'cond' failed, and nothing was done: {}",
+                "'cond' failed, so nothing was done: {}",
                 failure.reason()
             )),
         }

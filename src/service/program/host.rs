@@ -107,8 +107,8 @@ impl<B: Backend> Service<B> {
             true => Ok(()),
             false => Err(Failure::new(
                 Code::Unavailable,
-                "timers and triggers write 60 times a minute at most, for the card's sake; write \
-                 less often",
+                "timers and triggers may write at most 60 times a minute, to limit SD card wear; \
+                 write less often",
             )),
         }
     }
@@ -117,7 +117,7 @@ impl<B: Backend> Service<B> {
         if running.calls.fetch_add(1, Ordering::Relaxed) >= limit::SCRIPT_CALLS_MAX {
             return Err(Failure::new(
                 Code::Unavailable,
-                "a run asks its board 1,000 times at most; do less in one run",
+                "a run may make at most 1,000 calls to its board; do less in one run",
             ));
         }
         if let Some(device) = self.call_device(call, running) {

@@ -145,7 +145,7 @@ impl<B: Backend> Service<B> {
             true => null_result(),
             false => Err(Failure::new(
                 Code::TooLarge,
-                "the registry has 1 MiB of memory and is full; remove something, or use put",
+                "the registry is full (1 MiB); remove something, or use put",
             )),
         }
     }
@@ -181,16 +181,17 @@ impl<B: Backend> Service<B> {
         let refuse = |reason| Err(Failure::new(Code::Unauthorized, reason));
         if self.keys().access == Access::Open {
             return refuse(
-                "an open cluster runs no scripts, since anybody could bring some; give it a key",
+                "an open cluster runs no scripts, since anybody could submit them; give it a \
+                 cluster key",
             );
         }
         match context.caller {
             Caller::Stranger { .. } => refuse(
-                "code is taken from those alone who prove who they are; use --key FILE or a \
-                 token, or ask on the board itself",
+                "only authenticated clients may submit code; use --key FILE or a token, or run \
+                 the command on the board itself",
             ),
             caller if self.granted_scope(caller) < Scope::Write => {
-                refuse("code is taken from callers with the scope 'write'; use another token")
+                refuse("submitting code requires the scope 'write'; use another token")
             }
             _ => Ok(()),
         }
@@ -219,14 +220,14 @@ impl<B: Backend> Service<B> {
             (Access::Keyed, Some(keyring)) => keyring.current.kid().0,
             (Access::Provisional, _) => {
                 return refuse(
-                    "confirm the ring first, with `roundel key confirm`: until then somebody who \
-                     slipped in could leave scripts behind",
+                    "confirm the ring first, with `roundel key confirm`: until then an intruder \
+                     on the LAN could install scripts",
                 );
             }
             _ => {
                 return refuse(
-                    "an open cluster has no scripts, since anybody could define some; give it a \
-                     key",
+                    "an open cluster has no scripts, since anybody could define them; give it a \
+                     cluster key",
                 );
             }
         };
@@ -297,7 +298,9 @@ impl<B: Backend> Service<B> {
             }
         }
         let Reply::Done = self.board.call(Call::Define(changes)).await? else {
-            return Err(CallError::Internal("the board answered no word".into()).into());
+            return Err(
+                CallError::Internal("the board returned an unexpected result".into()).into(),
+            );
         };
         for event in events {
             self.raise_event(event, None, 0).await;
@@ -389,8 +392,9 @@ impl<B: Backend> Service<B> {
             let Some(entries) = args.raw(list).filter(|value| !value.is_null()) else {
                 continue;
             };
-            let entries: Vec<&RawValue> = serde_json::from_str(entries.text())
-                .map_err(|_| Failure::params(format!("parameter '{list}' is a list of objects")))?;
+            let entries: Vec<&RawValue> = serde_json::from_str(entries.text()).map_err(|_| {
+                Failure::params(format!("parameter '{list}' must be a list of objects"))
+            })?;
             let setter = self.table().find(setter).expect("each list has a method");
             for (index, entry) in entries.into_iter().enumerate() {
                 let read = Args::of(setter, Json::from_raw(entry))
@@ -446,7 +450,7 @@ fn with_author(draft: Draft, author: Author) -> (Slot, Option<Definition>) {
 }
 
 fn registry_key_not_found() -> Failure {
-    let reason = "this board's registry has no such key; it forgets all when it starts";
+    let reason = "this board's registry has no such key; the registry is cleared on every restart";
     Failure::new(Code::NotFound, reason)
 }
 
@@ -455,7 +459,7 @@ fn check_new(draft: &[Draft], one: &Draft) -> Result<(), Failure> {
     if draft.len() >= limit::DEFINED_NAMES_MAX {
         let most = limit::DEFINITIONS_MAX;
         return Err(Failure::params(format!(
-            "a program has {most} definitions; leave some out"
+            "a program is limited to {most} definitions; leave some out"
         )));
     }
     match draft.iter().any(|it| it.slot == one.slot) {

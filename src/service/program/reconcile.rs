@@ -32,8 +32,9 @@ pub(super) fn reconcile(
         let existing = existing(draft, program);
         if !replace && existing.is_some_and(|it| it.kind != draft.kind) {
             return Err(Failure::params(format!(
-                "'{}' names a definition of another kind: methods, timers, triggers and aliases \
-                 share their names; choose another one, or remove that first",
+                "'{}' is already the name of another kind of definition: methods, timers, \
+                 triggers and aliases share one namespace; choose another name, or remove that \
+                 definition first",
                 draft.slot.name
             )));
         }
@@ -135,8 +136,8 @@ fn restore_secrets(device: &mut Device, existing: Option<Device>) -> Result<(), 
         let stored_value = existing.as_ref().and_then(|it| it.headers.get(name));
         *value = stored_value.cloned().ok_or_else(|| {
             Failure::params(format!(
-                "header '{name}' of device '{}' is \"{HIDDEN}\", and the ring keeps no value for \
-                 it at this address; write the value there",
+                "header '{name}' of device '{}' is the placeholder \"{HIDDEN}\", but no value is \
+                 stored for it at this address; give the real value",
                 device.name
             ))
         })?;

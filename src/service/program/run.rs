@@ -170,8 +170,8 @@ impl<B: Backend> Service<B> {
         Err(Failure::new(
             Code::Unavailable,
             format!(
-                "'{}' has used its 6 seconds of processor time a minute; try again in some \
-                 seconds, or have it do less",
+                "'{}' has used its 6 seconds of processor time a minute; try again in a few \
+                 seconds, or make it do less",
                 work.name
             ),
         ))
@@ -288,7 +288,7 @@ impl<B: Backend> Service<B> {
         let now = self.now();
         lock(&self.scripts().budgets).charge_cpu(now.time, &running.account, job_result.cpu);
         let result = job_result.result.and_then(|text| {
-            let reason = "the engine answered no JSON; please report this".to_owned();
+            let reason = "the script engine returned invalid JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))
         });
         let result = result.map_err(|fault| failure(&fault, Some((running.number, wrote))));

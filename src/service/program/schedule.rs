@@ -38,16 +38,17 @@ pub(super) fn timer(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
             let ms = ms.filter(|ms| (DURATION_MS.0..=DURATION_MS.1).contains(ms));
             let ms = ms.ok_or_else(|| {
                 Failure::params(
-                    "parameter 'duration' counts milliseconds, whole ones from 100 to a year; for \
-                     a second write 1000",
+                    "parameter 'duration' must be a whole number of milliseconds, from 100 to a \
+                     year; for a second write 1000",
                 )
             })?;
             rule.duration = Some(ms);
             Ok(When::After { ms, again })
         }
         (None, Some(at)) => {
-            let minute = minute(at)
-                .ok_or_else(|| Failure::params("parameter 'at' is a time of day like \"07:30\""))?;
+            let minute = minute(at).ok_or_else(|| {
+                Failure::params("parameter 'at' must be a time of day like \"07:30\"")
+            })?;
             let zone = rule.zone.clone().unwrap_or_else(|| "UTC0".into());
             check_zone(&zone)?;
             Ok(match weekdays.is_none() && is_plain_rule(&zone) {
@@ -65,8 +66,8 @@ pub(super) fn timer(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
             })
         }
         _ => Err(Failure::params(
-            "a timer has 'duration' in milliseconds, or 'at' (\"07:30\") with 'zone' \
-             (\"Europe/Berlin\") and 'weekdays'; give one of them",
+            "a timer needs either 'duration' in milliseconds, or 'at' (\"07:30\") with optional \
+             'zone' (\"Europe/Berlin\") and 'weekdays'; give one of them",
         )),
     }
 }
@@ -121,7 +122,7 @@ pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
     };
     let meant = names().find(is_city).or_else(|| nearest(text, names()));
     Err(Failure::params(format!(
-        "parameter 'zone' is an IANA name like \"Europe/Berlin\" or a POSIX rule like \
+        "parameter 'zone' must be an IANA name like \"Europe/Berlin\" or a POSIX rule like \
          \"CET-1CEST,M3.5.0,M10.5.0/3\"; {}",
         match meant {
             Some(name) => format!("did you mean \"{name}\"?"),
@@ -157,7 +158,8 @@ fn weekdays(args: &Args<'_>) -> Result<Option<Weekdays>, Failure> {
     let days = text.and_then(|text| parse_weekdays(&text));
     days.map(Some).ok_or_else(|| {
         Failure::params(
-            "parameter 'weekdays' names days in English, like \"mon-fri\" or [\"sat\", \"sun\"]",
+            "parameter 'weekdays' must name days in English, like \"mon-fri\" or [\"sat\", \
+             \"sun\"]",
         )
     })
 }

@@ -128,13 +128,14 @@ pub enum Overload {
     WaitBytes,
     /// The bytes of posts are at their limit.
     #[error(
-        "too many answers are still to be posted; wait for them, or ask without X-Async-Location \
-         and reply-to"
+        "too many responses are waiting to be posted; wait for them, or leave out \
+         X-Async-Location and reply-to"
     )]
     Posts,
     /// The bytes of responses are at their limit.
     #[error(
-        "too many large answers wait to be read; read them, ask for less, or try again in a moment"
+        "too many large responses are waiting to be read; read them, request less data, or try \
+         again in a moment"
     )]
     Answers,
 }

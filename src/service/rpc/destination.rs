@@ -101,7 +101,8 @@ impl<B: Backend> Service<B> {
         let is_forwarded = request.granted.is_some() || request.origin.is_some();
         if is_forwarded && !matches!(context.caller, Caller::Relayed(_)) {
             return Err(Failure::params(
-                "member 'granted' or 'origin' is of boards among themselves; leave it out",
+                "members 'granted' and 'origin' are reserved for requests between boards; leave \
+                 them out",
             ));
         }
         match &request.dest {
@@ -177,7 +178,7 @@ impl<B: Backend> Service<B> {
     async fn first_online_replica(&self, key: &Key) -> Result<Id, Failure> {
         let lookup = Call::FindSuccessor(Some(Target::Key(key.clone())));
         let Reply::Lookup { node, copies, .. } = self.board.call(lookup).await? else {
-            return Err(CallError::Internal("the board found no copies".into()).into());
+            return Err(CallError::Internal("the board found no replicas".into()).into());
         };
         let mut candidates = copies.iter().filter(|copy| copy.alive);
         match candidates.next() {
@@ -227,7 +228,7 @@ impl<B: Backend> Service<B> {
             return to_raw_value(&entries)
                 .map_err(|error| CallError::Internal(error.to_string()).into());
         }
-        let reason = format!("{succeeded} boards did it, and {quorum} were asked for");
+        let reason = format!("too few boards succeeded: {succeeded} of the {quorum} required");
         Err(Failure::with(
             Code::Unavailable,
             &TooFew { reason, entries },
@@ -240,7 +241,7 @@ impl<B: Backend> Service<B> {
         match request.dest {
             Dest::Random | Dest::All | Dest::Key(_) => Err(Failure::new(
                 Code::BadDestination,
-                "only the board a client asked can ask several; name one board as dest",
+                "a forwarded request cannot be sent on to several boards; name one board as dest",
             )),
             // A request that does not state its caller's scope may only read.
             _ => {
@@ -355,7 +356,8 @@ impl<B: Backend> Service<B> {
             if bytes > limit::ANSWERS_BYTES_MAX {
                 outcome = BoardOutcome::of(Err(Failure::new(
                     Code::TooLarge,
-                    "the answers of all boards are too large together; ask the boards one by one",
+                    "the combined responses of all boards are too large; query the boards one by \
+                     one",
                 )));
             }
             entries.push(BoardResult { dest: *id, outcome });
@@ -372,7 +374,8 @@ impl<B: Backend> Service<B> {
         if hops >= limit::FORWARD_HOPS_MAX {
             return Err(Failure::new(
                 Code::BadDestination,
-                "the request was passed on 8 times and did not arrive; ask the board directly",
+                "the request was forwarded 8 times without reaching its destination; send it to \
+                 that board directly",
             ));
         }
         // Older boards reject unknown JSON members.
@@ -399,7 +402,7 @@ impl<B: Backend> Service<B> {
         if text.len() > FORWARD_BYTES_MAX {
             return Err(Failure::new(
                 Code::TooLarge,
-                "the request is too large to be passed on; ask the board directly",
+                "the request is too large to forward; send it to that board directly",
             ));
         }
         let call = self.board.call(Call::Relay {
@@ -426,7 +429,7 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Outcome {
         let response = Response::parse(answer).map_err(|error| {
-            CallError::Internal(format!("another board's answer cannot be read: {error}"))
+            CallError::Internal(format!("another board's response cannot be read: {error}"))
         })?;
         if let (Some(_), Some(ts)) = (request.ts, response.ts) {
             self.clock().receive(ts);
@@ -436,7 +439,7 @@ impl<B: Backend> Service<B> {
         }
         match (response.outcome, &context.dry) {
             (Ok(result), Some(dry)) => dry.unwrap(result).unwrap_or_else(|| {
-                let reason = "a board of an older release knows no dry runs";
+                let reason = "a board with an older release does not support dry runs; update it";
                 Err(CallError::Internal(reason.into()).into())
             }),
             (Ok(result), None) => Ok(Json::to_raw(result)),
@@ -459,7 +462,9 @@ fn redirect(id: Id, endpoint: SocketAddr) -> Failure {
     Failure::with(
         Code::MovedPermanently,
         &Moved {
-            reason: format!("the request is for another board; ask {location}, or add forward"),
+            reason: format!(
+                "the request is for another board; send it to {location}, or add forward"
+            ),
             hash: id,
             addr: endpoint.ip().to_string(),
             port: endpoint.port(),

@@ -279,8 +279,8 @@ impl<B: Backend> Service<B> {
         let generation = self.generation();
         for request in requests {
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
-                let reason =
-                    "the batch's answer is full, this request was not run; send fewer at a time";
+                let reason = "this request was not run because the batch's response is full; \
+                              send fewer requests at a time";
                 self.skip_request(request, Failure::new(Code::TooLarge, reason))
             } else if let Err(failure) = self.check_generation(generation) {
                 self.skip_request(request, failure)
@@ -338,7 +338,7 @@ impl<B: Backend> Service<B> {
         };
         if request.vts.is_some() && self.shared.vector.is_none() {
             let reason =
-                "this board tells no vector time; leave vts out, or set clock = \"vector\"";
+                "vector clocks are off on this board; leave vts out, or set clock = \"vector\"";
             return self.finish(&request, Err(Failure::params(reason)));
         }
         self.merge_clocks(&request);
@@ -491,13 +491,14 @@ impl<B: Backend> Service<B> {
     fn unknown_method(&self, name: &str) -> Failure {
         let shown: String = name.chars().take(64).collect();
         if self.is_paused(name) {
-            let reason = format!("'{shown}' is paused; `roundel script resume {shown}` ends that");
+            let reason =
+                format!("'{shown}' is paused; resume it with `roundel script resume {shown}`");
             return Failure::new(Code::MethodNotFound, reason);
         }
         let hint = match self.nearest(name) {
             // Round's methods that are deliberately not implemented.
             _ if name == "exec" => {
-                "a board runs no shell commands; post_job runs JavaScript".to_owned()
+                "boards do not run shell commands; post_job runs JavaScript".to_owned()
             }
             _ if name == "add_node" => {
                 "start a board with `roundel run`; it joins by itself".to_owned()

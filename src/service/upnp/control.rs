@@ -99,7 +99,7 @@ impl<B: Backend> Service<B> {
             Err(SoapError::Action) => {
                 return Ok(self.soap_fault(&UpnpError {
                     code: code::INVALID_ACTION,
-                    reason: format!("{}; send both alike", SoapError::Action),
+                    reason: format!("{}; make them match", SoapError::Action),
                 }));
             }
             Err(SoapError::MustUnderstand) => {
@@ -151,7 +151,7 @@ impl<B: Backend> Service<B> {
         };
         let arguments = out_arguments(service, action, outcome)?;
         call.answer(&arguments).or_else(|unwritable| {
-            let reason = format!("{unwritable}; ask over JSON-RPC");
+            let reason = format!("{unwritable}; use JSON-RPC");
             refused(code::UNWRITABLE, reason)
         })
     }
@@ -164,7 +164,8 @@ impl<B: Backend> Service<B> {
         match changes && !self.env().entrance.soap_writes {
             true => refused(
                 code::NOT_AUTHORIZED,
-                "SOAP changes nothing on this board; set soap_writes = true, or use JSON-RPC",
+                "writes over SOAP are disabled on this board; set soap_writes = true, or use \
+                 JSON-RPC",
             ),
             false => Ok(()),
         }
@@ -203,7 +204,7 @@ fn to_rpc_request(
             return refused(
                 code::INVALID_ARGS,
                 format!(
-                    "argument {} must be there once; {} takes {}",
+                    "argument {} must occur exactly once; {} takes {}",
                     argument.name,
                     action.name,
                     names.join(", ")
@@ -244,7 +245,7 @@ fn json_of(name: &str, variable: &Variable, text: &str) -> Result<Option<String>
         let all = variable.allowed.join(", ");
         return refused(
             code::VALUE_OUT_OF_RANGE,
-            format!("argument {name} is one of {all}; choose one"),
+            format!("argument {name} must be one of {all}"),
         );
     }
     let trimmed = text.trim();
@@ -256,7 +257,7 @@ fn json_of(name: &str, variable: &Variable, text: &str) -> Result<Option<String>
             Err(_) => {
                 return refused(
                     code::VALUE_INVALID,
-                    format!("argument {name} is JSON; put a text into quotes"),
+                    format!("argument {name} must be JSON; put a string in quotes"),
                 );
             }
         },
@@ -268,7 +269,7 @@ fn json_of(name: &str, variable: &Variable, text: &str) -> Result<Option<String>
             if !(least..=most).contains(&number) {
                 return refused(
                     code::VALUE_OUT_OF_RANGE,
-                    format!("argument {name} is {least} to {most}; choose one of these"),
+                    format!("argument {name} must be from {least} to {most}"),
                 );
             }
             (number != 0).then(|| number.to_string())
@@ -357,9 +358,9 @@ pub fn error_table() -> String {
         ),
         (
             vec![code::INVALID_ARGS],
-            "an argument is missing, unknown, there twice or not of its type",
+            "an argument is missing, unknown, duplicated or of the wrong type",
         ),
-        (vec![code::ACTION_FAILED], "a mistake of ours"),
+        (vec![code::ACTION_FAILED], "internal error"),
         (vec![code::VALUE_INVALID], "a value cannot be used"),
         (
             vec![code::VALUE_OUT_OF_RANGE],
@@ -377,10 +378,13 @@ pub fn error_table() -> String {
             vec![code::NOT_FOUND],
             "no value under that key, no such board",
         ),
-        (vec![code::ELSEWHERE], "another board has to be asked"),
+        (
+            vec![code::ELSEWHERE],
+            "the request must be sent to another board",
+        ),
         (
             vec![code::UNWRITABLE],
-            "the result has a character that XML cannot carry: ask over JSON-RPC",
+            "the result has a character that XML cannot carry: use JSON-RPC",
         ),
     ] {
         let codes: Vec<_> = codes.iter().map(u16::to_string).collect();

@@ -88,7 +88,7 @@ fn banner(access: Access) -> &'static str {
              it.</p></div>"
         }
         Access::Open => {
-            "<div data-tone=\"bad\"><p>This ring is open: whoever reaches it may change \
+            "<div data-tone=\"bad\"><p>This ring is open: anyone who can reach it can change \
              everything in it.</p></div>"
         }
     }
@@ -111,7 +111,7 @@ fn ring(overview: &Overview) -> String {
     let offline = overview.members.iter().filter(|it| !it.alive).count();
     let boards = match overview.members.len() {
         0 => return "none yet".to_owned(),
-        1 => return "1 board; no neighbour found, `roundel doctor` says why".to_owned(),
+        1 => return "1 board; no other board found, run `roundel doctor` to see why".to_owned(),
         n => format!("{n} boards"),
     };
     let near = match overview.cluster.as_ref().map(|cluster| cluster.mode) {
@@ -120,7 +120,7 @@ fn ring(overview: &Overview) -> String {
     };
     match offline {
         0 => format!("{boards}{near}, all present"),
-        n => format!("{boards}{near}, {n} absent"),
+        n => format!("{boards}{near}, {n} offline"),
     }
 }
 
@@ -134,9 +134,9 @@ fn voters(strong: &VotersView, members: &[MemberView]) -> String {
     let names: Vec<String> = strong.voters.iter().map(name).collect();
     let few = match strong.can_decide {
         true => "",
-        false => ": too few of them are there",
+        false => " (no quorum: too few are online)",
     };
-    format!("decided by {}{few}", names.join(", "))
+    format!("voters: {}{few}", names.join(", "))
 }
 
 fn unplug(overview: &Overview) -> String {
@@ -149,7 +149,7 @@ fn unplug(overview: &Overview) -> String {
 
 fn write_current_problems(page: &mut String, problems: &[HealthProblem]) {
     if problems.is_empty() {
-        page.push_str("nothing");
+        page.push_str("none");
     }
     for problem in problems {
         write!(
@@ -175,7 +175,7 @@ fn write_row(page: &mut String, overview: &Overview, member: &MemberView) {
         .endpoint
         .map_or_else(|| "unknown".to_owned(), |it| it.to_string());
     let state = match (member.alive, member.suspect) {
-        (false, _) => "absent",
+        (false, _) => "offline",
         (true, true) => "suspected",
         (true, false) => match standing(member.standing) {
             "member" => member.state().as_str(),
@@ -236,11 +236,11 @@ mod tests {
             voters: vec![board(1), board(2)],
             ..VotersView::default()
         };
-        let few = format!("decided by {first}, {second}: too few of them are there");
+        let few = format!("voters: {first}, {second} (no quorum: too few are online)");
         assert_eq!(voters(&strong, &[]), few);
         strong.can_decide = true;
         strong.voters.pop();
-        assert_eq!(voters(&strong, &[]), format!("decided by {first}"));
+        assert_eq!(voters(&strong, &[]), format!("voters: {first}"));
     }
 
     #[test]
@@ -253,12 +253,12 @@ mod tests {
         write_current_problems(&mut page, &problems);
         assert!(page.starts_with("<p>&lt;b&gt; runs without"), "{page}");
         assert!(
-            page.contains("</p><p>This board is in no ring yet"),
+            page.contains("</p><p>This board is not in a ring yet"),
             "{page}"
         );
         page.clear();
         write_current_problems(&mut page, &[]);
-        assert_eq!(page, "nothing");
+        assert_eq!(page, "none");
         page.clear();
         let problem = Problem::of_file("<a>", Some(2), "b", "c");
         write_startup_problems(&mut page, &[problem]);

@@ -148,7 +148,7 @@ impl<B: Backend> Service<B> {
             Some("events") => self.handle_feed(request),
             Some(name) => match ASSETS.iter().find(|asset| asset.name == name) {
                 Some(asset) => asset.answer(fields),
-                None => self.refuse_with(404, "the page has no such part; open /presentation"),
+                None => self.refuse_with(404, "no such page; open /presentation"),
             },
         }
     }
@@ -161,7 +161,7 @@ impl<B: Backend> Service<B> {
 
     fn handle_feed(&self, request: &Request) -> Answer {
         if request.transport == Transport::Udp {
-            return self.refuse_with(400, "the feed is a stream; ask for it over TCP");
+            return self.refuse_with(400, "the event feed is a stream and requires TCP");
         }
         let mut answer = with_security_headers(Answer::new(200, "text/event-stream", ""))
             .with("Cache-Control", "no-store")

@@ -21,24 +21,25 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The method is not a token.
-    #[error("'method' is one word, like GET or POST")]
+    #[error("'method' must be one word, like GET or POST")]
     Method,
     /// The path has a dot segment, and could escape from the device's configured path.
-    #[error("a path has no '..' or '.'")]
+    #[error("a path must not contain '..' or '.'")]
     Climbs,
     /// A whole URL in place of a path.
     #[error(
-        "'path' is a path below the device's url, not a URL; list another host with set_device"
+        "'path' must be relative to the device's url, not a URL; register another host with \
+         set_device"
     )]
     WholeUrl,
     /// The target lacks the leading slash, or has a byte that is not visible ASCII.
     #[error("its path has a space or a control character")]
     Target,
     /// A header name is not a token.
-    #[error("the name of a header is one word, like Content-Type")]
+    #[error("a header name must be one word, like Content-Type")]
     HeaderName,
     /// The value of the header of this name has a control character.
-    #[error("header '{0}' has a line end or another control character")]
+    #[error("header '{0}' has a line break or another control character")]
     HeaderValue(String),
     /// The named part, head or body, is too large.
     #[error("its {0} has more than 64 KiB")]

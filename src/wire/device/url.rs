@@ -24,10 +24,10 @@ pub enum UrlError {
     #[error("it must begin with http:// or https://")]
     Scheme,
     /// The host is not a valid name or address.
-    #[error("its host is no name, IPv4 address or IPv6 address in brackets")]
+    #[error("its host is not a name, an IPv4 address or an IPv6 address in brackets")]
     Host,
     /// The port is not a number from 1 to 65535.
-    #[error("its port is no number from 1 to 65535")]
+    #[error("its port is not a number from 1 to 65535")]
     Port,
     /// White space or a control character.
     #[error("it has a space or a control character; write a space as %20")]

@@ -33,7 +33,7 @@ pub enum QueryError {
     #[error("a GET request needs ?jsonrpc&method=NAME; POST a JSON-RPC request otherwise")]
     Incomplete,
     /// A percent sign without two hex digits, or text that is not UTF-8.
-    #[error("'{name}' is not URL-encoded UTF-8; encode it anew")]
+    #[error("'{name}' is not URL-encoded UTF-8; check its encoding")]
     Encoding {
         /// The parameter whose value is invalid.
         name: String,
@@ -48,10 +48,10 @@ pub enum QueryError {
         name: &'static str,
     },
     /// `params` is neither base64 of JSON nor, with `encode=none`, JSON.
-    #[error("params is not base64 of JSON; for plain URL-encoded JSON add encode=none")]
+    #[error("params is not base64-encoded JSON; for plain URL-encoded JSON add encode=none")]
     Params,
     /// `encode` is neither `none` nor `base64`.
-    #[error("encode is 'none' or 'base64'")]
+    #[error("encode must be 'none' or 'base64'")]
     Encode,
 }
 

@@ -43,7 +43,7 @@ pub enum ResponseError {
     #[error(transparent)]
     Document(#[from] Fault),
     /// The JSON is not a JSON-RPC 2.0 response.
-    #[error("the answer is not a JSON-RPC 2.0 response; is this the address of a roundel board?")]
+    #[error("the reply is not a JSON-RPC 2.0 response; is this the address of a roundel board?")]
     Shape,
 }
 

@@ -37,13 +37,13 @@ pub enum Fault {
         name: String,
     },
     /// Too many requests in one batch.
-    #[error("a batch has at most {max} requests; send several batches", max = limit::BATCH_MAX)]
+    #[error("a batch is limited to {max} requests; send several batches", max = limit::BATCH_MAX)]
     Batch,
     /// Not BSON.
-    #[error("the bytes are not a BSON document, or not all of them; encode it anew")]
+    #[error("the body is not exactly one valid BSON document; check its encoding")]
     Bson,
     /// A BSON element has no JSON equivalent.
-    #[error("member '{name}' is a BSON {kind}, which has no JSON to stand for; {next}")]
+    #[error("member '{name}' is a BSON {kind}, which has no JSON equivalent; {next}")]
     Kind {
         /// The member's name, truncated to 64 characters.
         name: String,
@@ -59,7 +59,7 @@ pub enum Fault {
         what: &'static str,
     },
     /// The message is too large.
-    #[error("the message has {got} bytes and at most {max} are taken; send less at a time",
+    #[error("the message has {got} bytes, but the limit is {max}; send less at a time",
         max = limit::MESSAGE_BYTES_MAX)]
     Size {
         /// The message's size in bytes.

@@ -217,7 +217,7 @@ pub enum MessageError {
 pub enum EncodeError {
     /// The payload does not fit a frame.
     #[error(
-        "a message between boards would have {got} bytes, and at most {max} fit",
+        "a message between boards would have {got} bytes, but the limit is {max}",
         max = limit::MESSAGE_BYTES_MAX
     )]
     TooLarge {

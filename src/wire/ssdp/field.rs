@@ -50,7 +50,7 @@ impl fmt::Display for Target {
 
 /// The text is not a valid value for the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a value of this field")]
+#[error("invalid value for this field")]
 pub struct FieldError;
 
 impl FromStr for Target {
@@ -146,7 +146,10 @@ impl Location {
     /// # Panics
     /// When `path` does not start with `/` or has a character that a URL cannot carry.
     pub fn new(address: SocketAddr, path: &str) -> Self {
-        assert!(is_path(path), "a path is /… in graphic ASCII; got {path:?}");
+        assert!(
+            is_path(path),
+            "a path must start with / and contain only printable ASCII; got {path:?}"
+        );
         Location {
             address: SocketAddr::new(address.ip(), address.port()),
             path: path.to_owned(),

@@ -36,16 +36,16 @@ pub enum Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// The datagram exceeds the size limit for an HTTP head.
-    #[error("a head of {got} bytes is too long")]
+    #[error("a header section of {got} bytes is too long")]
     TooLong {
         /// The datagram's size in bytes.
         got: usize,
     },
     /// Not HTTP at all, or more than 64 fields.
-    #[error("not an HTTP head")]
+    #[error("not an HTTP header section")]
     NotHttp,
     /// The terminating empty line is missing.
-    #[error("the head has no end")]
+    #[error("the header section is incomplete")]
     Incomplete,
     /// Valid HTTP, but the start line is not one of SSDP's.
     #[error("neither M-SEARCH *, NOTIFY * nor 200")]

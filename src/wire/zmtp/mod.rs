@@ -37,19 +37,19 @@ const COMMAND: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZmtpError {
     /// The greeting is not ZeroMQ's, or is of a version before 2.0.
-    #[error("the greeting is none of ZMTP 2.0 or later")]
+    #[error("the greeting is not ZMTP 2.0 or later")]
     Greeting,
     /// The peer requests PLAIN, CURVE or another mechanism.
-    #[error("the mechanism is not NULL; this board knows its clients by signed calls")]
+    #[error("only the NULL mechanism is supported; clients authenticate by signing their calls")]
     Mechanism,
     /// A frame has a reserved flag set.
-    #[error("frame flags {flags:#04x} have no meaning")]
+    #[error("frame flags {flags:#04x} are invalid")]
     Flags {
         /// As received.
         flags: u8,
     },
     /// A frame or message exceeds the size limit.
-    #[error("a message of {got} bytes, and at most {max} are taken")]
+    #[error("a message of {got} bytes exceeds the limit of {max}")]
     Size {
         /// The size in bytes, as far as it is known.
         got: u64,
@@ -63,7 +63,7 @@ pub enum ZmtpError {
         max: usize,
     },
     /// A command is malformed or unexpected.
-    #[error("a command is malformed or out of place")]
+    #[error("a command is malformed or unexpected")]
     Command,
 }
 

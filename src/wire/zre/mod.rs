@@ -90,7 +90,7 @@ impl Beacon {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZreError {
     /// The signature, version or message id is unknown.
-    #[error("no message of ZRE 2")]
+    #[error("not a ZRE 2 message")]
     Unknown,
     /// A field is malformed, or a list is too long.
     #[error("the fields of a ZRE message are malformed")]

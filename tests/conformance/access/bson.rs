@@ -130,7 +130,11 @@ async fn bson_is_refused_wherever_json_is() {
     let raw = |body: &[u8]| from_local(request("POST", "/rpc", &fields, body));
     let duplicate = b"\x13\0\0\0\x10a\0\x01\0\0\0\x10a\0\x01\0\0\0\0";
     for (request, expected, part) in [
-        (raw(b"{}"), (400, -32700), "not a BSON document"),
+        (
+            raw(b"{}"),
+            (400, -32700),
+            "not exactly one valid BSON document",
+        ),
         (raw(duplicate), (400, -32600), "'a' occurs twice"),
         (bson_request(&doc! {}), (400, -32600), "jsonrpc"),
         (bson_request(&deep), (400, -32600), "nests more than 64"),
@@ -178,10 +182,7 @@ async fn unrepresentable_response_is_an_error_with_the_request_id() {
     let (status, _, reason) = bson_refusal(&answer);
     assert_eq!(status, 406);
     assert!(reason.contains("more than 64 bits"), "{reason}");
-    assert!(
-        reason.contains("ask with Accept: application/json"),
-        "{reason}"
-    );
+    assert!(reason.contains("use Accept: application/json"), "{reason}");
     let body = body.replace("\"id\":7", "\"id\":18446744073709551615");
     let answer = harness
         .handle(&request("POST", "/rpc", &fields, body))

@@ -193,9 +193,12 @@ fn invalid_credentials_are_rejected() {
             .unwrap();
         let secure = "https://127.0.0.1:9/";
         for (mut members, hint) in [
-            (json!({"user": "…", "password": "…"}), "keeps no value"),
+            (json!({"user": "…", "password": "…"}), "no value is stored"),
             (json!({"password": "sesame"}), "give both"),
-            (json!({"user": "a", "password": "sesame\n"}), "no line ends"),
+            (
+                json!({"user": "a", "password": "sesame\n"}),
+                "must not contain line breaks",
+            ),
             (
                 json!({"user": "a", "password": "", "headers": {"authorization": ""}}),
                 "not both",

@@ -76,7 +76,7 @@ fn invalid_request_is_rejected_also_in_dry_run() {
             ("request('lamp', {query: {level: NaN}})", "'level' is null"),
             (
                 "request('lamp', {method: 'PUT', headers: {A: '\\n'}})",
-                "line end",
+                "line break",
             ),
             ("request('lamp', {headers: {Host: 'a'}})", "cannot replace"),
             ("request('lamp', {headers: {token: 'a'}})", "cannot replace"),

@@ -117,8 +117,8 @@ pub(super) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(fits) {
         return Err(Failure::params(format!(
-            "parameter 'name' has 1 to {NAME_CHARS_MAX} letters from a to z, digits, '-' and '_'; \
-             choose another one"
+            "parameter 'name' must be 1 to {NAME_CHARS_MAX} characters from a to z, digits, '-' \
+             and '_'; choose another one"
         )));
     }
     Ok(name.as_ref().into())
@@ -129,7 +129,7 @@ pub(super) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
     let read = value.map(|value| value.as_bool().ok_or(()));
     read.transpose()
         .map(Option::unwrap_or_default)
-        .map_err(|()| Failure::params(format!("parameter '{name}' is true or false")))
+        .map_err(|()| Failure::params(format!("parameter '{name}' must be true or false")))
 }
 
 fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
@@ -139,8 +139,8 @@ fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
     let scope = Scope::from_word(&scope_name).filter(|scope| *scope < Scope::Admin);
     scope.map(Some).ok_or_else(|| {
         Failure::params(format!(
-            "parameter '{name}' is \"read\" or \"write\": no script may do what an administrator \
-             may"
+            "parameter '{name}' must be \"read\" or \"write\": scripts cannot have the scope \
+             admin"
         ))
     })
 }
@@ -153,7 +153,7 @@ pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     let either = |a: &str, b: &str| Ok::<_, Failure>(args.text_of(a)?.or(args.text_of(b)?));
     let language = either("lang", "language")?;
     if language.is_some_and(|it| !matches!(&*it.to_lowercase(), "js" | "javascript")) {
-        let reason = "scripts are in JavaScript; leave 'lang' out, or say \"js\"";
+        let reason = "scripts must be JavaScript; leave 'lang' out, or set it to \"js\"";
         return Err(Failure::new(Code::ScriptLanguage, reason));
     }
     let text = args.text_of("code")?.unwrap_or_default().into_owned();
@@ -163,11 +163,11 @@ pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
             let bytes = base64::engine::general_purpose::STANDARD.decode(text.trim().as_bytes());
             let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
             text.ok_or_else(|| {
-                Failure::params("parameter 'code' is not base64 of UTF-8; encode it anew")
+                Failure::params("parameter 'code' is not base64-encoded UTF-8; check its encoding")
             })?
         }
         Some(_) => {
-            let reason = "parameter 'enc' is \"none\" or \"base64\"";
+            let reason = "parameter 'enc' must be \"none\" or \"base64\"";
             return Err(Failure::params(reason));
         }
     };
@@ -175,7 +175,7 @@ pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
         return Err(Failure::new(
             Code::TooLarge,
             format!(
-                "the code has {} bytes and at most {} fit; make several methods of it",
+                "the code has {} bytes, but the limit is {}; split it into several methods",
                 text.len(),
                 limit::CODE_BYTES_MAX
             ),
@@ -202,7 +202,7 @@ pub(super) fn is_replaceable(name: &str) -> bool {
 fn check_name_available(name: &str, table: &Table) -> Result<(), Failure> {
     match table.find(name) {
         Some(method) if !is_replaceable(method.name) => Err(Failure::params(format!(
-            "'{name}' is a method of the board, on which its page and command line rely; choose \
+            "'{name}' is a built-in method that the web page and command line rely on; choose \
              another name"
         ))),
         _ => Ok(()),
@@ -257,12 +257,12 @@ fn rule(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
     };
     let on = rule.on().ok_or_else(|| {
         Failure::params(
-            "parameter 'dest' is \"?\" (one board), \"*\" (each) or a board's id; list ids with \
-             `roundel nodes --json`",
+            "parameter 'dest' must be \"?\" (one board), \"*\" (each) or a board's id; list ids \
+             with `roundel nodes --json`",
         )
     })?;
     let split = rule.split().ok_or_else(|| {
-        Failure::params("parameter 'split' is \"both\", \"majority\" or \"lock\"")
+        Failure::params("parameter 'split' must be \"both\", \"majority\" or \"lock\"")
     })?;
     let schedule = Schedule {
         when,
@@ -295,8 +295,8 @@ fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
     let can_expire = |prefix: &str| prefix.starts_with(strong) || strong.starts_with(prefix);
     match (&rule.prefix, &rule.event) {
         (Some(prefix), None) if rule.expired && !can_expire(prefix) => Err(Failure::params(
-            "only keys below strong/ have a ttl and can expire; give such a 'prefix', or leave \
-             'expired' out",
+            "only keys below strong/ have a ttl and can expire; use a 'prefix' that begins with \
+             strong/, or leave 'expired' out",
         )),
         (Some(prefix), None) if rule.each || rule.expired => Ok(When::Changed {
             prefix: prefix.clone(),
@@ -313,11 +313,11 @@ fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
         }),
         (None, Some(event)) if EVENTS.contains(&event.as_str()) => Ok(When::Event(event.clone())),
         (None, Some(_)) => Err(Failure::params(format!(
-            "parameter 'event' is one of {}",
+            "parameter 'event' must be one of {}",
             EVENTS.join(", ")
         ))),
         _ => Err(Failure::params(
-            "a trigger has 'prefix' (of keys; \"\" for all) or 'event'; give one of them",
+            "a trigger needs either 'prefix' (of keys; \"\" for all) or 'event'; give one of them",
         )),
     }
 }
@@ -348,8 +348,8 @@ impl RouteTarget {
         match dest.filter(|_| is_ours && !method.is_empty()) {
             Some(dest) => Ok(RouteTarget { dest, method }),
             None => Err(Failure::params(
-                "parameter 'dest' of a route is [cluster.][node.]method; node is local, all, ? or \
-                 an id, and cluster is this one",
+                "parameter 'dest' of a route must be [cluster.][node.]method, where node is \
+                 local, all, ? or an id, and cluster is this board's cluster name",
             )),
         }
     }
@@ -376,7 +376,7 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
     let (src, dest) = (src.unwrap_or_default(), dest.unwrap_or_default());
     if src.is_empty() || src.len() + dest.len() > limit::KEY_BYTES_MAX {
         return Err(Failure::params(
-            "parameter 'src' names a method, a timer, a trigger or an event",
+            "parameter 'src' must name a method, a timer, a trigger or an event",
         ));
     }
     let kind = owned(args, "type")?;
@@ -384,7 +384,9 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
         .as_deref()
         .is_some_and(|kind| !matches!(kind, "pipe" | "event"))
     {
-        return Err(Failure::params("parameter 'type' is \"pipe\" or \"event\""));
+        return Err(Failure::params(
+            "parameter 'type' must be \"pipe\" or \"event\"",
+        ));
     }
     let given = owned(args, "name")?.filter(|name| !name.is_empty());
     let name = match given {
@@ -396,8 +398,8 @@ fn route(args: &Args<'_>) -> Result<Draft, Failure> {
     let params = raw(args, "params").map(|params| {
         serde_json::from_str::<BTreeMap<String, String>>(params.get()).map_err(|_| {
             Failure::params(
-                "parameter 'params' of a route is an object of texts, each an expression in \
-                 JavaScript over 'result' and 'params'",
+                "parameter 'params' of a route must be an object of strings, each a JavaScript \
+                 expression using 'result' and 'params'",
             )
         })
     });
@@ -421,9 +423,9 @@ fn alias(args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
     let name = name(args)?;
     check_name_available(&name, table)?;
     let method = owned(args, "method")?.filter(|method| !method.is_empty());
-    let method = method.ok_or_else(|| Failure::params("parameter 'method' names a method"))?;
+    let method = method.ok_or_else(|| Failure::params("parameter 'method' must name a method"))?;
     if method == *name {
-        let reason = "an alias of itself answers nothing; name another method";
+        let reason = "an alias cannot refer to itself; name another method";
         return Err(Failure::params(reason));
     }
     let alias = Alias {
@@ -452,20 +454,19 @@ fn device(args: &Args<'_>) -> Result<Draft, Failure> {
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");
     if url.as_ref().is_some_and(|url| !is_web(url)) {
         return Err(Failure::params(
-            "parameter 'url' begins with http:// or https://, like \"http://192.168.1.20/\"; \
-             correct it",
+            "parameter 'url' must begin with http:// or https://, like \"http://192.168.1.20/\"",
         ));
     }
     if url.is_some() == usn.is_some() {
         return Err(Failure::params(
-            "a device has 'url' (\"http://192.168.1.20/\") or 'usn' (of a UPnP device, as \
-             `roundel search` and others show it); give one of them",
+            "a device needs either 'url' (\"http://192.168.1.20/\") or 'usn' (of a UPnP device, \
+             as shown by `roundel search`); give one of them",
         ));
     }
     let host = url.as_ref().and_then(|url| url.split(['/', '?']).nth(2));
     if host.is_some_and(|host| host.contains('@')) {
         return Err(Failure::params(
-            "a password in 'url' is not sent, and would be shown; give it as 'user' and \
+            "a password in 'url' would be visible and is not sent; give it as 'user' and \
              'password'",
         ));
     }
@@ -482,7 +483,9 @@ fn device(args: &Args<'_>) -> Result<Draft, Failure> {
                     .all(|(name, value)| is_name(name) && (is_plain(value) || value == HIDDEN))
             })
             .ok_or_else(|| {
-                Failure::params("parameter 'headers' is an object of texts without line ends")
+                Failure::params(
+                    "parameter 'headers' must be an object of strings without line breaks",
+                )
             })
     });
     let device = Device {

@@ -78,7 +78,7 @@ pub(in crate::program) fn is_device_call(script_call: &HostCall) -> bool {
 impl DeviceCall {
     /// Parses a script's call, for which [`is_device_call`] must hold.
     pub(super) fn read(script_call: &HostCall) -> Result<DeviceCall, Failure> {
-        let wrong = |why| Failure::params(format!("the request to a device is wrong: {why}"));
+        let wrong = |why| Failure::params(format!("the request to a device is invalid: {why}"));
         let text = script_call.params.as_deref().unwrap_or("{}");
         let source = Source(text.to_owned());
         let request = |source, it| DeviceCall::Request(Exchange { source, ..it });
@@ -138,7 +138,7 @@ impl Exchange {
     /// # Errors
     /// The reason why the request cannot be sent as the script wrote it.
     pub fn request(&self, device: &Device) -> Result<Request, String> {
-        let unwritable = |error| format!("the request cannot be written: {error}");
+        let unwritable = |error| format!("the request cannot be encoded: {error}");
         // A UPnP device announces only its description, so paths begin at its root.
         let listed = match device.usn {
             Some(_) => "/".to_owned(),

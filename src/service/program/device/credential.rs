@@ -55,9 +55,13 @@ pub(in crate::program) fn check(device: &mut Device) -> Result<(), Failure> {
             return refuse("give both 'user' and 'password'; the user of a Shelly is \"admin\"");
         }
         (Some(user), Some(password)) if is_wrong(user) || is_wrong(password) => {
-            return refuse("'user' and 'password' have at most 1,024 bytes, and no line ends");
+            return refuse(
+                "'user' and 'password' are limited to 1,024 bytes and must not contain line breaks",
+            );
         }
-        (Some(user), _) if user.contains(':') => return refuse("parameter 'user' has no ':'"),
+        (Some(user), _) if user.contains(':') => {
+            return refuse("parameter 'user' must not contain ':'");
+        }
         _ if has_header => {
             return refuse("give 'user' and 'password', or the header Authorization, not both");
         }
@@ -78,7 +82,7 @@ pub(in crate::program) fn check(device: &mut Device) -> Result<(), Failure> {
         None if given == HIDDEN => {}
         None => {
             return refuse(
-                "parameter 'certificate' is a SHA-256 fingerprint of 64 hex digits, or the \
+                "parameter 'certificate' must be a SHA-256 fingerprint of 64 hex digits, or the \
                  certificate in PEM; the error of a request without it shows the fingerprint",
             );
         }
@@ -102,8 +106,8 @@ pub(in crate::program) fn restore(
         let mut existing = stored.iter_mut().flat_map(Device::credentials_mut);
         let (_, existing) = existing.find(|(it, _)| *it == member).ok_or_else(|| {
             Failure::params(format!(
-                "'{member}' of device '{name}' is \"{HIDDEN}\", and the ring keeps no value for \
-                 it at this address; write the value there"
+                "'{member}' of device '{name}' is the placeholder \"{HIDDEN}\", but no value is \
+                 stored for it at this address; give the real value"
             ))
         })?;
         value.clone_from(existing);

@@ -89,8 +89,8 @@ pub(in crate::program) fn restore_url(
     };
     whole.map(str::to_owned).or_else(in_part).ok_or_else(|| {
         Failure::params(format!(
-            "the URL of device '{name}' has \"{HIDDEN}\", and the ring keeps no value for that \
-             part at this address; write the whole URL"
+            "the URL of device '{name}' contains the placeholder \"{HIDDEN}\", but no value is \
+             stored for that part at this address; give the whole URL"
         ))
     })
 }

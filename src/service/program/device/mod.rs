@@ -52,7 +52,7 @@ pub struct Silent;
 
 impl DeviceClient for Silent {
     fn speak(&self, _: Arc<Device>, _: DeviceCall) -> BoxFuture<'static, Outcome> {
-        let reason = "this board speaks to no devices";
+        let reason = "this board cannot send requests to devices";
         Box::pin(async move { Err(Failure::params(reason)) })
     }
 }
@@ -72,7 +72,7 @@ impl Device {
     /// A description of the mistake. Older releases stored any text.
     pub fn listed_url(&self) -> Result<Url, String> {
         let url = Url::parse(self.url.as_deref().unwrap_or_default());
-        url.map_err(|error| format!("its 'url' is wrong: {error}"))
+        url.map_err(|error| format!("its 'url' is invalid: {error}"))
     }
 
     /// Refuses a URL or a USN that cannot work. The `stored` one passes, so that a device that an
@@ -93,7 +93,7 @@ impl Device {
         };
         fault.map_or(Ok(()), |(member, why)| {
             let name = &self.name;
-            let reason = format!("the '{member}' of device '{name}' is wrong: {why}");
+            let reason = format!("the '{member}' of device '{name}' is invalid: {why}");
             Err(Failure::params(reason))
         })
     }
@@ -116,12 +116,12 @@ impl<B: Backend> Service<B> {
             let Some(device) = catalog.devices.get(name).cloned() else {
                 let known: Vec<&str> = catalog.devices.keys().map(AsRef::as_ref).collect();
                 let known = match known.is_empty() {
-                    true => "none is".to_owned(),
-                    false => format!("there are {}", known.join(", ")),
+                    true => "there are no devices".to_owned(),
+                    false => format!("known devices: {}", known.join(", ")),
                 };
                 return Err(Failure::params(format!(
-                    "no device '{name}' is listed, {known}; an administrator lists one with \
-                     set_device"
+                    "no device '{name}' is registered ({known}); an administrator can register \
+                     one with set_device"
                 )));
             };
             let secrets = secret::Secrets::of(&device);
@@ -133,7 +133,7 @@ impl<B: Backend> Service<B> {
             }
             if running.rights == Scope::Read && !call.is_read_only() {
                 return Err(Failure::params(
-                    "this run may only read, and so not change a device; its method can have \
+                    "this run is read-only and cannot change a device; define its method with \
                      grant = \"write\"",
                 ));
             }
@@ -157,7 +157,7 @@ impl<B: Backend> Service<B> {
             let account = format!("{} devices", running.account);
             if !lock(&self.scripts().budgets).try_charge_write(self.now().time, &account) {
                 return Err(Failure::params(
-                    "a definition speaks to devices 60 times a minute at most; ask less often",
+                    "a definition may send at most 60 requests a minute to devices; send fewer",
                 ));
             }
             let device = self.pinned(device, running.context.dry.is_some()).await?;

@@ -352,7 +352,7 @@ const ROUND: Service = Service {
         Action {
             name: "GetProductInfo",
             method: "get_node_state",
-            doc: Some("Says which product this is."),
+            doc: Some("Returns the product's identity."),
             takes: &[],
             gives: &[
                 fixed("ProductName", "Name", "roundel"),
@@ -362,7 +362,7 @@ const ROUND: Service = Service {
         Action {
             name: "GetConnectionInfo",
             method: "get_node_state",
-            doc: Some("Says where JSON-RPC is answered."),
+            doc: Some("Returns the address of the JSON-RPC endpoint."),
             takes: &[],
             gives: &[
                 output("Address", "Address", "addr"),

@@ -217,7 +217,7 @@ fn write_container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Optio
     };
     out.push(0);
     if out.len() > limit::ANSWERS_BYTES_MAX {
-        return unwritable("an answer of more than 4 MiB");
+        return unwritable("a response of more than 4 MiB");
     }
     let length = out.len() - start;
     put_length(out, start, length);
@@ -235,7 +235,7 @@ fn write_element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Re
         return unwritable("a member name with U+0000");
     }
     if out.len() > limit::ANSWERS_BYTES_MAX {
-        return unwritable("an answer of more than 4 MiB");
+        return unwritable("a response of more than 4 MiB");
     }
     let offset = out.len();
     out.push(0);
@@ -253,7 +253,7 @@ fn write_element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Re
                 }
                 None if value.is_string() => match value.as_string() {
                     Some(text) => write_string(name, &text, out),
-                    None => return unwritable("half a surrogate pair"),
+                    None => return unwritable("an unpaired surrogate"),
                 },
                 None => write_number(value.text(), out)?,
             }
@@ -287,7 +287,7 @@ fn write_number(text: &str, out: &mut Vec<u8>) -> Result<u8, Fault> {
     if text.contains(['.', 'e', 'E']) {
         let number: f64 = text.parse().expect("every JSON number parses as f64");
         if !number.is_finite() {
-            return unwritable("a number beyond a double");
+            return unwritable("a number outside the range of a double");
         }
         out.extend(number.to_le_bytes());
         return Ok(tag::DOUBLE);

@@ -76,11 +76,11 @@ impl Dest {
             "*" | "all" => Ok(Dest::All),
             text if text.starts_with(KEY_PREFIX) => Key::new(&text[KEY_PREFIX.len()..])
                 .map(Dest::Key)
-                .map_err(|error| format!("dest names a key: {error}; choose another key")),
+                .map_err(|error| format!("dest names an invalid key: {error}; choose another key")),
             id => id.parse().map(Dest::Node).map_err(|error| {
                 format!(
-                    "dest is \".\", \"?\", \"*\", \"all\", \"key:KEY\" or an id: {error}; list ids \
-                    with `roundel nodes --json`"
+                    "dest must be \".\", \"?\", \"*\", \"all\", \"key:KEY\" or an id: {error}; \
+                     list ids with `roundel nodes --json`"
                 )
             }),
         }
@@ -311,7 +311,7 @@ fn parse_request<'a>(
 ) -> Result<Result<Request<'a>, Invalid<'a>>, Fault> {
     if scanner.peek() != b'{' {
         scanner.value()?;
-        let reason = "a request is a JSON object; send {\"jsonrpc\":\"2.0\",\"method\":…}";
+        let reason = "a request must be a JSON object; send {\"jsonrpc\":\"2.0\",\"method\":…}";
         return Ok(Err(Invalid::request(reason, None)));
     }
     let mut envelope = Envelope::default();
@@ -378,7 +378,7 @@ impl<'a> Envelope<'a> {
             .filter(|id| id.is_string() || id.is_number() || id.is_null());
         let invalid = |reason: &str| Err(Invalid::request(reason, id));
         if self.id.is_some() && id.is_none() {
-            return invalid("id is a string, a number or null");
+            return invalid("id must be a string, a number or null");
         }
         if self.jsonrpc.and_then(|v| v.as_string()).as_deref() != Some("2.0") {
             return invalid("member jsonrpc must be \"2.0\"; add it");
@@ -396,15 +396,15 @@ impl<'a> Envelope<'a> {
         let wrong = |reason: &str| refuse(Code::InvalidParams, reason.to_owned());
         if self.digest.is_some() {
             return Err(wrong(
-                "a batch has no member digest; send its credentials as a header",
+                "digest is not allowed in a batch; send the credentials as a header",
             ));
         }
         Ok(Request {
             method,
             ts: parse_optional(self.ts, |ts| ts.as_u64().filter(|ts| *ts <= TS_MAX))
-                .map_err(|()| wrong("ts is a whole number from 0 to 2^53"))?,
+                .map_err(|()| wrong("ts must be a whole number from 0 to 2^53"))?,
             vts: parse_optional(self.vts, vts::read)
-                .map_err(|()| wrong("vts has a whole number for each of up to 64 ids of boards"))?
+                .map_err(|()| wrong("vts must map up to 64 board ids to whole numbers"))?
                 .map(Box::new),
             dest: match self.dest {
                 None => Dest::Here,
@@ -412,27 +412,28 @@ impl<'a> Envelope<'a> {
                     .map_err(|reason| refuse(Code::BadDestination, reason))?,
             },
             forward: parse_optional(self.forward, |forward| forward.as_bool())
-                .map_err(|()| wrong("forward is true or false"))?
+                .map_err(|()| wrong("forward must be true or false"))?
                 .unwrap_or(false),
             hops: parse_optional(self.hops, |hops| u8::try_from(hops.as_u64()?).ok())
-                .map_err(|()| wrong("hops is a whole number from 0 to 255"))?
+                .map_err(|()| wrong("hops must be a whole number from 0 to 255"))?
                 .unwrap_or(0),
             granted: parse_optional(self.granted, |it| Scope::from_word(&it.as_string()?))
-                .map_err(|()| wrong("granted is \"read\", \"write\" or \"admin\""))?,
-            origin: parse_optional(self.origin, |origin| origin.as_string())
-                .map_err(|()| wrong("origin is for boards among themselves; leave it out"))?,
+                .map_err(|()| wrong("granted must be \"read\", \"write\" or \"admin\""))?,
+            origin: parse_optional(self.origin, |origin| origin.as_string()).map_err(|()| {
+                wrong("origin is reserved for requests between boards; leave it out")
+            })?,
             cond: parse_optional(self.cond, |cond| cond.as_string())
-                .map_err(|()| wrong("cond is a string: an expression in JavaScript"))?,
+                .map_err(|()| wrong("cond must be a string with a JavaScript expression"))?,
             quorum: parse_optional(self.quorum, |quorum| usize::try_from(quorum.as_u64()?).ok())
                 .map(|quorum| quorum.filter(|quorum| *quorum > 0))
-                .map_err(|()| wrong("quorum is a whole number: so many boards have to succeed"))?,
+                .map_err(|()| wrong("quorum must be a whole number of boards"))?,
             is_majority: parse_optional(self.kind, |kind| {
                 (kind.as_string()? == "quorum").then_some(())
             })
-            .map_err(|()| wrong("type is \"quorum\": most of the boards have to succeed"))?
+            .map_err(|()| wrong("type must be \"quorum\" (a majority)"))?
             .is_some(),
             dry: parse_optional(self.dry, |dry| dry.as_bool())
-                .map_err(|()| wrong("dry is true or false"))?
+                .map_err(|()| wrong("dry must be true or false"))?
                 .unwrap_or(false),
             params: self.params,
             params_text: self.params_text,
