@@ -149,6 +149,12 @@ const CONFIG_REMEDY: &str = "correct it and start again; nothing was changed";
 
 fn read(path: &Path) -> Result<File, Failure> {
     let bytes = read_config(path).map_err(|error| {
+        if error.kind() == std::io::ErrorKind::FileTooLarge {
+            return Failure::usage(
+                format!("cannot use {}: {error}", path.display()),
+                "shorten the file; it only needs the settings that differ from the defaults",
+            );
+        }
         Failure::usage(
             format!("{} cannot be read: {error}", path.display()),
             "check the path; without --config every setting has a default",

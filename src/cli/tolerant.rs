@@ -174,7 +174,7 @@ mod tests {
         };
         assert_eq!(problem.line, Some(2));
         assert!(problem.file.as_ref().unwrap().ends_with("roundel.toml"));
-        assert!(problem.reason.starts_with("port = \"x\" is not possible"));
+        assert!(problem.reason.starts_with("port = \"x\" is not valid"));
         assert!(problem.remedy.starts_with("correct it and restart"));
     }
 

@@ -239,7 +239,8 @@ impl Config {
                 line: file.line(written),
                 key: "zmq",
                 got: file.excerpt(written),
-                expected: "true while [zre] is on: remove one of the two",
+                expected: "true while [zre] is on, because ZRE needs ZeroMQ; remove one of the two \
+                    settings",
             }),
             _ => Ok(()),
         }
@@ -455,7 +456,7 @@ mod tests {
     #[test]
     fn invalid_value_error_describes_valid_values() {
         for (text, hint) in [
-            ("name = \"\"", "at most 63"),
+            ("name = \"\"", "up to 63"),
             ("name = \"two words\"", "letters a to z, digits"),
             ("cluster = \"a/b\"", "letters a to z, digits"),
             ("data = \"\"", "a directory"),
@@ -465,15 +466,15 @@ mod tests {
             ("port = 0", "1 to 65535"),
             ("port = 65536", "1 to 65535"),
             ("port = -1", "1 to 65535"),
-            ("port = 1900", "but 1900"),
-            ("zre.port = 5671", "but 5671"),
+            ("port = 1900", "other than 1900"),
+            ("zre.port = 5671", "other than 5671"),
             ("relay.peers = [\"here\"]", "a list of addresses"),
             ("zre.join = [\"a b\"]", "a list of hosts"),
             ("zre.carry = [\"\"]", "a list of groups"),
             ("zmq = false\nzre.on = true", "remove one of the two"),
             ("bind_addr = \"here\"", "addresses"),
             ("bind_addr = \"239.255.255.250\"", "addresses"),
-            ("hosts = [\"a:80\"]", "without port"),
+            ("hosts = [\"a:80\"]", "without a port"),
             ("key_file = \"\"", "cluster.key"),
             ("loopback = \"none\"", "\"admin\""),
             ("structure = \"star\"", "\"mesh\" or \"script\""),
@@ -494,7 +495,7 @@ mod tests {
             let message = check(text).unwrap_err().to_string();
             assert!(message.starts_with("line 1: "), "{text}: {message}");
             assert!(
-                message.contains(hint) && message.contains("is not possible"),
+                message.contains(hint) && message.contains("is not valid"),
                 "{text}: {message}"
             );
         }
@@ -549,6 +550,6 @@ mod tests {
         let message = check("log_file = \"/a\"\nlog.file = \"/b\"\n")
             .unwrap_err()
             .to_string();
-        assert!(message.contains("keep one of them"), "{message}");
+        assert!(message.contains("remove one of them"), "{message}");
     }
 }

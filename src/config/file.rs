@@ -18,124 +18,154 @@ pub type Written<T> = Option<Spanned<T>>;
 pub(super) const SETTINGS: &[(&str, &str)] = &[
     (
         "name",
-        "a text of letters from a to z, digits, '-', '_' and '.', at most 63: name = \"kitchen\"",
+        "up to 63 characters (letters a to z, digits, '-', '_' and '.'), for example name = \
+         \"kitchen\"",
     ),
     (
         "cluster",
-        "a text of letters from a to z, digits, '-', '_' and '.', at most 63: cluster = \"home\"",
+        "up to 63 characters (letters a to z, digits, '-', '_' and '.'), for example cluster = \
+         \"home\"",
     ),
     (
         "data",
-        "the path of a directory: data = \"/var/lib/roundel\"",
+        "a directory path, for example data = \"/var/lib/roundel\"",
     ),
     (
         "interfaces",
-        "a list of interface names, empty for all: interfaces = [\"eth0\"]",
+        "a list of interface names (empty means all), for example interfaces = [\"eth0\"]",
     ),
     (
         "port",
-        "a number from 1 to 65535 but 1900: port = 38400; without it, 38400 or the next free",
+        "a number from 1 to 65535 other than 1900, for example port = 38400 (default: 38400 or the \
+         next free port)",
     ),
-    ("bind_port", "what port takes: bind_port = 38400"),
+    (
+        "bind_port",
+        "a port number, as for port, for example bind_port = 38400",
+    ),
     (
         "bind_addr",
-        "one of this board's addresses: bind_addr = \"192.168.1.20\"; without it, all of them",
+        "one of this board's addresses, for example bind_addr = \"192.168.1.20\" (default: all \
+         addresses)",
     ),
     (
         "hosts",
-        "a list of further host names clients may use, without port: hosts = [\"kitchen.lan\"]",
+        "a list of additional host names that clients may use, without a port, for example hosts = \
+         [\"kitchen.lan\"]",
     ),
     (
         "open",
-        "true (no key: whoever is on the LAN may join, read and write) or false: open = false",
+        "true (no cluster key: anyone on the LAN can join, read and write) or false, for example \
+         open = false",
     ),
     (
         "key_file",
-        "the path of a cluster.key file: key_file = \"/etc/roundel/cluster.key\"",
+        "the path of a cluster.key file, for example key_file = \"/etc/roundel/cluster.key\"",
     ),
     (
         "loopback",
-        "\"read\", \"write\" or \"admin\": loopback = \"admin\"",
+        "\"read\", \"write\" or \"admin\", for example loopback = \"admin\"",
     ),
-    ("soap_writes", "true or false: soap_writes = false"),
-    ("mdns", "true or false: mdns = false"),
-    ("httpmu", "true or false: httpmu = false"),
-    ("zmq", "true or false: zmq = true"),
+    (
+        "soap_writes",
+        "true or false, for example soap_writes = false",
+    ),
+    ("mdns", "true or false, for example mdns = false"),
+    ("httpmu", "true or false, for example httpmu = false"),
+    ("zmq", "true or false, for example zmq = true"),
     (
         "structure",
-        "\"chord\", \"mesh\" or \"script\": structure = \"chord\"",
+        "\"chord\", \"mesh\" or \"script\", for example structure = \"chord\"",
     ),
     (
         "ring_mode",
-        "\"full\" or, for more than 1,024 boards, \"partial\": ring_mode = \"full\"",
+        "\"full\", or \"partial\" for more than 1,024 boards, for example ring_mode = \"full\"",
     ),
     (
         "on_terminate",
-        "\"leave\" (hand everything over) or \"stop\" (come back soon): on_terminate = \"leave\"",
+        "\"leave\" (hand over all data and leave the ring) or \"stop\" (stay a member), for \
+         example on_terminate = \"leave\"",
     ),
     (
         "detector",
-        "\"swim\", \"phi\" or \"script\": detector = \"swim\"",
+        "\"swim\", \"phi\" or \"script\", for example detector = \"swim\"",
     ),
     (
         "grace_time_s",
-        "seconds from 1 to 31536000: grace_time_s = 600",
+        "1 to 31536000 seconds, for example grace_time_s = 600",
     ),
     (
         "leave_timeout_s",
-        "seconds from 1 to 3600: leave_timeout_s = 60",
+        "1 to 3600 seconds, for example leave_timeout_s = 60",
     ),
     (
         "tombstone_age_s",
-        "seconds from 30 to 86400: tombstone_age_s = 600",
+        "30 to 86400 seconds, for example tombstone_age_s = 600",
     ),
-    ("writes_alone", "true or false: writes_alone = true"),
-    ("scripts", "true or false: scripts = true"),
-    ("clock", "\"lamport\" or \"vector\": clock = \"lamport\""),
-    ("consensus", "\"paxos\" or \"raft\": consensus = \"paxos\""),
+    (
+        "writes_alone",
+        "true or false, for example writes_alone = true",
+    ),
+    ("scripts", "true or false, for example scripts = true"),
+    (
+        "clock",
+        "\"lamport\" or \"vector\", for example clock = \"lamport\"",
+    ),
+    (
+        "consensus",
+        "\"paxos\" or \"raft\", for example consensus = \"paxos\"",
+    ),
     (
         "reply_delay_mean_ms",
-        "milliseconds from 0 to 60000: reply_delay_mean_ms = 0",
+        "0 to 60000 milliseconds, for example reply_delay_mean_ms = 0",
     ),
     (
         "log_file",
-        "what log.file takes: log_file = \"/var/log/roundel.log\"",
+        "a file path, as for log.file, for example log_file = \"/var/log/roundel.log\"",
     ),
-    ("ssdp", "a section: [ssdp]"),
-    ("log", "a section: [log]"),
-    ("zre", "a section: [zre]"),
-    ("relay", "a section: [relay]"),
-    ("relay.on", "true or false: on = true"),
+    ("ssdp", "a section, written as [ssdp]"),
+    ("log", "a section, written as [log]"),
+    ("zre", "a section, written as [zre]"),
+    ("relay", "a section, written as [relay]"),
+    ("relay.on", "true or false, for example on = true"),
     (
         "relay.peers",
-        "a list of addresses of daemons of other makes: peers = [\"192.168.1.9\"]",
+        "a list of addresses of third-party message log daemons, for example peers = \
+         [\"192.168.1.9\"]",
     ),
-    ("ssdp.listen", "true or false: listen = true"),
-    ("ssdp.search", "true or false: search = true"),
-    ("ssdp.advertise", "true or false: advertise = true"),
-    ("zre.on", "true or false: on = true"),
-    ("zre.beacon", "true or false: beacon = true"),
+    ("ssdp.listen", "true or false, for example listen = true"),
+    ("ssdp.search", "true or false, for example search = true"),
+    (
+        "ssdp.advertise",
+        "true or false, for example advertise = true",
+    ),
+    ("zre.on", "true or false, for example on = true"),
+    ("zre.beacon", "true or false, for example beacon = true"),
     (
         "zre.port",
-        "the port of beacons, from 1 to 65535 but 5671: port = 5670",
+        "a beacon port from 1 to 65535 other than 5671, for example port = 5670",
     ),
-    ("zre.server", "true or false: server = true"),
+    ("zre.server", "true or false, for example server = true"),
     (
         "zre.join",
-        "a list of hosts that run a server of @Once: join = [\"cabin.example.net\"]",
+        "a list of hosts that run an @Once server, for example join = [\"cabin.example.net\"]",
     ),
     (
         "zre.carry",
-        "a list of groups whose shouts bridges carry: carry = [\"chat\"]",
+        "a list of groups whose shouts are forwarded over bridges, for example carry = [\"chat\"]",
     ),
     (
         "log.level",
-        "\"error\", \"warn\", \"info\", \"debug\", \"trace\" or \"off\": level = \"info\"",
+        "\"error\", \"warn\", \"info\", \"debug\", \"trace\" or \"off\", for example level = \
+         \"info\"",
     ),
-    ("log.format", "\"text\" or \"json\": format = \"text\""),
+    (
+        "log.format",
+        "\"text\" or \"json\", for example format = \"text\"",
+    ),
     (
         "log.file",
-        "the path of a file: file = \"/var/log/roundel.log\"; without it, standard error",
+        "a file path, for example file = \"/var/log/roundel.log\" (default: standard error)",
     ),
 ];
 
@@ -268,7 +298,7 @@ impl File {
         let syntax = |error: toml::de::Error| {
             let line = error.span().map_or(0, |span| line_of(text, span.start));
             let message = match curly_quote(text, line) {
-                Some(quote) => format!("{quote} is no quotation mark here; write \" instead"),
+                Some(quote) => format!("{quote} is not a valid quotation mark; use \" instead"),
                 None => error.message().to_owned(),
             };
             ConfigError::Syntax { line, message }
@@ -449,7 +479,7 @@ mod tests {
         let message = refused("open = false\nname = “kitchen”\n");
         assert!(message.starts_with("line 2: "), "{message}");
         assert!(
-            message.ends_with("“ is no quotation mark here; write \" instead"),
+            message.ends_with("“ is not a valid quotation mark; use \" instead"),
             "{message}"
         );
     }
@@ -483,7 +513,7 @@ mod tests {
         let message = refused("interfaces = [\"eth0\", 5]\n");
         assert!(message.starts_with("line 1: interfaces = "), "{message}");
         let message = refused("log = 5\n");
-        assert!(message.contains("a section: [log]"), "{message}");
+        assert!(message.contains("a section, written as [log]"), "{message}");
         let message = refused("name = [\n \"a\",\n]\n");
         assert!(message.starts_with("line 1: name = [… is"), "{message}");
     }
@@ -517,13 +547,13 @@ mod tests {
 
     #[test]
     fn text_that_is_not_toml_names_the_line() {
-        assert!(refused("name = \"a\"\nport 5\n").starts_with("line 2: this is not TOML"));
+        assert!(refused("name = \"a\"\nport 5\n").starts_with("line 2: invalid TOML"));
         assert!(refused("name = \"a\"\nname = \"b\"\n").starts_with("line 2: "));
     }
 
     #[test]
     fn setting_and_its_alias_are_refused_together() {
         let message = refused("port = 1\nbind_port = 2\n");
-        assert!(message.contains("keep one of them"), "{message}");
+        assert!(message.contains("remove one of them"), "{message}");
     }
 }

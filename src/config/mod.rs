@@ -76,22 +76,23 @@ impl ConfigError {
     pub fn reason(&self) -> String {
         match self {
             ConfigError::Syntax { message, .. } => {
-                format!("this is not TOML: {}", message.trim_end())
+                format!("invalid TOML: {}", message.trim_end())
             }
             ConfigError::UnknownKey { key, nearest, .. } => match nearest {
                 Some(nearest) => format!("'{key}' is not a setting; did you mean '{nearest}'?"),
                 None => {
                     format!(
-                        "'{key}' is not a setting; remove it (docs/configuration.md lists them all)"
+                        "'{key}' is not a setting; remove it (docs/configuration.md lists all \
+                         settings)"
                     )
                 }
             },
             ConfigError::Twice { key, alias, .. } => {
-                format!("'{key}' and '{alias}' are one setting; keep one of them")
+                format!("'{key}' and '{alias}' are the same setting; remove one of them")
             }
             ConfigError::Value {
                 key, got, expected, ..
-            } => format!("{key} = {got} is not possible; {key} takes {expected}"),
+            } => format!("{key} = {got} is not valid; expected {expected}"),
         }
     }
 }

@@ -34,8 +34,8 @@ use roundel_service::http::caller::{AccessPolicy, Keys};
 
 /// The name of the key file in the data directory.
 const KEY_FILE: &str = "cluster.key";
-const KEYRING_REMEDY: &str = "put that right and restart the board; until then it lets no \
-                               stranger in and keeps no new key";
+const KEYRING_REMEDY: &str = "fix this and restart the board; until then it admits no new boards \
+    and saves no new cluster key";
 
 /// Determines the source of the board's keys: the configuration, its keyring, a key file, or none,
 /// which opens the pairing window if `pairs`. Also returns the problems that did not stop the
@@ -263,7 +263,7 @@ mod tests {
             "{problems:?}"
         );
         assert!(
-            problems[0].reason.starts_with("this is not"),
+            problems[0].reason.starts_with("expected 'roundel-key-1"),
             "{problems:?}"
         );
     }

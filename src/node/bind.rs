@@ -68,7 +68,7 @@ pub fn wait_for_port(config: &Config) {
         if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 port,
-                "a connection that has ended holds the port for a minute: waits"
+                "the port is held by a recently closed connection; waiting up to a minute"
             );
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -158,11 +158,11 @@ pub fn port_problem(config: &Config, bound: SocketAddr) -> Option<Problem> {
         return None;
     }
     let reason = format!(
-        "another program holds port {PORT_DEFAULT}, so this board serves on {}",
+        "port {PORT_DEFAULT} is in use by another program, so this board listens on {}",
         bound.port()
     );
-    let remedy = "name the port to clients (--node HOST:PORT), or end that program (`ss -anp` \
-                  shows it) and restart the board";
+    let remedy = "give clients the port (--node HOST:PORT), or stop the other program (`ss -anp` \
+        shows it) and restart the board";
     Some(Problem {
         file: None,
         line: None,
@@ -193,7 +193,12 @@ fn page_listeners(address: IpAddr, everywhere: bool) -> Vec<TcpListener> {
         .map(|ip| listen((*ip, HTTP_PORT_DEFAULT).into()));
     listeners
         .filter_map(|listener| {
-            let refused = |error| tracing::info!(%error, "port 80 leads nowhere");
+            let refused = |error| {
+                tracing::info!(
+                    %error,
+                    "cannot listen on port 80; no redirect to the web page"
+                )
+            };
             listener.map_err(refused).ok()
         })
         .collect()

@@ -67,7 +67,9 @@ pub(super) fn build(config: &Config, info: &NodeInfo, sources: Sources) -> Envir
         engine: match config.scripts {
             true => Arc::new(Workers::default()),
             false => Arc::new(Off(
-                "this board runs no scripts: `scripts = false` stands in its configuration".into(),
+                "scripts are disabled on this board: its configuration has `scripts = \
+                 false`"
+                    .into(),
             )),
         },
         devices: Arc::new(Devices::new(config.interfaces.clone())),

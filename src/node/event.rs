@@ -10,32 +10,49 @@ pub fn log(event: &Event) {
         Event::Joined(cluster) => tracing::info!(%cluster, "joined a ring"),
         Event::ModeAdopted(mode) => {
             let mode = mode.as_str();
-            tracing::info!(mode, "the ring's mode holds, not this board's ring_mode");
+            tracing::info!(
+                mode,
+                "using the ring's mode instead of this board's ring_mode"
+            );
         }
         Event::Merged { survivor, ended } => {
-            tracing::info!(%survivor, %ended, "two rings became one");
+            tracing::info!(%survivor, %ended, "two rings merged");
         }
         Event::NodeAdded(id) => tracing::info!(node = %id.short(), "board added"),
         Event::NodeRemoved(id, _) => tracing::info!(node = %id.short(), "board removed"),
         Event::NodeSuspected(id) => tracing::info!(node = %id.short(), "board suspected"),
-        Event::NodeDown(id) => tracing::warn!(node = %id.short(), "board absent"),
-        Event::NodeUp(id) => tracing::info!(node = %id.short(), "board present"),
+        Event::NodeDown(id) => tracing::warn!(node = %id.short(), "board offline"),
+        Event::NodeUp(id) => tracing::info!(node = %id.short(), "board online"),
         Event::ClonedCard { endpoint, yields } => {
-            tracing::warn!(%endpoint, yields, "another board runs with this board's card");
+            tracing::warn!(%endpoint, yields, "another board uses a clone of this board's SD card");
         }
         Event::Conflict { key, kept, lost } if is_strong(key) => {
-            tracing::warn!(%key, %kept, %lost, "a strong key was written apart; one value stands");
+            tracing::warn!(
+                %key,
+                %kept,
+                %lost,
+                "conflicting writes to a strong key; one value was kept"
+            );
         }
         Event::Conflict { key, kept, lost } => {
-            tracing::warn!(%key, %kept, %lost, "written on both sides; the later write stands");
+            tracing::warn!(
+                %key,
+                %kept,
+                %lost,
+                "conflicting writes to a key; the later one was kept"
+            );
         }
         Event::Recovered { from, keys } => {
-            tracing::warn!(log = ?from, keys, "too many voters are lost; strong keys go on here");
+            tracing::warn!(
+                log = ?from,
+                keys,
+                "too many voters were lost; strong keys were recovered on this board"
+            );
         }
-        Event::OwnerChanged(_) => tracing::info!("the owner's password is that of the ring"),
+        Event::OwnerChanged(_) => tracing::info!("the owner's password was updated from the ring"),
         Event::Fingerprint { digits, members } => tracing::info!(
-            "fingerprint {digits} over {members} boards: compare it on each of them, then: roundel \
-             key confirm"
+            "fingerprint {digits} (boards: {members}): check that every board shows the same, \
+             then run `roundel key confirm`"
         ),
         Event::Departed => tracing::info!("left the ring"),
     }

@@ -26,8 +26,8 @@ pub enum RunError {
     KeyringFile(#[from] KeyringFileError),
     /// The keyring's file is damaged.
     #[error(
-        "{path}: {source}; restore it, or move it away: the board then needs the cluster's key \
-         anew (`roundel key import`)"
+        "{path}: {source}; restore the file, or move it away and import the cluster key again \
+         (`roundel key import`)"
     )]
     Keyring {
         /// The path of the keyring file.
@@ -37,8 +37,8 @@ pub enum RunError {
     },
     /// The identity file is not a key.
     #[error(
-        "{path}: {source}; put back the board's own file, or move the data directory away to \
-         start as a new board"
+        "{path}: {source}; restore this board's own file, or move the data directory away to start \
+         as a new board"
     )]
     Identity {
         /// The path of the identity file.
@@ -48,8 +48,8 @@ pub enum RunError {
     },
     /// The disk of the data directory is unusable, and no in-memory directory is available either.
     #[error(
-        "{cause}; check the card (`dmesg`). To run without it a board needs a private directory \
-         on a file system in memory, and none can be had: {source}"
+        "{cause}; check the SD card (`dmesg`). Running without storage needs a private directory \
+         on an in-memory file system, and none is available: {source}"
     )]
     NoMemory {
         /// The error of the data directory.
@@ -62,12 +62,12 @@ pub enum RunError {
     Key(#[from] KeyFileError),
     /// The configured listen address is not an address of this machine.
     #[error(
-        "bind_addr = \"{0}\" is no address of this machine; `ip address` lists them. Without \
-         bind_addr the board listens on all"
+        "bind_addr = \"{0}\" is not an address of this machine; choose one from `ip address`, or \
+         remove bind_addr to listen on all addresses"
     )]
     Address(IpAddr),
     /// No port could be bound.
-    #[error("port {port} cannot be used: {source}; free it, or choose another with --port")]
+    #[error("cannot listen on port {port}: {source}; free the port, or choose another with --port")]
     Port {
         /// The configured port, or the first one tried.
         port: u16,
@@ -79,15 +79,15 @@ pub enum RunError {
     Store(#[from] OpenError),
     /// The store failed twice within a short time.
     #[error(
-        "{0}. It did so a moment ago as well: the card is worn out. Replace it, and start this \
-         board again"
+        "{0}. This is the second failure in a short time, so the SD card is probably worn out. \
+         Replace it and restart the board"
     )]
     WornOut(OpenError),
     /// Another board runs with a clone of this board's SD card.
     #[error(
-        "another board with this board's identity answers at {endpoint}: its card is a clone of \
-         this one. Stop one of the two, then remove identity.pk8 and the rest of the clone's data \
-         directory, so that it starts as a board of its own"
+        "another board at {endpoint} has the same identity: one SD card is a clone of the other. \
+         Stop one of the two boards and empty its data directory, including identity.pk8, so that \
+         it starts as a new board"
     )]
     ClonedCard {
         /// The address of the other board.
@@ -105,7 +105,7 @@ pub enum RunError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The system's random source failed.
-    #[error("the system's random source failed; a board needs one")]
+    #[error("the system's random number generator failed; a board cannot run without it")]
     NoEntropy,
 }
 

@@ -11,15 +11,15 @@ use roundel_security::key::{ClusterKey, KeyError};
 /// The maximum size of a key file: the key's line, and room for comments.
 const KEY_FILE_BYTES_MAX: u64 = 64 * 1_024;
 /// The reason given for a malformed line of a key file.
-const NO_KEY_LINE: &str = "this is not 'roundel-key-1 <epoch> <64 hex digits>'";
-const KEY_REMEDY: &str = "put the cluster's key there (a copy of another board's file) and \
-                           restart the board; until then it lets no stranger in";
+const NO_KEY_LINE: &str = "expected 'roundel-key-1 <epoch> <64 hex digits>'";
+const KEY_REMEDY: &str = "copy the cluster key file from another board to this path and restart \
+    the board; until then it admits no new boards";
 
 /// The reason why a key file cannot be used. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
     /// The file cannot be read.
-    #[error("the key file {} cannot be read: {source}", .path.display())]
+    #[error("cannot read the key file {}: {source}", .path.display())]
     Io {
         /// The key file.
         path: PathBuf,
@@ -27,7 +27,7 @@ pub enum KeyFileError {
         source: io::Error,
     },
     /// The file does not hold exactly one valid key.
-    #[error("{}: {source}; `roundel key new` makes one", .path.display())]
+    #[error("{}: {source}; create a cluster key with `roundel key new`", .path.display())]
     Form {
         /// The key file.
         path: PathBuf,
@@ -36,7 +36,8 @@ pub enum KeyFileError {
     },
     /// A key file exists although the ring is configured as open.
     #[error(
-        "open = true means no key, but there is {}: remove it and key_file, or open",
+        "open = true conflicts with the key file {}: remove either the open setting, or the file \
+         and the key_file setting",
         .0.display()
     )]
     Open(PathBuf),
@@ -71,7 +72,7 @@ impl KeyFileError {
         };
         match self {
             KeyFileError::Io { path, source } => {
-                let reason = format!("the key file cannot be read: {source}");
+                let reason = format!("cannot read the key file: {source}");
                 of(path, None, &reason, KEY_REMEDY)
             }
             KeyFileError::Form { path, source } => {
@@ -80,7 +81,7 @@ impl KeyFileError {
                     KeyError::Form { line } => (Some(*line), NO_KEY_LINE.to_owned()),
                     KeyError::Second { line } => (
                         Some(*line),
-                        "this is a second key; a file holds one".to_owned(),
+                        "this line is a second key; the file must contain only one".to_owned(),
                     ),
                 };
                 of(path, line, &reason, KEY_REMEDY)
@@ -88,8 +89,8 @@ impl KeyFileError {
             KeyFileError::Open(path) => of(
                 path,
                 None,
-                "open = true means no key, but here is one; the key is used",
-                "remove the file, or open = true, and restart the board",
+                "open = true conflicts with this key file; the board uses the key",
+                "remove either the file or open = true, then restart the board",
             ),
         }
     }

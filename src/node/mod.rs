@@ -224,7 +224,7 @@ impl Node {
             start::print_problems(&config.problems);
         }
         if let Err(error) = privilege::raise_open_file_limit() {
-            tracing::warn!(%error, "the limit of open files cannot be raised");
+            tracing::warn!(%error, "cannot raise the limit on open files");
         }
         let (endpoint, listeners, udp) = process.sockets(&config)?;
         if let Some(problem) = bind::port_problem(&config, endpoint) {
@@ -232,7 +232,10 @@ impl Node {
             config.problems.push(problem);
         }
         let udp = Arc::new(udp);
-        privilege::drop_privileges(start.directory.path()).map_err(system("privileges stay"))?;
+        privilege::drop_privileges(start.directory.path()).map_err(system(
+            "cannot drop \
+            privileges",
+        ))?;
         let seed = random::<32>()?;
         let info = NodeInfo::new(&start, &config, endpoint, seed);
         let issuer = subject::issuer(&start, &config, &info.name)?;
@@ -259,7 +262,7 @@ impl Node {
         )?;
         let owner = Keeper::new(start.directory.path(), config.owner_code.as_deref())
             .map_err(|_| RunError::NoEntropy)?;
-        let alarm = Alarm::new().map_err(system("no timer can be made"))?;
+        let alarm = Alarm::new().map_err(system("cannot create a timer"))?;
         let (store_in, store_replies) = mpsc::unbounded_channel();
         let (driver, handle) = Driver::new(Parts {
             board,
@@ -406,14 +409,14 @@ impl Node {
             match counters::next_bootid(&directory, counters) {
                 Ok(next) => counters = next,
                 Err(error) => {
-                    tracing::warn!(%error, "the BOOTID could not be kept");
+                    tracing::warn!(%error, "cannot save the BOOTID");
                     counters.bootid = counters.bootid % counters::BOOTID_MAX + 1;
                 }
             }
             counters.bootid
         };
         let discovery = discovery::start(settings, self.info.seed, notices, next_bootid)
-            .map_err(system("the network interfaces cannot be watched"))?;
+            .map_err(system("cannot monitor the network interfaces"))?;
         self.set_addresses(&discovery.addresses());
         tokio::spawn(announce_key(
             self.handle.keys(),
@@ -468,7 +471,7 @@ impl Node {
                         return Ok(());
                     }
                     stopping = true;
-                    tracing::info!("leaving; a second signal stops at once");
+                    tracing::info!("leaving the ring; send the signal again to stop immediately");
                     let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
                     let (service, handle) = (self.service.clone(), self.handle.clone());
                     let time_max = self.config.leave_timeout;

@@ -79,12 +79,12 @@ impl Parts {
                 settings,
                 channels,
             );
-            started.map_err(system("the message log's port cannot be had"))
+            started.map_err(system("cannot open the message log's port"))
         });
         let zre = channels.zre.map(|channels| {
             let settings = zre_settings(node.config, node.info)?;
             let started = zre::start(node.service.clone(), settings, channels);
-            started.map_err(system("a port of ZRE's beacons cannot be had"))
+            started.map_err(system("cannot open a ZRE beacon port"))
         });
         Ok(Parts {
             zre: zre.transpose()?,

@@ -46,7 +46,7 @@ impl Process {
         let listeners: Result<_, _> = listeners
             .map(|it| TcpListener::from_std(it.try_clone()?))
             .collect();
-        let unusable = "the board's sockets cannot be used";
+        let unusable = "cannot use the board's sockets";
         let listeners = listeners.map_err(system(unusable))?;
         let udp = Udp::new(&bound.datagrams).map_err(system(unusable))?;
         Ok((bound.endpoint, listeners, udp))
@@ -68,7 +68,7 @@ pub fn run(config: Config) -> Result<(), RunError> {
             .enable_all()
             .max_blocking_threads(4)
             .build()
-            .map_err(system("the event loop cannot be made"))?;
+            .map_err(system("cannot create the event loop"))?;
         let result = runtime.block_on(async {
             let mut signals = Signals::new()?;
             match Node::start(config.clone(), &mut process, &mut signals).await {
@@ -89,7 +89,7 @@ pub fn run(config: Config) -> Result<(), RunError> {
         if !may_restart(&mut last, Instant::now()) {
             return Err(RunError::WornOut(error));
         }
-        tracing::warn!(%error, "the board starts anew");
+        tracing::warn!(%error, "restarting the board");
     }
 }
 

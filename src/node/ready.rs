@@ -38,7 +38,7 @@ impl Node {
         }
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
         if let Err(error) = executable::release_code_pages() {
-            tracing::debug!(%error, "what only the start needed stays in memory");
+            tracing::debug!(%error, "cannot release the memory used during startup");
         }
         let service = self.service.clone();
         tokio::spawn(async move { service.raise_event("post_activated", None, 0).await });
@@ -47,17 +47,21 @@ impl Node {
         match self.handle.keys().borrow().access {
             Access::Keyed => {}
             Access::Provisional => {
-                tracing::info!("no key is set: whoever is on this LAN can read and write");
+                tracing::info!("no cluster key is set: anyone on this LAN can read and write");
             }
             Access::Open => {
-                tracing::warn!("open = true: whoever is on this LAN can join, read and write");
+                tracing::warn!("open = true: anyone on this LAN can join, read and write");
             }
         }
         if !self.owner.is_claimed()
             && let Ok(code) = self.owner.code()
         {
             let page = format!("https://{}{PRESENTATION_PATH}", self.info.endpoint);
-            tracing::info!(%code, %page, "nobody owns this board yet: claim it with the code");
+            tracing::info!(
+                %code,
+                %page,
+                "this board has no owner yet: open the page and claim it with the code"
+            );
         }
     }
 

@@ -124,7 +124,7 @@ impl Node {
         if let Some(best) = best.filter(|best| best.address != current.ip()) {
             let endpoint = SocketAddr::new(best.address, current.port());
             self.info.endpoint = endpoint;
-            tracing::info!(%endpoint, interface = %best.name, "this board's address");
+            tracing::info!(%endpoint, interface = %best.name, "advertising this address");
             self.handle.set_endpoint(endpoint);
         }
     }

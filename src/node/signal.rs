@@ -19,7 +19,7 @@ impl Signals {
     /// # Errors
     /// A system error if a handler cannot be installed.
     pub(super) fn new() -> Result<Signals, RunError> {
-        let listen = |kind| signal(kind).map_err(system("signals cannot be received"));
+        let listen = |kind| signal(kind).map_err(system("cannot install signal handlers"));
         Ok(Signals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,

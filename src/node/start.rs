@@ -61,8 +61,9 @@ impl Start {
         tracing::warn!(
             %reason,
             memory = %memory.display(),
-            "no data partition: this board keeps no copies, and forgets everything when the power \
-             goes; check the card (`dmesg`), replace it if it is worn out, restart the board"
+            "no data partition: this board stores no replicas and loses its state when the power \
+             is off; check the SD card (`dmesg`), replace it if it is worn out, and restart the \
+             board"
         );
         Ok(Start {
             diskless: Some(reason),
@@ -93,11 +94,12 @@ impl Start {
             path: directory.path().join("identity.pk8").display().to_string(),
             source,
         })?;
-        let start = counters::next_start(&directory, first)
-            .map_err(system("the start cannot be counted in the data directory"))?;
+        let start = counters::next_start(&directory, first).map_err(system(
+            "cannot update the boot counter in the data directory",
+        ))?;
         if start.lost {
             tracing::warn!(
-                "the counters file was lost; counting goes on well above any past start"
+                "the counters file was lost; the boot counter skips ahead to avoid reusing a value"
             );
         }
         let (keys, problems) = access::origin(&directory, config, pairs)?;
@@ -135,7 +137,7 @@ pub(super) fn log_problems(problems: &[Problem]) {
             line = problem.line,
             reason = %problem.reason,
             remedy = %problem.remedy,
-            "a problem at the start"
+            "problem at startup"
         );
     }
 }

@@ -27,7 +27,7 @@ pub fn give_back_large_blocks() {
         // SAFETY: mallopt(3) sets an allocator parameter under its own lock; any value is legal.
         let set = unsafe { nix::libc::mallopt(nix::libc::M_MMAP_THRESHOLD, LARGE_BYTES) };
         if set != 1 {
-            tracing::debug!("the allocator keeps large blocks");
+            tracing::debug!("cannot set the allocator's mmap threshold");
         }
     }
 }

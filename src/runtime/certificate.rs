@@ -78,11 +78,11 @@ fn issue(identity: &Identity, subject: &Subject, path: &Path) -> Vec<u8> {
     let mut serial = [0; SERIAL_BYTES];
     // Without entropy the serial number repeats. At worst a browser complains about that.
     if let Err(error) = getrandom::fill(&mut serial) {
-        tracing::debug!(%error, "no random serial number");
+        tracing::debug!(%error, "cannot generate a random serial number");
     }
     let der = certificate::make(identity, subject, serial);
     if let Err(error) = write_atomically(path, &der) {
-        tracing::debug!(%error, "the certificate could not be kept");
+        tracing::debug!(%error, "cannot save the certificate");
     }
     der
 }

@@ -31,17 +31,17 @@ pub enum ClientError {
     #[error("cannot connect to {0}: {1}")]
     Connect(SocketAddr, #[source] io::Error),
     /// The request timed out. Whether the server executed it is unknown.
-    #[error("{0} did not answer within {1:?}")]
+    #[error("{0} did not respond within {1:?}")]
     Timeout(SocketAddr, Duration),
     /// The server closed the connection or does not speak HTTP. Whether it executed the request is
     /// unknown.
-    #[error("{0} broke the exchange off: {1}")]
+    #[error("the request to {0} was interrupted: {1}")]
     Broken(SocketAddr, #[source] hyper::Error),
     /// The response exceeds the size limit for this request.
-    #[error("{0} answered more than {1} bytes")]
+    #[error("the response from {0} is larger than {1} bytes")]
     TooLarge(SocketAddr, usize),
     /// The path or content type is not valid in a request. A fault of the caller.
-    #[error("the request cannot be written: {0}")]
+    #[error("cannot build the request: {0}")]
     Request(#[from] hyper::http::Error),
 }
 

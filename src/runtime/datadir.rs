@@ -34,13 +34,13 @@ pub struct DataDir {
 pub enum DataDirError {
     /// Another process holds the lock.
     #[error(
-        "the data directory {} is in use by another roundel; stop that one, or give this one \
+        "the data directory {} is in use by another roundel process; stop that process, or choose \
          another directory with --data",
         .0.display()
     )]
     InUse(PathBuf),
     /// The directory cannot be created or written.
-    #[error("the data directory {} cannot be used: {source}", .path.display())]
+    #[error("cannot use the data directory {}: {source}", .path.display())]
     Io {
         /// The path of the directory.
         path: PathBuf,

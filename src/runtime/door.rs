@@ -86,7 +86,7 @@ pub async fn serve<B: Backend>(
             Ok((stream, from)) => (stream, canonical(from)),
             Err(error) => {
                 // Out of descriptors or memory: a busy loop would make it worse.
-                tracing::debug!(%error, "a connection could not be accepted");
+                tracing::debug!(%error, "cannot accept a connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
@@ -211,6 +211,6 @@ async fn peek_first_byte(stream: &TcpStream, deadline: Instant) -> Option<u8> {
 fn forward_to_driver(connection: FrameConnection, frames: &mpsc::Sender<FrameConnection>) {
     let from = connection.from;
     if frames.try_send(connection).is_err() {
-        tracing::debug!(%from, "a link was turned away: too many are being opened");
+        tracing::debug!(%from, "link refused: too many handshakes in progress");
     }
 }

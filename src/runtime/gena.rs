@@ -91,7 +91,7 @@ impl<B: Backend> Task<B> {
                     Err(_) => return,
                 },
                 Some((sid, seq, outcome)) = self.outcomes.recv() => {
-                    tracing::trace!(%sid, seq, ?outcome, "an event went out");
+                    tracing::trace!(%sid, seq, ?outcome, "event sent");
                     self.deliveries.remove(&sid);
                     self.publisher.handle_delivered(&sid, seq, outcome);
                 }
@@ -172,7 +172,7 @@ impl<B: Backend> Task<B> {
                 self.publisher.handle_values(now, device::values(&overview));
             }
             other => {
-                tracing::debug!(?other, "no overview for events");
+                tracing::debug!(?other, "cannot read the ring's state for events");
                 self.refresh_at = Some(Instant::now() + RETRY_DELAY);
             }
         }
@@ -211,11 +211,11 @@ async fn send(notify: &Notify) -> Outcome {
         Ok((200..=299, _)) => Outcome::Taken,
         Ok((412, _)) => Outcome::Disowned,
         Ok((status, _)) => {
-            tracing::debug!(to = %notify.to.to, status, "an event was not taken");
+            tracing::debug!(to = %notify.to.to, status, "event not delivered");
             Outcome::Failed
         }
         Err(error) => {
-            tracing::debug!(to = %notify.to.to, %error, "an event was not taken");
+            tracing::debug!(to = %notify.to.to, %error, "event not delivered");
             Outcome::Failed
         }
     }

@@ -49,7 +49,7 @@ impl Httpmu {
     pub fn start<B: Backend>(service: Service<B>, udp: Arc<Udp>, port: u16) -> Httpmu {
         let (addresses, inbox) = mpsc::unbounded_channel();
         let group = group(&service.env().cluster_name);
-        tracing::info!(%group, port = PORT, "questions to all boards are heard there");
+        tracing::info!(%group, port = PORT, "listening for multicast requests");
         let worker = Worker {
             service,
             udp,
@@ -109,7 +109,7 @@ impl<B: Backend> Worker<B> {
             }
             match open_multicast(*index, self.group.into(), PORT) {
                 Ok(socket) => drop(self.sockets.insert((*index, false), socket)),
-                Err(error) => tracing::warn!(%error, index, "no questions are heard there"),
+                Err(error) => tracing::warn!(%error, index, "cannot listen for multicast requests"),
             }
         }
     }

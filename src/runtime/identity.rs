@@ -17,8 +17,8 @@ const KEY_FILE_BYTES_MAX: u64 = 4_096;
 pub enum IdentityFileError {
     /// Other users can read the file, so the key may have leaked.
     #[error(
-        "{} has mode {mode:o}, others may read this board's key; if nobody did, \
-         `chmod 600` it, else remove it: the board is then a new one",
+        "{} has mode {mode:o}, so other users can access this board's private key; run `chmod 600` \
+         on it, or, if the key may have leaked, delete it to start as a new board",
         .path.display()
     )]
     Exposed {
@@ -29,8 +29,8 @@ pub enum IdentityFileError {
     },
     /// The file is empty or far too large.
     #[error(
-        "{} has {got_bytes} bytes, which is no key; restore it, or remove it: the board is then a \
-         new one",
+        "{} is not a valid key (file size: {got_bytes} B); restore it, or delete it to start as a \
+         new board",
         .path.display()
     )]
     Damaged {
@@ -40,7 +40,7 @@ pub enum IdentityFileError {
         got_bytes: u64,
     },
     /// The file cannot be read or written.
-    #[error("{} cannot be used: {source}", .path.display())]
+    #[error("cannot use {}: {source}", .path.display())]
     Io {
         /// The path of the file.
         path: PathBuf,

@@ -25,7 +25,8 @@ use roundel_base::limit;
 pub enum KeyringFileError {
     /// Other users can read the file, so the cluster key may have leaked.
     #[error(
-        "{} has mode {mode:o}, others may read the cluster's key; if nobody did, `chmod 600` it",
+        "{} has mode {mode:o}, so other users can access the cluster key; if nobody has read it, \
+         run `chmod 600` on it",
         .path.display()
     )]
     Exposed {
@@ -36,12 +37,13 @@ pub enum KeyringFileError {
     },
     /// The file is far too large, or is not text.
     #[error(
-        "{} is no keyring; restore it, or remove it: the board then needs a key anew",
+        "{} is not a valid keyring; restore it, or delete it and give the board the cluster key \
+         again",
         .0.display()
     )]
     Damaged(PathBuf),
     /// The file cannot be read or written.
-    #[error("{} cannot be used: {source}", .path.display())]
+    #[error("cannot use {}: {source}", .path.display())]
     Io {
         /// The path of the file.
         path: PathBuf,
@@ -154,7 +156,7 @@ pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Wr
             };
             let result = match tokio::task::spawn_blocking(write).await {
                 Ok(written) => written.map_err(|error| error.to_string()),
-                Err(_) => Err("the write was abandoned".to_owned()),
+                Err(_) => Err("the write was cancelled".to_owned()),
             };
             for _ in 0..count {
                 if results_in.send(result.clone()).is_err() {

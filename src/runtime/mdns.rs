@@ -51,7 +51,7 @@ pub fn start(settings: Settings) -> Mdns {
     let (commands, inbox) = mpsc::unbounded_channel();
     let mut seed = [0; 32];
     if let Err(error) = getrandom::fill(&mut seed) {
-        tracing::debug!(%error, "mDNS delays are not random");
+        tracing::debug!(%error, "cannot randomise mDNS delays");
     }
     let worker = Worker {
         responder: Responder::with_rng(settings, seeded(seed, 0)),
@@ -133,7 +133,7 @@ impl Worker {
             self.flush(None);
             let taken = std::mem::replace(&mut host, self.responder.host());
             if taken != host {
-                tracing::info!(%taken, next = %host, "another device has this .local name");
+                tracing::info!(%taken, next = %host, "another device uses this .local name");
             }
         }
     }
@@ -158,7 +158,11 @@ impl Worker {
                     tracing::warn!(%error, index, "mDNS is unavailable on this interface");
                 }
                 // Only one program can receive unicast on the port: the first keeps it (§15.1).
-                Err(error) => tracing::debug!(%error, %address, "no direct mDNS queries"),
+                Err(error) => tracing::debug!(
+                    %error,
+                    %address,
+                    "cannot receive unicast mDNS queries"
+                ),
             }
         }
         links.into_iter().collect()
@@ -189,7 +193,7 @@ impl Worker {
         };
         // Send directly: tokio's own call fails until its event loop has run once.
         if let Err(error) = SockRef::from(socket).send_to(bytes, &to.into()) {
-            tracing::debug!(%error, %to, "an mDNS packet could not be sent");
+            tracing::debug!(%error, %to, "cannot send an mDNS packet");
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct MemoryDirError {
 #[derive(Debug, thiserror::Error)]
 pub enum Unfit {
     /// The location is not on a tmpfs.
-    #[error("not a file system in memory (tmpfs)")]
+    #[error("not an in-memory file system (tmpfs)")]
     NotInMemory,
     /// The file system has too little free space.
     #[error(

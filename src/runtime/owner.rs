@@ -65,7 +65,7 @@ impl Keeper {
             Err(error) => {
                 tracing::warn!(
                     path = %path.display(), %error,
-                    "the owner's password cannot be read; claim the board anew"
+                    "cannot read the owner's password; claim the board again"
                 );
                 None
             }
@@ -117,7 +117,9 @@ impl Keeper {
             return;
         }
         if owner.is_claimed() {
-            tracing::info!("this board has a new cluster key; its former password is void");
+            tracing::info!(
+                "this board has a new cluster key, so the owner's previous password no longer works"
+            );
         }
         owner.reset();
         self.changed.send_replace(None);
@@ -298,7 +300,10 @@ fn read_claim_code(path: &Path) -> Option<Code> {
     let code = text.and_then(|it| Code::read(it.lines().next()?.trim()));
     if code.is_none() {
         let path = path.display();
-        tracing::warn!(%path, "this file has no code: the console's claims the page");
+        tracing::warn!(
+            %path,
+            "no valid claim code in this file; use the code shown on the console"
+        );
     }
     code
 }

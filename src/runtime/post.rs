@@ -36,7 +36,7 @@ pub(crate) fn deliver(post: Post, posts: Option<mpsc::Sender<Post>>) {
                     limit::OPERATION_TIME_MAX,
                 );
                 if let Err(error) = sent.await {
-                    tracing::debug!(to = %post.to, %error, "a reply could not be posted");
+                    tracing::debug!(to = %post.to, %error, "cannot send a reply by HTTP POST");
                 }
             });
         }
@@ -44,15 +44,18 @@ pub(crate) fn deliver(post: Post, posts: Option<mpsc::Sender<Post>>) {
             tokio::spawn(async move {
                 let sent = dealer::send(post.to, &post.body, limit::OPERATION_TIME_MAX).await;
                 if !matches!(sent, Ok(true)) {
-                    tracing::debug!(to = %post.to, ?sent, "a reply could not be sent by ZeroMQ");
+                    tracing::debug!(to = %post.to, ?sent, "cannot send a reply over ZeroMQ");
                 }
             });
         }
         (Transport::Udp, Some(posts)) => {
             if posts.try_send(post).is_err() {
-                tracing::debug!("a reply was dropped: too many wait to be sent");
+                tracing::debug!("reply dropped: the send queue is full");
             }
         }
-        (Transport::Udp, None) => tracing::debug!(to = %post.to, "no socket to post a reply from"),
+        (Transport::Udp, None) => tracing::debug!(
+            to = %post.to,
+            "cannot open a socket to send a reply"
+        ),
     }
 }

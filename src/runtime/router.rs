@@ -30,7 +30,7 @@ use super::zmtp::Channel;
 use super::zre::{self, PeerMessage};
 
 /// The error sent to sockets other than REQ, DEALER and ROUTER.
-const OTHER_SOCKET: &str = "this board answers REQ, DEALER and ROUTER sockets";
+const OTHER_SOCKET: &str = "this board accepts only REQ, DEALER and ROUTER sockets";
 
 /// Serves a client until it disconnects or the board shuts down.
 pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Arc<Connections<B>>) {
@@ -157,7 +157,7 @@ impl Socket {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::debug!(%error, "a ZeroMQ client was closed");
+                    tracing::debug!(%error, "ZeroMQ connection closed");
                     return None;
                 }
             }

@@ -51,7 +51,7 @@ const HTTP: &[u8] = b"http/1.1";
 
 /// TLS cannot be set up: the identity key or the certificate is unusable.
 #[derive(Debug, thiserror::Error)]
-#[error("TLS cannot be set up: {0}")]
+#[error("cannot set up TLS: {0}")]
 pub struct TlsError(#[from] rustls::Error);
 
 /// The server side of TLS on a board. Clones share the certificate.
@@ -149,8 +149,8 @@ pub struct Pin(pub Id);
 /// The text is not a valid pin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{0}' is no board's id; write its 64 hex digits, or sha256// and the same in Base64 \
-     (`roundel status` on the board shows it)"
+    "'{0}' is not a board id; use its 64 hex digits, or sha256// followed by the id in Base64 (run \
+     `roundel status` on the board to see it)"
 )]
 pub struct PinError(String);
 
@@ -182,7 +182,7 @@ pub enum ConnectError {
     #[error("{0}")]
     Tcp(#[source] io::Error),
     /// The board's id differs from the pinned one, or no id was pinned.
-    #[error("it has the id {found}")]
+    #[error("the board has the id {found}")]
     OtherKey {
         /// The id that the board presented.
         found: Id,
@@ -286,7 +286,7 @@ impl ServerCertVerifier for PinnedKey {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("TLS 1.2 is not spoken".into()))
+        Err(rustls::Error::General("TLS 1.2 is not supported".into()))
     }
 
     fn verify_tls13_signature(

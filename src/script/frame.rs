@@ -105,7 +105,7 @@ pub enum Report {
 
 /// The bytes are not a valid frame: the other side is malicious or broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame between board and worker is damaged")]
+#[error("malformed frame between the board and the script process")]
 pub struct Damaged;
 
 /// Encodes a frame, including its length prefix.

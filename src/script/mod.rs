@@ -85,7 +85,7 @@ pub enum Fault {
         error: Option<String>,
     },
     /// The job timed out.
-    #[error("it was ended after {} ms, its time", .0.as_millis())]
+    #[error("the script was stopped at its time limit of {} ms", .0.as_millis())]
     Late(Duration),
     /// The job exceeded its memory limit or the limit on nested calls.
     #[error("{0}")]
@@ -98,8 +98,8 @@ pub enum Fault {
     Busy,
     /// The job reached the limit from [`Host::pause_limit`].
     #[error(
-        "it was ended after {} ms, the most that it may take with its waits for devices; see that \
-         they are on, or ask fewer of them in one run",
+        "the script was stopped after {} ms, the limit that includes waiting for devices; check \
+         that the devices are on, or contact fewer of them in one run",
         .0.as_millis()
     )]
     Waited(Duration),

@@ -24,7 +24,7 @@ pub enum IdentityError {
     #[error("not a P-256 private key in PKCS#8 form ({0})")]
     BadKey(String),
     /// The system's random source failed.
-    #[error("the system's random source failed")]
+    #[error("the system's random number generator failed")]
     NoEntropy,
 }
 

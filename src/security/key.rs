@@ -47,7 +47,7 @@ pub struct Keyring {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The file has only comments and blank lines.
-    #[error("it holds no key; expected one line '{KEY_MARK} <epoch> <64 hex digits>'")]
+    #[error("the file contains no key; expected one line '{KEY_MARK} <epoch> <64 hex digits>'")]
     Empty,
     /// A line is malformed.
     #[error("line {line} is not '{KEY_MARK} <epoch> <64 hex digits>'")]
@@ -56,7 +56,7 @@ pub enum KeyError {
         line: usize,
     },
     /// The file has a second key.
-    #[error("line {line} is a second key; a file holds one")]
+    #[error("line {line} is a second key; the file must contain only one")]
     Second {
         /// The line number, counted from 1.
         line: usize,

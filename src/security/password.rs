@@ -26,7 +26,7 @@ const PASSES_MAX: u32 = 4 * PASSES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
     /// The text is not an Argon2id hash, or its cost exceeds the limit.
-    #[error("the kept hash of the password is damaged, or of a newer release")]
+    #[error("the stored password hash is damaged or was written by a newer release")]
     Damaged,
     /// There is not enough memory.
     #[error("there is not enough memory to check a password")]

@@ -44,15 +44,15 @@ pub struct Token {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The token is malformed, forged or from another cluster. The client is not told which.
-    #[error("the token is not one of this cluster's; make one with `roundel key token`")]
+    #[error("the token is not valid for this ring; create one with `roundel key token`")]
     Foreign,
     /// The token has expired.
-    #[error("the token has expired; make a new one with `roundel key token`")]
+    #[error("the token has expired; create a new one with `roundel key token`")]
     Expired,
     /// The board's clock is not set, so expiry cannot be checked.
     #[error(
-        "the board's clock is not set, so the token may have expired; set the clock, use --key, or \
-         make a token with --expires never"
+        "the board's clock is not set, so it cannot check whether the token has expired; set the \
+         clock, use --key, or create a token with --expires never"
     )]
     Unset,
 }

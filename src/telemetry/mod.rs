@@ -23,12 +23,12 @@ struct Counter {
 
 static REQUESTS: Counter = Counter::new(
     "roundel_rpc_requests_total",
-    "Requests by method, and how they ended.",
+    "Requests by method and outcome.",
     ["method", "outcome"],
 );
 static RESPONSES: Counter = Counter::new(
     "roundel_http_responses_total",
-    "Answers by HTTP over TCP and UDP and by ZeroMQ, by class of status.",
+    "Responses over HTTP (TCP and UDP) and ZeroMQ, by status class.",
     ["transport", "status"],
 );
 const TRANSPORTS: [&str; 3] = ["tcp", "udp", "zmq"];
@@ -82,12 +82,12 @@ pub fn render() -> String {
     RESPONSES.render(&mut page, TRANSPORTS.into_iter().flat_map(classes));
     let refused = *lock(&REFUSED);
     let name = "roundel_http_connections_refused_total";
-    let help = "Connections turned away: too many of one source, or in all.";
+    let help = "Connections refused because of the per-source or total limit.";
     head(&mut page, "counter", name, help);
     writeln!(page, "{name} {refused}").expect("writing to a String cannot fail");
     let skipped = ZRE_SKIPPED.load(Ordering::Relaxed);
     let name = "roundel_zre_messages_skipped_total";
-    let help = "Unknown or malformed messages of ZRE peers.";
+    let help = "Unknown or malformed messages from ZRE peers.";
     head(&mut page, "counter", name, help);
     writeln!(page, "{name} {skipped}").expect("writing to a String cannot fail");
     page

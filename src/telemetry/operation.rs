@@ -113,7 +113,7 @@ impl Operations {
     /// Renders the table in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut page = String::new();
-        let help = "Puts, gets and removes that clients waited for, and how they ended.";
+        let help = "Client puts, gets and removes, by outcome.";
         super::head(&mut page, "counter", "roundel_operations_total", help);
         let mut line = |text: std::fmt::Arguments<'_>| {
             page.write_fmt(text)
@@ -130,7 +130,7 @@ impl Operations {
         }
         let name = "roundel_operation_seconds";
         line(format_args!(
-            "# HELP {name} How long they took.\n# TYPE {name} histogram\n"
+            "# HELP {name} Duration of client puts, gets and removes.\n# TYPE {name} histogram\n"
         ));
         let mut total = 0;
         for (class, count) in self.classes.iter().enumerate() {

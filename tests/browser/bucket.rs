@@ -135,7 +135,7 @@ fn write_without_quorum_shows_error_and_remedy() {
         browser.wait("a fault", "!document.getElementById('editor-fault').hidden");
         let fault = browser.text("#editor-fault");
         assert!(
-            fault.contains("absent") || fault.contains("brave-otter"),
+            fault.contains("offline") || fault.contains("brave-otter"),
             "{fault}"
         );
         assert_eq!(

@@ -380,7 +380,7 @@ fn open_ring_shows_red_banner_with_and_without_scripts() {
 fn startup_problem_shows_banner_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::tolerant("attic", "\nport = \"<b>\"\n");
-        let message = "config.toml, line 2: port = \"<b>\" is not possible";
+        let message = "config.toml, line 2: port = \"<b>\" is not valid";
         let answer = ring.board(0).client().get("/presentation");
         let document = answer.expect("it answers").body;
         let escaped = message.replace('<', "&lt;").replace('>', "&gt;");

@@ -247,7 +247,7 @@ async fn feeds_are_limited_tcp_only_and_end_on_stop() {
     }
     let (status, _, body) = fetch(&served, "GET", "/presentation/events", "").await;
     assert_eq!(status, 503);
-    assert!(parse_error(503, &body).2.contains("too many pages"));
+    assert!(parse_error(503, &body).2.contains("too many open pages"));
 
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let request = "GET /presentation/events HTTP/1.1\r\nHost: localhost\r\n\r\n";

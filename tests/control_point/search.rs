@@ -134,8 +134,8 @@ fn search_lists_every_device_and_fetches_only_from_responding_host() {
     for (udn, problem) in [
         ("liar", "was not fetched"),
         ("mover", "status 302"),
-        ("large", "more than 65536 bytes"),
-        ("silent", "did not answer within 3s"),
+        ("large", "larger than 65536 bytes"),
+        ("silent", "did not respond within 3s"),
     ] {
         let device = by_udn(&devices, udn);
         assert_eq!(

@@ -280,7 +280,7 @@ fn cluster_key_with_open_setting_fails_to_start() {
         let ended = crate::process::run_to_exit(crate::process::command(&data, &more));
         assert_eq!(ended.code, Some(1));
         assert!(
-            ended.stderr.contains("open = true means no key"),
+            ended.stderr.contains("open = true conflicts with"),
             "{}",
             ended.stderr
         );

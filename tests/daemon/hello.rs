@@ -52,7 +52,7 @@ fn garbage_streams_are_closed() {
         );
         let tls = b"\x16\x03\x01\x00\xc4\x01\x00\x00\xc0\x03\x03";
         assert_eq!(daemon.client().exchange(tls).unwrap(), b"");
-        daemon.wait_for_log("a TLS client was too slow");
+        daemon.wait_for_log("TLS handshake timed out");
         for nonsense in ["GET", "HELO mail.example\r\n\r\n", "GET / HTTP/9.9\r\n\r\n"] {
             let answer = daemon
                 .client()
@@ -124,9 +124,9 @@ fn invalid_hello_is_rejected() {
         no_key.public_key = vec![0x30; 91];
         no_key.contact.id = roundel::base::id::Id::of(&no_key.public_key);
         let cases = [
-            (wrong_id, "its id is not the hash of its public key"),
-            (other_cluster, "it belongs to cluster 'elsewhere'"),
-            (newer, "it speaks versions [200]"),
+            (wrong_id, "the peer's id is not the hash of its public key"),
+            (other_cluster, "the peer belongs to cluster 'elsewhere'"),
+            (newer, "supports protocol versions [200]"),
         ];
         for (hello, reason) in cases {
             let mut peer = Peer::connect(daemon.address);
@@ -140,7 +140,7 @@ fn invalid_hello_is_rejected() {
             (no_key, Some(&me)),
             (hello(&me), None),
         ] {
-            let refused = daemon.log_count("its signature does not verify");
+            let refused = daemon.log_count("the peer's signature is not valid");
             let mut peer = Peer::connect(daemon.address);
             let mut handshake = Handshake::new(mine);
             peer.send(&handshake.first());
@@ -158,7 +158,7 @@ fn invalid_hello_is_rejected() {
             peer.send(&answer);
             peer.wait_closed();
             assert_eq!(
-                daemon.log_count("its signature does not verify"),
+                daemon.log_count("the peer's signature is not valid"),
                 refused + 1
             );
         }
@@ -179,7 +179,7 @@ fn unsigned(answer: Message) -> Message {
 fn peer_without_cluster_key_is_rejected_silently() {
     with_board(|daemon| {
         let me = new_identity();
-        let reason = "it does not hold this cluster's key";
+        let reason = "the peer does not have this ring's cluster key";
         // A hello that names an unknown key or none, and then one that names the right key with a
         // missing or forged MAC.
         let mut other = hello(&me);
@@ -240,17 +240,17 @@ fn frames_before_hello_close_stream() {
             },
         ];
         for message in early {
-            let refused = daemon.log_count("a frame came before the hello was complete");
+            let refused = daemon.log_count("a frame arrived before the handshake was complete");
             let mut peer = Peer::connect(daemon.address);
             peer.send(&message);
             peer.wait_closed();
-            let since = daemon.log_count("a frame came before the hello was complete");
+            let since = daemon.log_count("a frame arrived before the handshake was complete");
             assert_eq!(since, refused + 1, "{message:?}");
         }
         let (kind, payload) = (0x42, Bytes::new());
         let mut peer = Peer::connect(daemon.address);
         peer.send_bytes(&Frame { kind, payload }.encode());
         peer.wait_closed();
-        daemon.wait_for_log("frame type 0x42 is not known");
+        daemon.wait_for_log("unknown frame type 0x42");
     });
 }

@@ -206,7 +206,7 @@ fn unknown_frame_type_gets_error_and_link_stays_up() {
             peer.send_payload(kind, b"anything");
             let error_reply =
                 peer.receive_until(|message| matches!(message, Message::Error { .. }));
-            let text = format!("frame type {kind:#04x} is not known here");
+            let text = format!("unknown frame type {kind:#04x}");
             assert_eq!(error_reply, Some(Message::Error { kind, text }));
         }
     });

@@ -6,7 +6,7 @@ use crate::peer::{Peer, install_key};
 use crate::process::start_logging;
 
 /// The line that `proto` logs for a frame that arrives before the hello.
-const EXPECTED_LINE: &str = "a frame came before the hello was complete";
+const EXPECTED_LINE: &str = "a frame arrived before the handshake was complete";
 
 #[test]
 fn filter_by_layer_passes_only_that_layer() {

@@ -63,7 +63,7 @@ fn console_code_claims_board_and_sets_owner_cookie() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        daemon.wait_for_log("nobody owns this board yet");
+        daemon.wait_for_log("this board has no owner yet");
         let code = owner_code(&daemon, &[]).trim().to_owned();
         assert!(daemon.log().contains(&code), "it is the one of the log");
         let object: Value = serde_json::from_str(&owner_code(&daemon, &["--json"])).expect("JSON");

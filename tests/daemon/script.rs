@@ -91,11 +91,14 @@ fn invalid_code_is_rejected_and_old_method_stays() {
         );
         for waits in ["async function f() {}", "const f = async () => 2"] {
             let error = set(waits).unwrap_err();
-            assert!(reason(&error).contains("leave async"), "{error}");
+            assert!(reason(&error).contains("remove async"), "{error}");
         }
         let other = set("function g() { return 2 }").unwrap_err();
         assert_eq!(code(&other), -32022);
-        assert!(reason(&other).contains("no function f"), "{other}");
+        assert!(
+            reason(&other).contains("not define a function f"),
+            "{other}"
+        );
         assert_eq!(board.call("f", json!({})).unwrap(), 1);
         set("").unwrap();
         assert_eq!(code(&board.call("f", json!({})).unwrap_err()), -32601);
@@ -303,7 +306,7 @@ fn worker_crash_fails_only_its_own_run() {
         kill(Pid::from_raw(worker), Signal::SIGSEGV).expect("it is there");
         let error = run.join().expect("it is answered")["error"].clone();
         assert_eq!(code(&error), -32023, "{error}");
-        assert!(reason(&error).contains("the engine failed"), "{error}");
+        assert!(reason(&error).contains("engine failed"), "{error}");
         assert_eq!(job(board, "2 + 2").unwrap(), 4);
     });
 }

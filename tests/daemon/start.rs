@@ -99,7 +99,7 @@ fn store_with_newer_format_is_left_untouched() {
         let before = contents(&store);
         let exit = run_to_exit(command(data.path(), &[]));
         let hints = [
-            "has format 3, this roundel reads up to 2",
+            "has format 3, but this release reads only formats up to 2",
             "Nothing was changed",
         ];
         assert_refused(&exit, 1, &hints);
@@ -121,7 +121,7 @@ fn busy_port_fails_if_explicit_and_is_skipped_if_default() {
         let _udp = UdpSocket::bind("0.0.0.0:38401").expect("a namespace of our own");
         for port in ["38400", "38401"] {
             let exit = run_to_exit(command(data.path(), &["--port", port]));
-            let text = format!("port {port} cannot be used");
+            let text = format!("cannot listen on port {port}");
             assert_refused(&exit, 1, &[&text, "--port"]);
         }
         let mut daemon = start_board(data.path(), &[]);
@@ -150,7 +150,7 @@ fn start_waits_for_port_in_time_wait() {
             .expect("setpriv runs (util-linux)");
         until("it waits", DEADLINE, || {
             let text = fs::read_to_string(&log).expect("the log is text");
-            match text.contains("has ended holds the port") {
+            match text.contains("held by a recently closed connection") {
                 true => Ok(()),
                 false => Err(text),
             }
@@ -181,6 +181,9 @@ fn invalid_configuration_is_usage_error() {
         }
         let exit = run_to_exit(command(data.path(), &["--config", "/nowhere/roundel.toml"]));
         assert_refused(&exit, 2, &["/nowhere/roundel.toml cannot be read"]);
+        fs::write(&file, "#\n".repeat(1 << 20)).expect("our file");
+        let exit = run_to_exit(command(data.path(), &["--config", &path]));
+        assert_refused(&exit, 2, &[&path, "larger than", "shorten the file"]);
         let exit = run_to_exit(command(data.path(), &["--prot", "38400"]));
         assert_refused(&exit, 2, &["--port"]);
         assert!(!data.path().join("identity.pk8").exists());
@@ -192,7 +195,7 @@ fn data_path_that_is_a_file_is_rejected() {
     let data = used_data_dir();
     let file = data.path().join("lock").display().to_string();
     let exit = run_to_exit(command(Path::new(&file), &[]));
-    assert_refused(&exit, 1, &[&file, "cannot be used"]);
+    assert_refused(&exit, 1, &[&file, "cannot use"]);
 }
 
 /// Returns a used data directory that is now read-only. It takes a mount, because root ignores file
@@ -225,7 +228,7 @@ fn read_only_data_directory_runs_diskless() {
         let before = contents(data.path());
         let path = data.path().display().to_string();
         let mut diskless = start_board(data.path(), &[]);
-        diskless.wait_for_log("no data partition: this board keeps no copies");
+        diskless.wait_for_log("no data partition: this board stores no replicas");
         let health = diskless.client().get("/healthz").unwrap();
         assert_eq!(
             health.status, 503,
@@ -330,7 +333,7 @@ fn missing_interface_is_awaited_while_serving_loopback() {
         for end in ["far0", "nosuch0"] {
             run("ip", &["link", "set", end, "up"]);
         }
-        daemon.wait_for_log("this board's address endpoint=192.0.2.7:");
+        daemon.wait_for_log("advertising this address endpoint=192.0.2.7:");
         assert_healthy(&mut daemon);
     });
 }
@@ -384,7 +387,7 @@ fn foreign_bind_address_is_not_reported_as_port_error() {
             data.path(),
             &["--config", &file.display().to_string()],
         ));
-        assert_refused(&exit, 1, &["192.0.2.77", "no address of this machine"]);
+        assert_refused(&exit, 1, &["192.0.2.77", "not an address of this machine"]);
         assert!(!exit.stderr.contains("--port"), "{}", exit.stderr);
     });
 }
@@ -403,7 +406,10 @@ fn fallback_to_other_port_is_reported() {
                 .expect("it answers")
         };
         let text = state(daemon.address).to_string();
-        assert!(text.contains("another program holds port 38400"), "{text}");
+        assert!(
+            text.contains("port 38400 is in use by another program"),
+            "{text}"
+        );
         // Several boards on one machine use different ports, which is not reported as a problem.
         let second = tempfile::tempdir().expect("a directory");
         drop(holder);
@@ -412,6 +418,6 @@ fn fallback_to_other_port_is_reported() {
         let third = tempfile::tempdir().expect("a directory");
         let third = start_board(third.path(), &[]);
         let text = state(third.address).to_string();
-        assert!(!text.contains("holds port"), "{text}");
+        assert!(!text.contains("in use by another program"), "{text}");
     });
 }

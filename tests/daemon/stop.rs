@@ -75,7 +75,7 @@ fn unreadable_roster_is_not_treated_as_missing() {
     isolated(|| {
         for (bytes, reason) in [
             (&b"\x01\xff"[..], "damaged"),
-            (b"\xc8\x01", "has layout 200"),
+            (b"\xc8\x01", "has format version 200"),
         ] {
             let data = tempfile::tempdir().expect("a directory");
             let mut daemon = start_board(data.path(), &[]);

@@ -217,7 +217,7 @@ fn slow_handshakes_time_out_without_blocking_others() {
             "{took:?}"
         );
         until("each is logged", DEADLINE, || {
-            let logged = daemon.log_count("a TLS client was too slow");
+            let logged = daemon.log_count("TLS handshake timed out");
             (logged == slow.len())
                 .then_some(())
                 .ok_or_else(|| logged.to_string())

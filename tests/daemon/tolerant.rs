@@ -66,7 +66,7 @@ fn status(daemon: &Daemon) -> String {
 
 /// Asserts that the problem appears in the log, on the console, in the status and on the page.
 fn assert_reported(daemon: &Daemon, text: &str) {
-    daemon.wait_for_log("a problem at the start");
+    daemon.wait_for_log("problem at startup");
     let console = daemon.stdout();
     assert!(
         console.starts_with("problem ") && console.contains(text),

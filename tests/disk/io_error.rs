@@ -123,7 +123,7 @@ fn single_sync_failure_leaves_put_indeterminate_and_reopens_store() {
         }
         assert_eq!(health(&board), ("open".to_owned(), "[]".to_owned()));
         assert_eq!(
-            board.log().matches("opened anew").count(),
+            board.log().matches("reopening the store").count(),
             1,
             "{}",
             board.log()

@@ -27,7 +27,7 @@ const QUARANTINE_POINTS_IN_CI: usize = 24;
 /// Number of quarantined boards that run in parallel.
 const QUARANTINE_WORKERS: usize = 8;
 /// The log message for a corrupt journal.
-const DAMAGE_MESSAGE: &str = "the log of the store is damaged";
+const DAMAGE_MESSAGE: &str = "the store's journal is damaged";
 /// The problem that a quarantined board reports.
 const QUARANTINE_MESSAGE: &str = "storage was damaged or restored from a backup";
 

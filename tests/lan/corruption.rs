@@ -84,14 +84,14 @@ fn board_exits_with_advice_when_store_is_corrupted_twice_in_a_row() {
         if round == 0 {
             wait::until("it starts anew", Duration::from_secs(20), || {
                 let log = node.log();
-                let has_restarted = log.contains("the rest was written anew");
+                let has_restarted = log.contains("rebuilt from the rest");
                 has_restarted.then_some(()).ok_or(log)
             });
         }
     }
     assert!(!node.wait_exit(Duration::from_secs(20)).success());
     let log = node.log();
-    assert!(log.contains("the card is worn out. Replace it"), "{log}");
+    assert!(log.contains("is probably worn out. Replace it"), "{log}");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn corrupt_record_is_restored_from_replica_reported_and_never_served() {
     println!("whoever asked was told {:?}", nodes[1].get("rotten"));
     let restart = wait::until_timed("the board starts anew", Duration::from_secs(20), || {
         let log = nodes[1].log();
-        let has_restarted = log.contains("the board starts anew");
+        let has_restarted = log.contains("restarting the board");
         has_restarted.then_some(()).ok_or(log)
     });
     println!("it started anew after {:?}", restart.1);
@@ -170,7 +170,7 @@ fn board_with_corrupt_journal_resynchronises_without_resurrecting_keys() {
     nodes[1] = Node::start(&lab, 1);
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     assert!(
-        nodes[1].log().contains("the log of the store is damaged"),
+        nodes[1].log().contains("the store's journal is damaged"),
         "{}",
         nodes[1].log()
     );

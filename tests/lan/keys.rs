@@ -129,7 +129,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
             "{status}"
         );
         let log = node.log();
-        let line = format!("fingerprint {first} over 3 boards");
+        let line = format!("fingerprint {first} (boards: 3)");
         assert!(log.contains(&line), "{log}");
     }
     // Restart one board. Its `ready` line has the member count, and the fingerprint changes on all

@@ -128,7 +128,7 @@ fn no_board_is_declared_offline_while_all_cores_are_busy() {
         let down = node
             .log()
             .lines()
-            .find(|line| line.contains("board absent"))
+            .find(|line| line.contains("board offline"))
             .map(str::to_owned);
         assert_eq!(down, None, "{} declared somebody dead", node.name);
     }

@@ -69,7 +69,7 @@ fn phi_detector_detects_kill_and_tolerates_short_pause() {
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     for node in nodes.iter().filter(|node| node.id != victim.id) {
         let log = node.log();
-        let log = log.lines().filter(|line| line.contains("board absent"));
+        let log = log.lines().filter(|line| line.contains("board offline"));
         let others = log.filter(|line| !line.contains(&victim.id[..8]));
         assert_eq!(
             others.count(),

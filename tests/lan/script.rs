@@ -185,7 +185,7 @@ fn scripts_control_fingers_and_failure_detection_and_receive_warnings() {
     });
     let warned = wait_for_keys(&nodes[0], "warned/", 2);
     for node in left {
-        let own = format!("warned/{}/board absent", node.id);
+        let own = format!("warned/{}/board offline", node.id);
         assert!(warned.iter().any(|key| key.starts_with(&own)), "{warned:?}");
     }
 }

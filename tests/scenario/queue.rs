@@ -226,5 +226,5 @@ fn a_full_queue_refuses_more_waiters() {
     let replies = calls.into_iter().filter_map(|call| world.reply(call));
     let reasons: Vec<_> = replies.map(|it| it.unwrap_err().to_string()).collect();
     assert_eq!(reasons.len(), 6);
-    assert!(reasons[0].contains("1024 for one lock"), "{reasons:?}");
+    assert!(reasons[0].contains("1024 per lock"), "{reasons:?}");
 }

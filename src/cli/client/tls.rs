@@ -65,6 +65,9 @@ mod tests {
         assert!(matches!(of(&["--tls"]), Ok(Tls::Unpinned)));
         assert!(matches!(of(&[]), Ok(Tls::Off)));
         let refused = of(&["--tls", "greeting"]).unwrap_err().to_string();
-        assert!(refused.contains("'greeting' is no board's id"), "{refused}");
+        assert!(
+            refused.contains("'greeting' is not a board id"),
+            "{refused}"
+        );
     }
 }

@@ -121,7 +121,9 @@ impl Board {
             } => bucket.put(cx, id, key, Some(value), consistency),
             Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
             Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),
-            _ => Err(CallError::Internal("no call on a key".into())),
+            _ => Err(CallError::Internal(
+                "the call is not an operation on a key".into(),
+            )),
         }
     }
 }

@@ -72,7 +72,7 @@ impl Board {
         self.cx.counters.count("codes_made");
         match self.keys.codes.view(self.cx.now.time) {
             Some(view) => Ok(Reply::Code { code, view }),
-            None => Err(CallError::Internal("a new code is void".into())),
+            None => Err(CallError::Internal("the new join code is not valid".into())),
         }
     }
 
@@ -164,14 +164,14 @@ impl Board {
                 self.admit_by_code(id, parties.newcomer);
             }
             Step::Proved => {
-                tracing::debug!(member = %parties.member.short(), "the join code was right");
+                tracing::debug!(member = %parties.member.short(), "join code accepted");
                 if let Some(session) = self.links.session(id) {
                     session.admit(Admission::Asked);
                 }
             }
             Step::Refuse(step) => {
                 let newcomer = parties.newcomer.short();
-                tracing::debug!(%newcomer, "a join code was tried that does not hold");
+                tracing::debug!(%newcomer, "join code rejected");
                 self.cx.counters.count("codes_refused");
                 self.send_code(id, Some(Proof::Over), step);
             }
@@ -183,7 +183,7 @@ impl Board {
     /// Sends the cluster key to a newcomer that has proved the code, as if its id had been
     /// accepted.
     fn admit_by_code(&mut self, id: LinkId, newcomer: Id) {
-        tracing::debug!(newcomer = %newcomer.short(), "a board comes in by its join code");
+        tracing::debug!(newcomer = %newcomer.short(), "admitting a board by its join code");
         self.cx.counters.count("codes_proved");
         self.keys.accept(newcomer);
         if let Some(session) = self.links.session(id) {

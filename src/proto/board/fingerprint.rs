@@ -67,7 +67,7 @@ impl Board {
             return Fingerprint::Unavailable("in ring mode partial");
         }
         if self.cx.member_ids().len() > limit::FINGERPRINT_MEMBERS_MAX {
-            return Fingerprint::Unavailable("in a ring of so many boards");
+            return Fingerprint::Unavailable("in a ring with this many boards");
         }
         match self.fingerprint.progress() {
             Progress::Idle => Fingerprint::Unneeded,

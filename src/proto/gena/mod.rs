@@ -67,25 +67,29 @@ pub struct Granted {
 pub enum Refused {
     /// No callback URL points to the subscriber's own address. Events are never sent to third
     /// parties.
-    #[error("CALLBACK names another address than yours; events are sent to whoever subscribes")]
+    #[error(
+        "the CALLBACK address is not the subscriber's own; events are only sent to the host that \
+         subscribes"
+    )]
     Stranger,
     /// The SID is wrong, or the subscription has already ended.
-    #[error("no such subscription; it was cancelled or has expired, subscribe again")]
+    #[error("no such subscription: it was cancelled or has expired; subscribe again")]
     Unknown,
     /// The total number of subscriptions is at its limit.
     #[error(
-        "{max} subscriptions are all there can be; try again later",
+        "the board has reached its subscription limit ({max}); try again later",
         max = limit::GENA_SUBSCRIPTIONS_MAX
     )]
     Full,
     /// The subscriber's host is at its limit, which keeps one host from using up all subscriptions.
     #[error(
-        "your host has {max} subscriptions, all that one may have; cancel one, or let one expire",
+        "your host has reached its subscription limit ({max}); cancel a subscription or let one \
+         expire",
         max = limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
     )]
     Crowded,
     /// The board is stopping.
-    #[error("the board is stopping; subscribe to another")]
+    #[error("the board is stopping; subscribe to another board")]
     Stopping,
 }
 

@@ -51,7 +51,7 @@ pub struct StoredKeyring {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringFormatError {
     /// The first line is not the expected header.
-    #[error("it does not begin with '{MARK}'")]
+    #[error("the file does not begin with '{MARK}'")]
     Mark,
     /// A line is malformed.
     #[error("line {line} is damaged")]
@@ -60,7 +60,7 @@ pub enum KeyringFormatError {
         line: usize,
     },
     /// The file has no current key.
-    #[error("it holds no current key")]
+    #[error("the file contains no current key")]
     NoKey,
 }
 

@@ -156,7 +156,7 @@ impl Responder {
                 Claim::Service => self.names.rename_service(),
             }
             let next = self.name(claim).join(".");
-            tracing::debug!(%taken, %next, "another device has this mDNS name");
+            tracing::debug!(%taken, %next, "another device uses this mDNS name");
         }
         let delay = self.conflicts.count(now);
         self.start_probing(now, delay, holds_host);

@@ -38,7 +38,7 @@ fn known_members(kind: Kind) -> &'static str {
 /// Names the part of a definition that needs protocol 5; `None` if every release can run it.
 pub fn new_feature(definition: &Definition) -> Option<String> {
     if definition.kind == Kind::Zone {
-        return Some("a setting of the ring".to_owned());
+        return Some("a ring-wide setting".to_owned());
     }
     let members: BTreeMap<String, IgnoredAny> =
         serde_json::from_str(&definition.text).unwrap_or_default();

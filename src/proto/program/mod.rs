@@ -51,10 +51,10 @@ impl StoredEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// A later release wrote the bytes, in this format version.
-    #[error("the program on flash has layout {0}, which this release does not know")]
+    #[error("the stored program has format version {0}, which this release cannot read")]
     Layout(u8),
     /// The bytes are damaged.
-    #[error("the program on flash is damaged")]
+    #[error("the stored program is damaged")]
     Damaged,
 }
 
@@ -108,21 +108,21 @@ impl Definitions {
         };
         if grows(Definitions::count, limit::DEFINITIONS_MAX).is_some() {
             return Err(CallError::Invalid(format!(
-                "the program would have more than {} definitions; remove some that nothing uses",
+                "the program would exceed the limit of {} definitions; remove unused ones",
                 limit::DEFINITIONS_MAX
             )));
         }
         if grows(|it| it.entries.len(), limit::DEFINED_NAMES_MAX).is_some() {
             return Err(CallError::Invalid(
-                "the program has had 1,024 names, and removed ones count, so that they do not come \
-                 back; take one of those again"
+                "the program has reached the limit of 1,024 names, which includes the names of \
+                 removed definitions; reuse one of those names"
                     .into(),
             ));
         }
         match grows(Definitions::bytes, limit::PROGRAM_BYTES_MAX) {
             Some(bytes) => Err(CallError::Invalid(format!(
-                "the program would have {bytes} bytes, and {} fit: shorten or remove some of it, \
-                 and keep data under keys",
+                "the program would be {bytes} bytes, but the limit is {}; shorten or remove \
+                 definitions, and store data in keys instead",
                 limit::PROGRAM_BYTES_MAX
             ))),
             None => Ok(()),
@@ -382,7 +382,7 @@ fn check_name(name: &str) -> Result<(), CallError> {
     match is_name(name) {
         true => Ok(()),
         false => Err(CallError::Invalid(format!(
-            "a name in the program has 1 to {} bytes",
+            "a name in the program must be 1 to {} bytes long",
             limit::DEFINED_NAME_BYTES_MAX
         ))),
     }

@@ -92,7 +92,7 @@ fn limits_hold_and_leave_room_to_remove() {
         let changes: Vec<_> = removed.chain(added).collect();
         local.define(&changes, version(round)).unwrap();
         let refused = local.define(&[set("more", "1")], version(round));
-        assert!(matches!(refused, Err(CallError::Invalid(text)) if text.contains("remove some")));
+        assert!(matches!(refused, Err(CallError::Invalid(text)) if text.contains("remove unused")));
     }
     let last = (slot(&name(3, 0)), None);
     let refused = local.define(&[last.clone(), set("more", "1")], version(9));

@@ -112,10 +112,13 @@ struct StoredV1 {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
     /// The bytes are not a valid roster.
-    #[error("the roster on flash is damaged")]
+    #[error("the stored member list is damaged")]
     Damaged,
     /// The roster was written by a newer release.
-    #[error("the roster on flash has layout {got}, this release reads up to {LAYOUT}")]
+    #[error(
+        "the stored member list has format version {got}, but this release reads only versions up \
+         to {LAYOUT}"
+    )]
     Newer {
         /// The layout version that was found.
         got: u8,

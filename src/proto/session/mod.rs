@@ -120,35 +120,38 @@ pub enum Step {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
     /// The peer sent a frame out of order.
-    #[error("a frame came before the hello was complete")]
+    #[error("a frame arrived before the handshake was complete")]
     Order,
     /// No common protocol version.
-    #[error("it speaks versions {got:?}, this board {VERSIONS:?}; update the older of the two")]
+    #[error(
+        "the peer supports protocol versions {got:?} and this board supports {VERSIONS:?}; update \
+         the older board"
+    )]
     Versions {
         /// The peer's versions.
         got: Vec<u8>,
     },
     /// The id in the peer's contact is not the hash of its public key.
-    #[error("its id is not the hash of its public key")]
+    #[error("the peer's id is not the hash of its public key")]
     Id,
     /// The signature does not verify.
-    #[error("its signature does not verify")]
+    #[error("the peer's signature is not valid")]
     Signature,
     /// The peer holds no key of this cluster, holds only a replaced one, or falsely claims to hold
     /// one.
-    #[error("it does not hold this cluster's key")]
+    #[error("the peer does not have this ring's cluster key")]
     Key,
     /// Both sides list protocol 5, but their X25519 shares give no secret.
-    #[error("its X25519 share is not valid")]
+    #[error("the peer's X25519 share is not valid")]
     Share,
     /// The peer belongs to a cluster with another name. Neither side is at fault.
-    #[error("it belongs to cluster '{got}'")]
+    #[error("the peer belongs to cluster '{got}'")]
     OtherCluster {
         /// The peer's cluster name.
         got: String,
     },
     /// The peer is this same process.
-    #[error("the other end is this board itself")]
+    #[error("the peer is this board itself")]
     Ourselves,
 }
 

@@ -84,7 +84,7 @@ impl Client<'_> {
     ) -> Result<Response, DeviceError> {
         let stream = resolve::connect(self.shared, url, self.connect_time_max).await;
         let stream = stream.map_err(|error| {
-            DeviceError::Unreachable(format!("{} cannot be reached: {error}", url.authority()))
+            DeviceError::Unreachable(format!("cannot reach {}: {error}", url.authority()))
         })?;
         let bytes = request.emit(&url.authority(), proof.map(|it| it.header.as_str()));
         if !url.secure {
@@ -107,7 +107,7 @@ impl Reply {
         let body = content::decompress(&response.body, &response.header(&CONTENT_ENCODING));
         let body = body.map_err(|error| {
             let status = response.status;
-            DeviceError::Unusable(format!("it answered with status {status}, but {error}"))
+            DeviceError::Unusable(format!("the response has status {status}, but {error}"))
         })?;
         let cookies: Vec<_> = response.values(&SET_COOKIE).map(redact).collect();
         let headers = response.headers.keys().map(|name| {

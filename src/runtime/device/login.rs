@@ -51,7 +51,7 @@ impl<'a> Login<'a> {
     pub(super) fn digest(&self, nonce: &Nonce, request: &Request) -> Result<Proof, DeviceError> {
         let mut random = [0; 16];
         getrandom::fill(&mut random)
-            .map_err(|error| DeviceError::Unusable(format!("no nonce can be drawn: {error}")))?;
+            .map_err(|error| DeviceError::Unusable(format!("cannot generate a nonce: {error}")))?;
         Ok(self.digest_with(nonce, request, &hex::encode(&random)))
     }
 

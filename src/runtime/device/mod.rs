@@ -60,10 +60,10 @@ struct Shared {
 #[derive(Debug, thiserror::Error)]
 enum DeviceError {
     /// Nothing was sent that changes the device, so it may be tried at another address.
-    #[error("{0}; see that it is on, and where set_device says")]
+    #[error("{0}; check that the device is on and that its address in set_device is correct")]
     Unreachable(String),
     /// The request was sent and may have taken effect, so it must not be retried.
-    #[error("{0}; see that it is on, and where set_device says")]
+    #[error("{0}; check that the device is on and that its address in set_device is correct")]
     Unanswered(String),
     /// The device is reachable, but its certificate or its response is unacceptable.
     #[error("{0}")]
@@ -90,7 +90,7 @@ impl DeviceClient for Devices {
     fn speak(&self, device: Arc<Device>, call: DeviceCall) -> BoxFuture<'static, Outcome> {
         let shared = self.0.clone();
         Box::pin(async move {
-            let timed_out = || DeviceError::Unanswered("it did not answer within 5 seconds".into());
+            let timed_out = || DeviceError::Unanswered("no response within 5 seconds".into());
             let done = timeout(TIME_MAX, shared.find_and_send(&device, &call)).await;
             let result = done.unwrap_or_else(|_| Err(timed_out())).map_err(|error| {
                 let code = match error {

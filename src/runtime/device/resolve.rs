@@ -103,7 +103,7 @@ async fn look_up(shared: Arc<Shared>, name: String) -> io::Result<SocketAddr> {
             return Ok(address);
         }
     }
-    let reason = "no host on the LAN answers to that name by multicast DNS";
+    let reason = "no host on the LAN responded to an mDNS query for that name";
     Err(io::Error::new(io::ErrorKind::NotFound, reason))
 }
 
@@ -128,7 +128,11 @@ fn open_endpoints(names: &[String]) -> io::Result<Vec<Endpoint>> {
                         socket,
                         group,
                     }),
-                    Err(error) => tracing::debug!(%error, %address, "no socket for a query"),
+                    Err(error) => tracing::debug!(
+                        %error,
+                        %address,
+                        "cannot open a socket for an mDNS query"
+                    ),
                 }
             }
         }
@@ -152,7 +156,7 @@ async fn send_queries(endpoints: &[Endpoint], name: &[String]) {
             if let Some(group) = endpoint.group
                 && let Err(error) = endpoint.socket.send_to(&query.emit(), group).await
             {
-                tracing::debug!(%error, %group, "a query could not be sent");
+                tracing::debug!(%error, %group, "cannot send an mDNS query");
             }
         }
     }

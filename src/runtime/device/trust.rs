@@ -27,7 +27,7 @@ pub(super) async fn handshake(
     pin: Option<&str>,
 ) -> Result<TlsStream<TcpStream>, DeviceError> {
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-        DeviceError::Refused(format!("'{host}' is no name that a certificate can have"))
+        DeviceError::Refused(format!("'{host}' is not a valid name for a certificate"))
     })?;
     let provider = Arc::new(ring::default_provider());
     let verifier = Arc::new(Verifier {
@@ -95,7 +95,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let found = fingerprint(certificate);
         let fault = match &self.pin {
-            Some(pin) => (*pin != found).then_some("is not the pinned one"),
+            Some(pin) => (*pin != found).then_some("does not match the pinned one"),
             None => {
                 let verified = self.verify_public(certificate, chain, name, now);
                 verified.err().as_ref().map(fault)
@@ -106,8 +106,8 @@ impl ServerCertVerifier for Verifier {
         };
         self.rejection.get_or_init(|| {
             format!(
-                "its certificate {fault}; if it is the device's own, pin it by giving set_device \
-                 \"certificate\": \"{found}\""
+                "its certificate {fault}; if you trust this certificate, pin it by calling \
+                 set_device with \"certificate\": \"{found}\""
             )
         });
         Err(CertificateError::ApplicationVerificationFailure.into())
@@ -161,9 +161,9 @@ fn fault(error: &Error) -> &'static str {
     use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
     match error {
         Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }) => {
-            "is not valid at the time of this board's clock"
+            "has expired or is not yet valid, according to this board's clock"
         }
-        Error::InvalidCertificate(NotValidForNameContext { .. }) => "is for another name",
+        Error::InvalidCertificate(NotValidForNameContext { .. }) => "was issued for another name",
         _ => "is self-signed, or not issued by a public authority",
     }
 }

@@ -23,7 +23,7 @@ fn udn(usn: &str) -> &str {
     usn.split("::").next().unwrap_or(usn)
 }
 
-const NOT_FOUND: &str = "no UPnP device of that name answers on the LAN";
+const NOT_FOUND: &str = "no UPnP device with that name was found on the LAN";
 
 async fn search(
     interfaces: &[String],
@@ -31,7 +31,7 @@ async fn search(
     is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
 ) -> Result<Vec<FoundDevice>, String> {
     let found = search_announcers(interfaces, SEARCH_TIME, until, is_wanted).await;
-    found.map_err(|error| format!("the LAN cannot be searched: {error}"))
+    found.map_err(|error| format!("cannot search the LAN: {error}"))
 }
 
 /// Returns the URL of a device's description as soon as the device answers. If `pinned` is given,
@@ -49,8 +49,8 @@ pub(super) async fn find(
         (Some(device), _) => description_url(device),
         (None, None) => Err(NOT_FOUND.into()),
         (None, Some(pinned)) => Err(format!(
-            "it does not answer at {pinned}, the only address that its secrets are sent to; if it \
-             has moved, give set_device its password or the values of its headers again"
+            "no response at {pinned}, the only address that its credentials are sent to; if the \
+             device has moved, call set_device again with its password or header values"
         )),
     }
 }
@@ -71,8 +71,8 @@ pub(super) async fn locate(
         match hosts.find(|(other, _)| *other != host && other.is_ipv4() == host.is_ipv4()) {
             None => Ok((host, description_url(device)?)),
             Some((other, _)) => Err(format!(
-                "both {host} and {other} announce its usn, so its secrets are sent to neither; \
-                 list it by its url"
+                "both {host} and {other} announce its usn, so its credentials are sent to neither; \
+                 register the device by its url instead"
             )),
         }
     };
@@ -91,7 +91,7 @@ fn description_url(device: &FoundDevice) -> Result<Url, String> {
         path: "/".into(),
     };
     let url = url.join(&format!("/{}", path.trim_start_matches('/')));
-    url.map_err(|error| format!("the URL of its description is wrong: {error}"))
+    url.map_err(|error| format!("its description URL is not valid: {error}"))
 }
 
 /// Calls an action of the device whose description is at `url`, and returns its out-arguments.
@@ -103,7 +103,7 @@ pub(super) async fn call(
     let (service, control_url) = describe(client, url, &action.service).await?;
     let (kind, name) = (&service.service_type, &action.action);
     let body = control::call(kind, name, &action.arguments()).ok_or_else(|| {
-        DeviceError::Refused("the action or an argument cannot be written".into())
+        DeviceError::Refused("the action name or an argument cannot be encoded".into())
     })?;
     let headers = vec![
         ("Content-Type".into(), "text/xml; charset=\"utf-8\"".into()),
@@ -114,12 +114,12 @@ pub(super) async fn call(
         match control::answer(reply.body.as_bytes()) {
             Ok(Answer::Done(arguments)) if reply.status == 200 => return Ok(arguments),
             Ok(Answer::Refused(Some(code), text)) => {
-                format!("it refused {name} with {code}: {text}")
+                format!("it rejected {name} with error {code}: {text}")
             }
             Ok(Answer::Refused(None, text)) if reply.status != 401 => {
-                format!("it refused {name}: {text}")
+                format!("it rejected {name}: {text}")
             }
-            _ => format!("it answered {name} with {}", status(client, &reply)),
+            _ => format!("it responded to {name} with {}", status(client, &reply)),
         },
     ))
 }
@@ -136,7 +136,7 @@ async fn describe(
         other => other,
     })?;
     let undescribed =
-        |why: String| DeviceError::Undescribed(format!("its description cannot be read: {why}"));
+        |why: String| DeviceError::Undescribed(format!("cannot read its description: {why}"));
     if !(200..300).contains(&reply.status) {
         return Err(undescribed(status(client, &reply)));
     }
@@ -145,13 +145,13 @@ async fn describe(
     let Some(found) = offered.iter().find(|it| it.is(service)) else {
         let known: Vec<_> = offered.iter().map(|it| it.service_type.as_str()).collect();
         return Err(DeviceError::Refused(format!(
-            "it has no service '{service}'; it has {}",
+            "it has no service '{service}'; available services: {}",
             known.join(", ")
         )));
     };
     let control_url = control_url(url, control::url_base(description), &found.control_url)?;
     if client.device.certificate.is_some() && !control_url.secure {
-        let reason = "it takes actions by http only, and its certificate is pinned";
+        let reason = "its certificate is pinned, but its control URL uses plain http";
         return Err(DeviceError::Refused(reason.into()));
     }
     Ok((found.clone(), control_url))
@@ -170,14 +170,14 @@ async fn send(
     headers.extend(own);
     let request = Request::new(method, url.path.clone(), headers, body.into_bytes());
     let request = request
-        .map_err(|error| DeviceError::Refused(format!("the request cannot be written: {error}")))?;
+        .map_err(|error| DeviceError::Refused(format!("cannot build the request: {error}")))?;
     client.send(url, &request).await
 }
 
 fn status(client: &Client<'_>, reply: &Reply) -> String {
     let hint = match (reply.status, &client.device.password) {
-        (401, None) => "; give set_device its 'user' and 'password'",
-        (401, Some(_)) => "; it does not accept the 'user' and 'password' from set_device",
+        (401, None) => "; call set_device with the device's 'user' and 'password'",
+        (401, Some(_)) => "; the device rejected the 'user' and 'password' given to set_device",
         _ => "",
     };
     format!("status {}{hint}", reply.status)
@@ -192,7 +192,8 @@ fn control_url(described: &Url, base: Option<String>, control: &str) -> Result<U
     let base = base.and_then(|base| described.join(&base).ok());
     let base = base.as_ref().unwrap_or(described);
     let url = base.join(&control.replace(' ', "%20"));
-    let url = url.map_err(|it| DeviceError::Refused(format!("its control URL is wrong: {it}")))?;
+    let url =
+        url.map_err(|it| DeviceError::Refused(format!("its control URL is not valid: {it}")))?;
     let is_host = |other: &Url| url.host_name().eq_ignore_ascii_case(other.host_name());
     match is_host(described) || is_host(base) {
         true => Ok(Url {
@@ -200,7 +201,9 @@ fn control_url(described: &Url, base: Option<String>, control: &str) -> Result<U
             ..url
         }),
         false => Err(DeviceError::Refused(
-            "it says to ask another host, which is not listed".into(),
+            "its control URL points to another host, which is not registered with \
+             set_device"
+                .into(),
         )),
     }
 }

@@ -81,12 +81,12 @@ pub(super) async fn exchange(
             body,
         }),
         Err(ReceiveError::Broken(error)) => Err(broken(error)),
-        Err(ReceiveError::TooLarge) => {
-            Err(DeviceError::Unusable("it answered more than 64 KiB".into()))
-        }
+        Err(ReceiveError::TooLarge) => Err(DeviceError::Unusable(
+            "the response is larger than 64 KiB".into(),
+        )),
     }
 }
 
 fn broken(error: impl Error) -> DeviceError {
-    DeviceError::Unanswered(format!("the exchange broke off: {error}"))
+    DeviceError::Unanswered(format!("the request was interrupted: {error}"))
 }

@@ -114,10 +114,13 @@ pub struct FoundDevice {
 pub enum NotFetched {
     /// LOCATION names a host other than the responder, which could otherwise direct requests to
     /// third parties.
-    #[error("its description was not fetched: it is not at the address that answered the search")]
+    #[error(
+        "its description was not fetched: LOCATION points to a different address from the one that \
+         responded"
+    )]
     Elsewhere,
     /// LOCATION uses https, has a host name, or is not a URL.
-    #[error("its description was not fetched: LOCATION is no http:// URL with an address")]
+    #[error("its description was not fetched: LOCATION is not an http:// URL with an IP address")]
     Foreign,
 }
 
@@ -261,7 +264,7 @@ pub async fn search_primary(
         }
         match ssdp_client::search(target.kind(), wait, mx, None).await {
             Ok(stream) => streams.push(Some(Box::pin(stream))),
-            Err(error) => tracing::debug!(%error, "the primary route takes no search"),
+            Err(error) => tracing::debug!(%error, "cannot search on the default route"),
         }
     }
     loop {
@@ -287,7 +290,7 @@ pub async fn search_primary(
                     on_response(found);
                 }
             }
-            Ok(Some(Err(error))) => tracing::trace!(%error, "an answer was skipped"),
+            Ok(Some(Err(error))) => tracing::trace!(%error, "search response skipped"),
             Ok(None) | Err(_) => return,
         }
     }
@@ -332,7 +335,7 @@ async fn search_links(
                 user_agent: super::software().parse().ok(),
             };
             if let Err(error) = socket.send_to(&message.emit(), to).await {
-                tracing::debug!(%error, index = key.index, "the search could not be sent");
+                tracing::debug!(%error, index = key.index, "cannot send the search");
             }
         }
         let last = round + 1 == limit::SSDP_REPEATS;
@@ -376,12 +379,17 @@ fn open_links(names: &[String]) -> io::Result<Vec<SearchSocket>> {
             };
             match open_own(key, address, 0) {
                 Ok(socket) => sockets.push((key, link, socket)),
-                Err(error) => tracing::debug!(%error, %address, "no socket for a search"),
+                Err(error) => tracing::debug!(
+                    %error,
+                    %address,
+                    "cannot open a socket for the search"
+                ),
             }
         }
     }
     if sockets.is_empty() {
-        let text = "no interface to search on is up and has an address; `ip address` shows them";
+        let text = "cannot search: no network interface is up and has an address; check with `ip \
+            address`";
         return Err(io::Error::new(io::ErrorKind::NetworkDown, text));
     }
     Ok(sockets)

@@ -129,7 +129,7 @@ impl LinkSockets {
             }
         };
         if let Err(error) = done {
-            tracing::debug!(%error, index = self.key.index, "the group could not be joined again");
+            tracing::debug!(%error, index = self.key.index, "cannot rejoin the multicast group");
         }
     }
 }
@@ -153,7 +153,11 @@ pub fn open_multicast(index: u32, group: IpAddr, port: u16) -> io::Result<UdpSoc
     let device = if_indextoname(index)?;
     if let Err(error) = socket.bind_device(Some(device.to_bytes())) {
         // Kernels before 5.7 allow this only for root.
-        tracing::debug!(%error, ?device, "searches by other interfaces may be lost");
+        tracing::debug!(
+            %error,
+            ?device,
+            "cannot bind to the interface; searches on other interfaces may be lost"
+        );
     }
     match group {
         IpAddr::V4(ip) => {

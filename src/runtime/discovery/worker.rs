@@ -206,10 +206,10 @@ impl Worker {
         let delay = match result {
             Ok(()) => BURST_TIME,
             Err(error) => {
-                tracing::debug!(%error, "netlink failed; it is opened again");
+                tracing::debug!(%error, "netlink failed; reopening it");
                 match Monitor::open() {
                     Ok(monitor) => self.monitor = monitor,
-                    Err(error) => tracing::warn!(%error, "netlink cannot be opened"),
+                    Err(error) => tracing::warn!(%error, "cannot open a netlink socket"),
                 }
                 RETRY_DELAY
             }
@@ -238,7 +238,7 @@ impl Worker {
         let interfaces = match interface::list() {
             Ok(interfaces) => interfaces,
             Err(error) => {
-                tracing::warn!(%error, "the interfaces cannot be read");
+                tracing::warn!(%error, "cannot list the network interfaces");
                 self.resync_at = Instant::now() + RETRY_DELAY;
                 return;
             }
@@ -325,7 +325,11 @@ impl Worker {
                     true
                 }
                 Err(error) => {
-                    tracing::debug!(%error, address = %link.address, "no socket; tried again");
+                    tracing::debug!(
+                        %error,
+                        address = %link.address,
+                        "cannot open a discovery socket; will retry"
+                    );
                     self.resync_at = self.resync_at.min(Instant::now() + RETRY_DELAY);
                     false
                 }
@@ -368,7 +372,11 @@ impl Worker {
             return;
         }
         for address in &addresses {
-            tracing::info!(interface = address.name, address = %address.address, "discovery runs");
+            tracing::info!(
+                interface = address.name,
+                address = %address.address,
+                "discovery started"
+            );
         }
         if addresses.len() > before || boot_id.is_some() {
             self.search_primary();
@@ -447,12 +455,12 @@ impl Worker {
                 continue;
             };
             if let Err(error) = pair.send(&transmit.bytes, transmit.to) {
-                tracing::debug!(%error, to = %transmit.to, "a datagram could not be sent");
+                tracing::debug!(%error, to = %transmit.to, "cannot send a datagram");
             }
         }
         while let Some(hint) = shared.ssdp.poll_event() {
             if self.notices.try_send(Notice::Hint(hint)).is_err() {
-                tracing::debug!("nobody took a hint");
+                tracing::debug!("discovery hint dropped");
             }
         }
     }

@@ -56,7 +56,7 @@ impl Driver {
             let generation = self.board.keys().generation();
             tokio::task::spawn_blocking(move || {
                 if let Err(error) = owner.adopt_in(generation, credential) {
-                    tracing::warn!(%error, "the ring's password cannot be stored on this board");
+                    tracing::warn!(%error, "cannot save the owner's password on this board");
                 }
             });
         }

@@ -14,14 +14,14 @@ use crate::reception::Pace;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BodyError {
     /// The client's request is too large.
-    #[error("the body is larger than {max} bytes; send less at a time",
+    #[error("the request body is larger than {max} bytes; send less data per request",
         max = limit::MESSAGE_BYTES_MAX)]
     TooLarge,
     /// The client sends too slowly.
-    #[error("the body came too slowly; try again on a better connection")]
+    #[error("the request body arrived too slowly; try again on a faster connection")]
     TooSlow,
     /// The connection broke, or the chunks are malformed.
-    #[error("the body ended before its length; send all of it")]
+    #[error("the request body is shorter than its declared length; send the complete body")]
     Broken,
     /// The memory budget for bodies, of this source or of all sources, is exhausted.
     #[error(transparent)]

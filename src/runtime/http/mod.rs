@@ -48,7 +48,7 @@ use outgoing::Outbound;
 const UNREAD_BODY_BYTES_MIN: u64 = 16 * 1_024;
 /// The error for a web page whose feed is refused.
 const FEED_IS_FULL: &str =
-    "too many pages of this board are open, or it is stopping; close one, or try again later";
+    "this board has too many open pages, or is stopping; close a page or try again later";
 
 /// The header that announces how long an idle connection stays open (RFC 2068 §19.7.1.1).
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -109,7 +109,7 @@ pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Ar
             }
         }
         byte => {
-            tracing::trace!(%from, byte, "neither HTTP nor a frame");
+            tracing::trace!(%from, byte, "connection is neither HTTP nor the board protocol");
             None
         }
     };
@@ -143,7 +143,7 @@ async fn open_tls<B: Backend>(
     connections: &Connections<B>,
 ) -> Option<Channel> {
     let tls = connections.options.tls.as_ref()?;
-    let too_slow = |_| tracing::debug!(%from, "a TLS client was too slow");
+    let too_slow = |_| tracing::debug!(%from, "TLS handshake timed out");
     let opened = timeout_at(deadline, opening::record(stream)).await;
     let opened = opened.map_err(too_slow).ok()?.ok()?;
     let queued = Instant::now();
@@ -154,7 +154,7 @@ async fn open_tls<B: Backend>(
     // Time in the queue does not count against the client.
     let deadline = deadline + queued.elapsed();
     let established = timeout_at(deadline, tls.accept(opened)).await;
-    let refused = |error| tracing::debug!(%from, %error, "a TLS client was refused");
+    let refused = |error| tracing::debug!(%from, %error, "TLS handshake failed");
     let established = established.map_err(too_slow).ok()?.map_err(refused).ok()?;
     let deadline = Instant::now() + connections.options.header_time_max;
     let opened = timeout_at(deadline, opening::head(established)).await;
@@ -206,7 +206,7 @@ async fn serve_http<B: Backend>(
         }
     };
     if let Err(error) = ended {
-        tracing::trace!(from = %info.from, %error, "a connection ended early");
+        tracing::trace!(from = %info.from, %error, "connection closed early");
     }
 }
 

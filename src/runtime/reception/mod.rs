@@ -156,7 +156,7 @@ impl<B: Backend> Connections<B> {
         let task =
             tokio::spawn(async move { service.attend_charged(&request, entry, arrival).await });
         task.await.unwrap_or_else(|_| {
-            let reason = "the request ended half done; ask again with the same id";
+            let reason = "the request was interrupted; send it again with the same id";
             self.service.refuse_with(500, reason)
         })
     }

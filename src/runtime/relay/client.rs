@@ -166,7 +166,7 @@ async fn throttle((began, count): (Instant, u32)) -> (Instant, u32) {
 pub(super) async fn feed_daemon(to: SocketAddr, mut lines: mpsc::Receiver<Vec<u8>>) {
     loop {
         if let Ok(Ok(stream)) = timeout(RETRY_TIME, TcpStream::connect(to)).await {
-            tracing::info!(%to, "a daemon of the message log is there");
+            tracing::info!(%to, "connected to a message log daemon");
             if send_lines(stream, &mut lines).await.is_none() {
                 return;
             }

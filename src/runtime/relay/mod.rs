@@ -288,7 +288,7 @@ impl<B: Backend> Task<B> {
         let now = self.now();
         match request {
             LogRequest::Log(_) if self.is_backlogged() => {
-                let reason = "too many messages wait for other boards; try again in a moment";
+                let reason = "too many messages are queued for other boards; try again in a moment";
                 return Err(Failure::new(Code::Unavailable, reason));
             }
             LogRequest::Log(text) => self.relay.handle_text(now, text),
@@ -362,7 +362,7 @@ impl<B: Backend> Task<B> {
                 let (board, request) = (board.clone(), request(&message));
                 calls.spawn(async move {
                     if let Err(error) = board.call(Call::Relay { dest: to, request }).await {
-                        tracing::debug!(to = %to.short(), %error, "a message was not passed on");
+                        tracing::debug!(to = %to.short(), %error, "message not forwarded");
                     }
                 });
             }
@@ -434,7 +434,7 @@ impl<B: Backend> Task<B> {
                 .try_for_each(|(path, lines)| file::append(path, lines))
         });
         if let Ok(Err(error)) = written.await {
-            tracing::warn!(%error, "lines of the message log were lost; check the medium");
+            tracing::warn!(%error, "cannot write lines to the message log; check the storage");
         }
     }
 }

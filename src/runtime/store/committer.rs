@@ -289,7 +289,7 @@ impl Committer {
         let db = read_lock(&self.shared.db);
         let marked = db.as_ref().map(|it| it.mark_others(has_replicas));
         if let Some(Err(error)) = marked {
-            tracing::warn!(%error, "it cannot be noted whether other boards keep copies");
+            tracing::warn!(%error, "cannot record whether other boards store replicas");
         }
     }
 
@@ -353,7 +353,7 @@ impl Committer {
     fn degrade(&self, error: &fjall::Error) {
         let mut status = self.shared.status();
         status.degraded = true;
-        status.reason = format!("a commit failed ({error}); the store is opened anew");
+        status.reason = format!("a commit failed ({error}); reopening the store");
     }
 
     /// Recovers from a failed commit: closes and reopens the database. Writes resume if this was
@@ -362,7 +362,7 @@ impl Committer {
         self.failures_in_a_row += 1;
         self.space.invalidate();
         let full = db::is_full(error) || self.space.admit(Kind::Remove).is_err();
-        tracing::warn!(%error, full, "a commit failed: the store is opened anew");
+        tracing::warn!(%error, full, "a commit failed; reopening the store");
         self.set_db(None);
         let reopened = self.reopen();
         let reopened = match (reopened, error) {
@@ -376,10 +376,10 @@ impl Committer {
                 return self.request_restart(error);
             }
             self.stopped_full = full.then(Instant::now);
-            let advice = "check the medium (`dmesg`) and restart this board";
+            let advice = "check the storage (`dmesg`) and restart this board";
             self.stop(
                 State::Closed,
-                format!("the store does not open: {error}; {advice}"),
+                format!("cannot reopen the store: {error}; {advice}"),
             );
             return;
         }
@@ -388,8 +388,10 @@ impl Committer {
         }
         self.stopped_full = full.then(Instant::now);
         let reason = match full {
-            true => format!("the medium is full ({error}); free some space"),
-            false => format!("commits fail ({error}); the card may be worn out: replace it"),
+            true => format!("the disk is full ({error}); free some space"),
+            false => format!(
+                "commits keep failing ({error}); the SD card may be worn out and need replacing"
+            ),
         };
         // A failed probe poisons the database, but reads still work.
         self.stop(State::ReadOnly, reason);
@@ -454,7 +456,7 @@ impl Committer {
             self.failures_in_a_row = 0;
             let mut status = self.shared.status();
             status.state = State::Open;
-            "the medium was full; the store was opened anew".clone_into(&mut status.reason);
+            "the disk was full; the store has been reopened".clone_into(&mut status.reason);
         }
     }
 
@@ -470,7 +472,7 @@ impl Committer {
     }
 
     fn stop(&self, state: State, reason: String) {
-        tracing::warn!(state = state.as_str(), %reason, "the store stopped taking writes");
+        tracing::warn!(state = state.as_str(), %reason, "the store no longer accepts writes");
         let mut status = self.shared.status();
         status.state = state;
         status.reason = reason;

@@ -75,19 +75,22 @@ pub(super) const FORMAT_PREFIX: &str = "roundel store ";
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// There is no storage: the board runs without a store.
-    #[error("this board has no data partition: it keeps nothing and serves what others keep")]
+    #[error(
+        "this board has no data partition: it stores nothing and serves data from the other boards"
+    )]
     NoMedium,
     /// Another process has locked the store.
     #[error(
-        "the data directory {} is in use by another roundel; stop that one, or give this one \
+        "the data directory {} is in use by another roundel process; stop that process, or choose \
          another directory with --data",
         .0.display()
     )]
     InUse(PathBuf),
     /// A newer release wrote the store.
     #[error(
-        "the store in {} has format {got}, this roundel reads up to {STORE_FORMAT}; install the \
-         newer roundel again, or give this one another directory with --data. Nothing was changed",
+        "the store in {} has format {got}, but this release reads only formats up to \
+         {STORE_FORMAT}; reinstall the newer release, or choose another directory with --data. \
+         Nothing was changed",
         .path.display()
     )]
     NewerFormat {
@@ -98,8 +101,8 @@ pub enum OpenError {
     },
     /// The store needs an upgrade, but the image is on trial and may be rolled back.
     #[error(
-        "the store in {} has format {got}, and an image on trial writes no other into it. Nothing \
-         was changed",
+        "the store in {} has format {got}, and an image on trial may not convert it. Nothing was \
+         changed",
         .path.display()
     )]
     OnTrial {
@@ -110,9 +113,8 @@ pub enum OpenError {
     },
     /// Another major version of the database wrote the store.
     #[error(
-        "the store in {} was written by a roundel with version {got} of its database, this one has \
-         {}; start that roundel again, or give this one another directory with --data. Nothing was \
-         changed",
+        "the store in {} has database version {got}, but this release uses version {}; run the \
+         release that wrote it, or choose another directory with --data. Nothing was changed",
         .path.display(),
         manifest::DATABASE_VERSION
     )]
@@ -124,17 +126,18 @@ pub enum OpenError {
     },
     /// The format file is not ours.
     #[error(
-        "{} is not a roundel store: its file `format` does not begin with \"{FORMAT_PREFIX}\"; \
-         give another directory with --data. Nothing was changed",
+        "{} is not a roundel store: its `format` file does not begin with \"{FORMAT_PREFIX}\"; \
+         choose another directory with --data. Nothing was changed",
         .0.display()
     )]
     Foreign(PathBuf),
     /// The storage is read-only.
-    #[error("the medium of {} is read-only: check the card (`dmesg`), replace it if it is worn out",
+    #[error("{} is on read-only storage; check the SD card (`dmesg`) and replace it if it is worn \
+        out",
         .0.display())]
     ReadOnlyMedium(PathBuf),
     /// The storage returned an I/O error.
-    #[error("the store in {} cannot be opened: {source}", .path.display())]
+    #[error("cannot open the store in {}: {source}", .path.display())]
     Io {
         /// The store's directory.
         path: PathBuf,
@@ -144,15 +147,15 @@ pub enum OpenError {
     /// The journal turned out to be damaged while the store was running, so the store has rolled
     /// back.
     #[error(
-        "the log of the store in {} was damaged while it ran: check the card (`dmesg`). A board \
-         that starts anew takes its share from its neighbours",
+        "the journal of the store in {} was damaged while the board was running; check the SD card \
+         (`dmesg`). After a restart the board resynchronises from the other boards",
         .0.display()
     )]
     FellBack(PathBuf),
     /// Part of the database could not be read while the store was running.
     #[error(
-        "a part of the store in {} cannot be read ({reason}): check the card (`dmesg`). A board \
-         that starts anew writes the rest anew, and takes what is lost from its neighbours",
+        "part of the store in {} cannot be read ({reason}); check the SD card (`dmesg`). After a \
+         restart the board keeps the readable data and restores the rest from the other boards",
         .path.display()
     )]
     Unreadable {
@@ -163,8 +166,8 @@ pub enum OpenError {
     },
     /// The database cannot be recovered.
     #[error(
-        "the store in {} is damaged ({source}); move the directory away and start again: this \
-         board then takes its share anew from its neighbours",
+        "the store in {} is damaged ({source}); move the directory away and restart, and the board \
+         will resynchronise from the other boards",
         .path.display()
     )]
     Damaged {

@@ -53,13 +53,13 @@ pub(super) const INTERNAL_PREFIX: char = '.';
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FormatError {
     /// The record is shorter than its head.
-    #[error("a record has {RECORD_HEAD_BYTES} bytes at least; got {0}")]
+    #[error("record too short: length {0}, expected at least {RECORD_HEAD_BYTES}")]
     Short(usize),
     /// An unknown layout.
-    #[error("a record begins with {RECORD_FORMAT}; got {0}")]
+    #[error("unknown record format {0}, expected {RECORD_FORMAT}")]
     Format(u8),
     /// An unknown kind, or a tombstone with a value.
-    #[error("no record has kind {kind} and {value_bytes} bytes of value")]
+    #[error("invalid record: kind {kind} with value length {value_bytes}")]
     Kind {
         /// The record's second byte.
         kind: u8,

@@ -192,8 +192,7 @@ impl<'a> Group<'a> {
             },
             Err(fjall::Error::Storage(fjall::LsmError::ChecksumMismatch { .. })) => {
                 // Writing the key repairs it, because reads find the newer table first.
-                self.shared
-                    .report_corrupt(key, &"its block's checksum does not match");
+                self.shared.report_corrupt(key, &"block checksum mismatch");
                 KeyState::Unreadable
             }
             Err(error) => {

@@ -95,7 +95,7 @@ pub(super) fn repair(
             continue;
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let reason = format!("{name} does not check at byte {first}, and valid writes follow");
+        let reason = format!("{name} is corrupt at byte {first}, with valid writes after it");
         record_damage(&reason)?;
         rewrite(path, &scan.valid)?;
         report.damage.get_or_insert(reason);

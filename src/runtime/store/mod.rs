@@ -297,7 +297,7 @@ impl Shared {
         let status = self.status();
         StoreError::Closed(match status.state {
             State::Closed => status.reason.clone(),
-            _ => "its medium is slower than what is asked of it; try again".to_owned(),
+            _ => "the board's storage cannot keep up with the requests; try again".to_owned(),
         })
     }
 
@@ -315,7 +315,7 @@ impl Shared {
 
     fn report_corrupt(&self, what: &dyn std::fmt::Display, error: &dyn std::fmt::Display) {
         self.status().corrupt += 1;
-        tracing::warn!(%what, %error, "a record on flash cannot be read");
+        tracing::warn!(%what, %error, "cannot read a stored record");
     }
 }
 

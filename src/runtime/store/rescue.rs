@@ -46,7 +46,7 @@ pub(super) fn rebuild(path: &Path, reason: &str) -> Result<(), OpenError> {
     let fail = |error| db::io_error(path, error);
     tracing::warn!(
         reason,
-        "the store is damaged and is put together from what can be read"
+        "the store is damaged; rebuilding it from the readable data"
     );
     db::record_damage(path, reason).map_err(fail)?;
     let (live, new) = (path.join("db"), path.join("db.new"));

@@ -74,8 +74,8 @@ pub(super) fn run_if_requested(path: &Path) -> bool {
             tracing::warn!(
                 reason,
                 lost,
-                "a part of the store could not be read; the rest was written anew. If this comes \
-                 again, replace the card"
+                "part of the store was unreadable, so it was rebuilt from the rest; replace the SD \
+                 card if this happens again"
             );
             lost
         }
@@ -85,8 +85,8 @@ pub(super) fn run_if_requested(path: &Path) -> bool {
             tracing::warn!(
                 reason,
                 %error,
-                "a part of the store cannot be read, and the rest cannot be written anew: free \
-                 some space, or replace the card, and start this board again"
+                "part of the store is unreadable and rebuilding it failed; free some space or \
+                 replace the SD card, then restart this board"
             );
             false
         }
@@ -128,7 +128,7 @@ fn copy(path: &Path) -> Result<bool, fjall::Error> {
     let is_lost = !(items && metas && rows);
     if !metas && copy.meta(META_ROSTER)?.is_none() && copy.items.first_key_value().is_some() {
         // A board that does not know its ring would resurrect keys that the ring has removed.
-        let lost = "the part that says which ring the board belongs to cannot be read";
+        let lost = "the record of which ring this board belongs to cannot be read";
         return Err(io::Error::other(lost).into());
     }
     if is_lost && copy.meta(META_DAMAGE)?.is_none() {

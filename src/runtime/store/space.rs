@@ -39,7 +39,8 @@ fn release(path: &Path) -> bool {
     let released = fs::remove_file(path.join(RESERVE)).is_ok();
     if released {
         tracing::warn!(
-            "the medium is full: the store's reserve was given up, so that it takes removes"
+            "the disk is full; released the store's reserved space so that keys can still be \
+             removed"
         );
     }
     released
@@ -169,7 +170,7 @@ impl Space {
         });
         if let Err(error) = allocated {
             // A file system that cannot preallocate gets no reserve.
-            tracing::debug!(%error, "no reserve");
+            tracing::debug!(%error, "cannot reserve space");
         }
         self.invalidate();
     }
@@ -223,7 +224,7 @@ impl Space {
         if !self.last_sample.as_ref().is_some_and(fresh) {
             let stats = nix::sys::statvfs::statvfs(&self.path).map_err(|error| {
                 StoreError::ReadOnly(format!(
-                    "cannot ask for the free space of {}: {error}",
+                    "cannot determine the free space of {}: {error}",
                     self.path.display()
                 ))
             })?;

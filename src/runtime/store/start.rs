@@ -80,18 +80,18 @@ pub(super) fn open(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
 fn detect_lost_writes(db: &Db, path: &Path, last: Option<u64>) -> fjall::Result<()> {
     let persisted = db.persisted_seqno();
     let reason = if persisted.is_none() && last.is_none() && path.join(USED).exists() {
-        "what was kept is gone: its journals are empty"
+        "the stored data is missing: the journals are empty"
     // A journal is removed once all of it is in tables, which is harmless. But if the trees differ,
     // the tables hold digests of items that only the journals had.
     } else if persisted > last && db.tree()? != db.scan_tree() {
-        "the end of its journals is missing"
+        "the end of the journal is missing"
     } else {
         return Ok(());
     };
     tracing::warn!(
         target: TARGET,
         reason,
-        "the store has lost writes; check the card (`dmesg`)"
+        "the store has lost writes; check the SD card (`dmesg`)"
     );
     record_damage(path, reason).map_err(Into::into)
 }
@@ -134,20 +134,20 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
     if let Some(file) = manifest::find_damage(&database).map_err(fail)? {
         drop(lock);
         let file = file.strip_prefix(&database).unwrap_or(&file);
-        rescue::rebuild(path, &format!("{} does not check", file.display()))?;
+        rescue::rebuild(path, &format!("{} is corrupt", file.display()))?;
     }
     if let Some(damage) = report.damage {
         tracing::warn!(
             target: TARGET,
             damage,
-            "the log of the store is damaged; check the card (`dmesg`)"
+            "the store's journal is damaged; check the SD card (`dmesg`)"
         );
     }
     if report.torn_bytes > 0 {
         tracing::info!(
             target: TARGET,
             bytes = report.torn_bytes,
-            "a write that was never answered was cut off"
+            "discarded an incomplete write that was never acknowledged"
         );
     }
     Ok(report.last)

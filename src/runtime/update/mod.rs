@@ -157,13 +157,13 @@ impl Images {
                 let update = running.admit(&head, downgrade)?;
                 let busy = |upload: &Upload| upload.last_write.elapsed() < limit::UPDATE_IDLE_MAX;
                 if upload.as_ref().is_some_and(busy) {
-                    return Err(Refused::Busy("another update is being sent"));
+                    return Err(Refused::Busy("another update is being uploaded"));
                 }
                 if running.image.trial && self.root.join(TRIAL).exists() {
-                    return Err(Refused::Busy("the image that runs is being tried"));
+                    return Err(Refused::Busy("the running image is still on trial"));
                 }
                 if directory.join(READY).exists() {
-                    return Err(Refused::Busy("an update is about to be tried"));
+                    return Err(Refused::Busy("another update is about to start its trial"));
                 }
                 let mut file = File::create(directory.join(NEW)).map_err(storage_error)?;
                 let head = &head[..HEAD_BYTES];
@@ -266,7 +266,7 @@ impl Upload {
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The slot cannot be read.
-    #[error("{path} cannot be read: {source}")]
+    #[error("cannot read {path}: {source}")]
     Io {
         /// The path of the slot or file.
         path: String,

@@ -109,7 +109,7 @@ fn signed_update_is_staged_for_root() {
     );
     assert_eq!(checked.unwrap().version, Release(0, 2, 0));
     let error = system.begin(head).unwrap_err().to_string();
-    assert!(error.contains("about to be tried"), "{error}");
+    assert!(error.contains("about to start its trial"), "{error}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ pub const CALLS_MAX: usize = 1_000;
 /// Maximum number of bytes that a run may print.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
 /// Appended to the last line of a run that printed too much.
-const TRUNCATION_NOTICE: &str = " … (what follows is left out)";
+const TRUNCATION_NOTICE: &str = " … (further output omitted)";
 
 /// A pool of processes that run scripts, started on demand.
 #[derive(Clone, Debug)]
@@ -146,7 +146,7 @@ impl Workers {
 }
 
 fn caller_ended() -> Fault {
-    Fault::Crashed("the script that had called it has ended".into())
+    Fault::Crashed("the calling script has ended".into())
 }
 
 /// Returns the result of a job that never started.

@@ -33,13 +33,13 @@ const BUFFER_RETAINED_BYTES_MAX: usize = 64 * 1_024;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The system is out of memory or processes, or the executable is missing.
-    #[error("no process for scripts can be started ({0}): free some memory, or restart the board")]
+    #[error("cannot start the script process ({0}); free some memory or restart the board")]
     System(#[from] io::Error),
     /// The kernel lacks a feature that the sandbox needs.
-    #[error("this system cannot confine scripts ({0}): update it; Linux needs seccomp filters")]
+    #[error("this system cannot sandbox scripts ({0}); use a Linux kernel with seccomp filters")]
     Unfit(String),
     /// The worker exited, sent an unexpected frame, or timed out.
-    #[error("the process for scripts does not start: restart the board")]
+    #[error("the script process failed to start; restart the board")]
     Silent,
 }
 
@@ -47,7 +47,7 @@ pub enum StartError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProcessError {
     /// The process has closed its pipes: it has exited or is about to.
-    #[error("it has ended")]
+    #[error("the script process has exited")]
     Ended,
     /// The process attempted the forbidden system call with this number.
     #[error("{}", describe_forbidden(*.0))]
@@ -291,13 +291,17 @@ fn is_valid(report: &Report) -> bool {
 fn describe_forbidden(number: u32) -> String {
     let call = match syscall::name(number) {
         // This is how abort(3) raises its signal.
-        Some("tgkill" | "tkill") => return "its process aborted: the engine failed".to_owned(),
+        Some("tgkill" | "tkill") => {
+            return "the script process aborted: the JavaScript engine \
+            failed"
+                .to_owned();
+        }
         Some(name) => format!("{name} ({number})"),
         None => number.to_string(),
     };
     format!(
-        "its process was ended: it tried the forbidden system call {call}; if every script fails \
-         like this, update roundel or use its static build"
+        "the script process was killed for making the forbidden system call {call}; if every \
+         script fails like this, update roundel or use its static build"
     )
 }
 
@@ -305,9 +309,12 @@ fn describe_exit(status: Option<ExitStatus>) -> String {
     let signal = status.and_then(|it| it.signal());
     let signal = signal.and_then(|it| Signal::try_from(it).ok());
     match signal {
-        Some(Signal::SIGSYS) => "its process was ended: it tried a forbidden system call",
-        Some(Signal::SIGKILL) => "its process was killed, as the system does when memory is short",
-        _ => "its process crashed: the engine failed",
+        Some(Signal::SIGSYS) => "the script process was killed for making a forbidden system call",
+        Some(Signal::SIGKILL) => {
+            "the script process was killed, possibly because the system ran \
+            out of memory"
+        }
+        _ => "the script process crashed: the JavaScript engine failed",
     }
     .to_owned()
 }

@@ -221,7 +221,7 @@ impl Runs {
         let time = self.deadline_for(&start.job, now) - now;
         let Ok(mut orders) = self.encode_start(&start, &realm, time, false) else {
             self.process.unload(&realm);
-            let fault = Fault::Room("its code and parameters are too long".into());
+            let fault = Fault::Room("the script's code and parameters are too large".into());
             let _ = start.reply.send(failed(fault));
             return Ok(());
         };
@@ -454,7 +454,7 @@ impl Runs {
         tracing::debug!(
             id = self.process.id(),
             runs = self.runs.len(),
-            "a worker is lost"
+            "script process lost"
         );
         self.shared.requeue(self.pipeline.take());
         let mut ended = Vec::new();
@@ -472,11 +472,13 @@ impl Runs {
             }
             Lost::Broken(ProcessError::Damaged(_)) => {
                 self.process.kill().await;
-                "its process was ended: what it sent was damaged".to_owned()
+                "the script process was killed because it sent a malformed message".to_owned()
             }
             Lost::Overdue | Lost::Stale => {
                 self.process.kill().await;
-                "its process was ended: another script in it had not ended in time".to_owned()
+                "the script process was killed because another script in it exceeded its time \
+                 limit"
+                    .to_owned()
             }
         };
         for (run, cpu) in ended {

@@ -351,7 +351,7 @@ async fn worker_that_fails_to_start_or_sends_garbage_is_dropped() {
     ] {
         let script = format!("{ready}printf '{nonsense}'; read -r line");
         let error = super::tests::on(directory.path(), &script).await;
-        assert!(error.contains("damaged"), "{nonsense}: {error}");
+        assert!(error.contains("malformed"), "{nonsense}: {error}");
     }
     // Call 435 is the same on every architecture.
     let forbidden = format!(r"{ready}printf '\0\0\0\3\5\263\3'; read -r line");

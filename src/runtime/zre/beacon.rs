@@ -35,7 +35,7 @@ pub(super) async fn receive(socket: Option<&UdpSocket>) -> (SocketAddr, Bytes) {
             Ok((length, from)) => return (from, Bytes::copy_from_slice(&bytes[..length])),
             // An ICMP error for one of our beacons: nothing listens there.
             Err(error) => {
-                tracing::trace!(%error, "no beacon");
+                tracing::trace!(%error, "datagram is not a beacon");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

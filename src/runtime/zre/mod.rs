@@ -316,7 +316,7 @@ impl<B: Backend> Task<B> {
                 }
                 let shown: String = name.chars().take(64).collect();
                 missing(format!(
-                    "no peer, or more than one, is called '{shown}'; `roundel zre list` shows them"
+                    "'{shown}' does not match exactly one peer; `roundel zre list` shows the peers"
                 ))
             }
             ZreRequest::Shout(group, content) => {

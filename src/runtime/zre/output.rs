@@ -67,7 +67,7 @@ impl<B: Backend> Task<B> {
         for address in chosen.flat_map(broadcasts) {
             let sent = socket.send_to(&bytes, (address, *port));
             if let Err(error) = sent.await {
-                tracing::debug!(%address, %error, "a beacon could not be sent");
+                tracing::debug!(%address, %error, "cannot send a beacon");
             }
         }
     }

@@ -25,9 +25,9 @@ const CALL_OVERHEAD_BYTES: usize = 16 * 1_024;
 const LINES_WAITING_MAX: usize = 256;
 /// The number of lines that one address may log in a burst, before its rate applies.
 const LINES_BURST: u32 = 50;
-const TOO_MANY_CALLS: &str = "too many whispered requests at once; try again in a moment";
+const TOO_MANY_CALLS: &str = "too many whispered requests are in progress; try again in a moment";
 const TOO_MANY_REPLIES: &str =
-    "too many answers wait to be read at this address; read them, or ask for less";
+    "too many unread replies are queued for this address; read them, or request less data";
 
 /// Writes peers' messages to the message log. Lines beyond an address's rate are dropped.
 pub(super) struct PeerLog {
@@ -51,7 +51,7 @@ impl PeerLog {
     fn log(&mut self, source: Option<IpAddr>, line: impl FnOnce() -> String) {
         if self.rate.admit(Instant::now(), source).is_ok() {
             let line = line();
-            tracing::debug!(?line, "a ZRE peer said");
+            tracing::debug!(?line, "message from a ZRE peer");
             let _ = self.lines.try_send(line);
         }
     }

@@ -262,7 +262,8 @@ pub fn body_digest_without(body: &[u8], hole: &Range<usize>) -> [u8; 32] {
 /// The sender's credentials do not have the required form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "RND1 credentials are 'RND1 kid=<16 hex>,from=<64 hex>,boot=<n>,seq=<n>,mac=<64 hex>' exactly"
+    "RND1 credentials must have exactly the form 'RND1 kid=<16 hex>,from=<64 \
+     hex>,boot=<n>,seq=<n>,mac=<64 hex>'"
 )]
 pub struct Malformed;
 

@@ -79,7 +79,7 @@ fn log(lab: &Lab, node: &Node) -> Log {
 
 /// Whether `line` reports the board with this short id, or any board for `None`, as offline.
 fn reports_offline(line: &str, short: Option<&str>) -> bool {
-    line.contains("board absent") && short.is_none_or(|short| line.contains(short))
+    line.contains("board offline") && short.is_none_or(|short| line.contains(short))
 }
 
 fn measure_roundel(context: &Context) -> Result<Vec<Vec<Duration>>, Fault> {

@@ -122,7 +122,7 @@ async fn a_hosts_ninth_subscription_is_refused() {
     let answer = send(&board, "SUBSCRIBE", &fields).await;
     assert_eq!(answer.status, 503);
     let body = String::from_utf8_lossy(&answer.body).into_owned();
-    assert!(body.contains("cancel one"), "{body}");
+    assert!(body.contains("cancel a subscription"), "{body}");
     send(&board, "UNSUBSCRIBE", &[("SID", &first)]).await;
     subscribe_directly(&board).await;
 }

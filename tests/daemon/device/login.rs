@@ -94,10 +94,10 @@ fn lighttpd_accepts_digest_and_basic_for_requests_and_actions() {
         board.call("set_device", device(&url, PASSWORD)).unwrap();
         assert_eq!(run(board, action).unwrap(), json!({"User": "admin"}));
         for (device, hint) in [
-            (device(&url, "wrong"), "does not accept the 'user'"),
+            (device(&url, "wrong"), "rejected the 'user'"),
             (
                 json!({"name": "box", "url": url}),
-                "give set_device its 'user'",
+                "call set_device with the device's 'user'",
             ),
         ] {
             board.call("set_device", device).unwrap();

@@ -80,7 +80,10 @@ fn invalid_request_is_rejected_also_in_dry_run() {
             ),
             ("request('lamp', {headers: {Host: 'a'}})", "cannot replace"),
             ("request('lamp', {headers: {token: 'a'}})", "cannot replace"),
-            ("action('lamp', 'Switch', 'Set', 'on')", "as an object"),
+            (
+                "action('lamp', 'Switch', 'Set', 'on')",
+                "an object of arguments",
+            ),
             (
                 "action('lamp', 'Switch', 'Set', {To: null})",
                 "'To' is null",

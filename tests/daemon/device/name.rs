@@ -75,6 +75,6 @@ fn local_name_resolves_and_follows_address_change() {
         respond("plug", true);
         assert_eq!(request("plug.local").unwrap(), "on");
         let error = request("nobody.local").unwrap_err();
-        assert!(reason(&error).contains("multicast DNS"), "{error}");
+        assert!(reason(&error).contains("mDNS query"), "{error}");
     });
 }

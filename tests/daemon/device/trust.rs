@@ -50,7 +50,10 @@ fn self_signed_certificate_is_rejected_until_pinned() {
                 run(board, "ring.request('hue').body")
             };
             let other = "5e".repeat(32);
-            for (given, hint) in [(None, "self-signed"), (Some(&*other), "not the pinned")] {
+            for (given, hint) in [
+                (None, "self-signed"),
+                (Some(&*other), "not match the pinned"),
+            ] {
                 let error = request(given).unwrap_err();
                 let message = reason(&error);
                 assert!(message.contains(hint) && message.contains(pin), "{message}");

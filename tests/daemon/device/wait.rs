@@ -58,7 +58,7 @@ fn run_timeout_still_limits_computation() {
         let _lamp = slow_lamp(board, 300);
         define(board, "spin", "ring.request('lamp'); for (;;) {}");
         let error = invoke(board, "spin").unwrap_err();
-        assert!(reason(&error).contains("after 1000 ms"), "{error}");
+        assert!(reason(&error).contains("limit of 1000 ms"), "{error}");
     });
 }
 
@@ -75,7 +75,7 @@ fn device_wait_limit_is_shorter_for_calls_than_triggers() {
             .call("put", json!({"key": "door", "value": 1}))
             .unwrap();
         let error = invoke(board, "called").unwrap_err();
-        assert!(reason(&error).contains("waits for devices"), "{error}");
+        assert!(reason(&error).contains("waiting for devices"), "{error}");
         until("the trigger's run ends", TIMEOUT, || {
             board
                 .call("get", json!({"key": "done"}))

@@ -68,7 +68,11 @@ impl Bucket {
                 let more = next.is_some();
                 RingReply::Items { items, more }
             }
-            Ok(_) => RingReply::Refused("a page was asked for".into()),
+            Ok(_) => RingReply::Refused(
+                "unexpected reply from the store: expected a page of \
+                items"
+                    .into(),
+            ),
             Err(error) => RingReply::Refused(error.to_string()),
         };
         cx.send(&from, &Message::RingReply { call, body });
@@ -110,7 +114,15 @@ impl Bucket {
     ) {
         let (heads, mut next) = match result {
             Ok(Loaded::Heads { heads, next }) => (heads, next),
-            Ok(_) => return refuse(cx, &from, call, "heads were asked for"),
+            Ok(_) => {
+                return refuse(
+                    cx,
+                    &from,
+                    call,
+                    "unexpected reply from the store: expected \
+                item versions",
+                );
+            }
             Err(error) => return refuse(cx, &from, call, &error.to_string()),
         };
         let digests: BTreeSet<[u8; 8]> = peer_page.digests.into_iter().collect();

@@ -310,9 +310,9 @@ impl Bucket {
             Step::Waiting(_) | Step::Delegated { .. } => {
                 let reason = match operation.step {
                     Step::Waiting(_) => {
-                        "the boards' rosters did not come to agree in time; try again"
+                        "the boards did not agree on the ring's members in time; try again"
                     }
-                    _ => "the boards that hold this key do not answer; try again in a moment",
+                    _ => "the boards that store this key are not responding; try again in a moment",
                 };
                 let outcome = self.outcome_of(id);
                 self.end(
@@ -408,17 +408,17 @@ impl Bucket {
         let online = replicas.iter().filter(|id| cx.is_online(id)).count();
         let (summary, count) = match (outcome, offline.is_empty()) {
             (Some(WriteOutcome::Unknown), _) => (
-                "the write was not confirmed by enough copies and may or may not be stored",
+                "the write was not confirmed by enough replicas and may or may not be stored",
                 acked,
             ),
-            (_, false) if online < needed => ("too few of the key's copies are present", online),
-            _ => ("too few copies answered", acked),
+            (_, false) if online < needed => ("too few of the key's replicas are online", online),
+            _ => ("too few replicas responded", acked),
         };
         let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
             false => format!(
-                "absent: {}. Wait for it, ask with consistency \"one\", or strike it from the ring \
-                 for good with `roundel nodes --forget ID`",
+                "offline: {}. Wait until enough boards are back, use consistency \"one\", or \
+                 permanently remove an offline board with `roundel nodes --forget ID`",
                 names.join(", ")
             ),
         };
@@ -427,7 +427,7 @@ impl Bucket {
         let shortfall = match (count < needed, acks < needed) {
             (true, _) => format!("{count} of {needed} needed"),
             (_, true) => format!("{acks} of {needed} needed"),
-            _ => "a board that joins or leaves has not answered".to_owned(),
+            _ => "a board that is joining or leaving did not respond".to_owned(),
         };
         let why = refusal.map_or_else(String::new, |why| format!(": {why}"));
         let error = CallError::Unavailable {

@@ -56,7 +56,7 @@ impl Bucket {
     ) {
         let operation = write.operation;
         let refused = if write.hint && is_full {
-            let reason = "this board keeps as many writes for absent ones as it may";
+            let reason = "this board has reached its limit of writes held for offline boards";
             Some(WriteResult::Refused(reason.into()))
         } else if cx.phase != Phase::Joined
             || write.agreement != cx.agreement([&write.item.key])
@@ -141,7 +141,7 @@ impl Bucket {
         let result = match result {
             Ok(Loaded::Item(record)) => self.read_result(cx, record),
             Ok(Loaded::Head(head)) => self.read_result(cx, head.map(Head::into_bare)),
-            Ok(_) => ReadResult::Failed("the store did not answer an item".into()),
+            Ok(_) => ReadResult::Failed("unexpected reply from the store: expected an item".into()),
             Err(StoreError::Corrupt(_)) => ReadResult::Corrupt,
             Err(error) => ReadResult::Failed(error.to_string()),
         };
@@ -214,7 +214,7 @@ impl Bucket {
         let (key, wanted) = check.items[position as usize].clone();
         let stored = match result {
             Ok(Loaded::Head(head)) => Ok(head.map(|head| head.version)),
-            Ok(_) => Err(StoreError::Closed("it answered something else".into())),
+            Ok(_) => Err(StoreError::Closed("unexpected reply from the store".into())),
             Err(error) => Err(error),
         };
         if let Ok(Some(stored)) = stored

@@ -88,7 +88,11 @@ impl Bucket {
                     leased: BTreeMap::new(),
                 })
             }
-            Ok(_) => Err(CallError::Internal("a page was asked for".into())),
+            Ok(_) => Err(CallError::Internal(
+                "unexpected reply from the store: expected a page of \
+                items"
+                    .into(),
+            )),
             Err(error) => Err(CallError::unavailable(error.to_string())),
         };
         cx.out.answer(call, result);

@@ -194,7 +194,7 @@ impl Links {
         let message = match (Message::from_frame(&frame), &link.state) {
             (Ok(message), _) => message,
             (Err(MessageError::Kind { kind }), State::Up(_)) => {
-                let text = format!("frame type {kind:#04x} is not known here");
+                let text = format!("unknown frame type {kind:#04x}");
                 cx.out.transmit(id, &Message::Error { kind, text });
                 return None;
             }

@@ -191,8 +191,8 @@ impl Links {
             cx.counters.count("boards_unreached");
             let Some(request) = request else { continue };
             let reason = format!(
-                "{} cannot reach this board at {at}: let port {} (TCP and UDP) through its \
-                 firewall, and give both addresses of one network",
+                "{} cannot reach this board at {at}: allow port {} (TCP and UDP) in the firewall, \
+                 and make sure both boards have addresses in the same network",
                 cx.settings.name,
                 at.port()
             );

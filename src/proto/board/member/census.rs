@@ -52,7 +52,7 @@ impl Member {
     ) -> RingReply {
         let mine = cx.roster.as_ref().map(|roster| roster.cluster().id);
         if cx.phase != Phase::Joined || !cx.is_partial() || mine != Some(cluster) {
-            return RingReply::Refused("this board is not in that ring".into());
+            return RingReply::Refused("this board is not a member of that ring".into());
         }
         let (boards, next) = self.census_successors(cx);
         RingReply::Counted { boards, next }

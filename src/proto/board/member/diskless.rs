@@ -52,12 +52,13 @@ impl Member {
         diskless: bool,
     ) -> Option<String> {
         if cx.is_stranded() {
-            let reason = "this board keeps no copies, and none of its ring that does is there";
+            let reason = "this board stores no replicas, and all boards of its ring that do are \
+                offline";
             return Some(reason.to_owned());
         }
         (diskless && cx.is_partial()).then(|| {
-            "a ring of mode \"partial\" takes no board without a data partition, since every board \
-             of it keeps what lies next to it"
+            "a ring in mode \"partial\" does not admit a board without a data partition, because \
+             every board in it must store replicas"
                 .to_owned()
         })
     }

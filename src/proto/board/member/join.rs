@@ -57,10 +57,13 @@ impl Member {
             self.note_diskless(cx, &from);
         }
         let Some(roster) = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined) else {
-            return RingReply::Refused("this board is in no ring itself; ask again".into());
+            return RingReply::Refused("this board has not joined a ring yet; try again".into());
         };
         if roster.members().count() >= limit::ROSTER_MAX && !roster.has(&from) {
-            let reason = format!("the ring has {} boards, more do not fit", limit::ROSTER_MAX);
+            let reason = format!(
+                "the ring is full: it has the maximum of {} boards",
+                limit::ROSTER_MAX
+            );
             return RingReply::Refused(reason);
         }
         if let Some(reason) = self.diskless_refusal(cx, diskless) {
@@ -109,7 +112,7 @@ impl Member {
         self.watch_member(cx, &from);
         match &cx.roster {
             Some(roster) => RingReply::Roster(roster.state()),
-            None => RingReply::Refused("this board is in no ring itself; ask again".into()),
+            None => RingReply::Refused("this board has not joined a ring yet; try again".into()),
         }
     }
 

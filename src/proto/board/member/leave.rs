@@ -124,7 +124,10 @@ impl Member {
         let reason = self.leave_failure_reason(cx);
         match call {
             Some(call) => cx.out.answer(call, Err(reason.into())),
-            None => tracing::debug!(reason = reason.to_string(), "stopping without having left"),
+            None => tracing::debug!(
+                reason = reason.to_string(),
+                "stopping before the leave has completed"
+            ),
         }
         if self.membership.stopping {
             cx.out.events.push_back(Event::Departed);

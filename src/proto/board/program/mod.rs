@@ -89,7 +89,7 @@ impl ProgramReplica {
             Some(Ok(definitions)) => self.definitions = definitions,
             // Other boards have the program too, and their copy will overwrite this one.
             Some(Err(error)) => {
-                tracing::debug!(%error, "program not read");
+                tracing::debug!(%error, "cannot read the program");
                 cx.counters.count("programs_unreadable");
             }
             None => {}

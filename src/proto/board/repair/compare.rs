@@ -214,7 +214,11 @@ impl Repair {
                     SyncResponse::Differ(differing)
                 }
             },
-            (Some(_), Ok(_)) => SyncResponse::Failed("the store did not answer a tree".into()),
+            (Some(_), Ok(_)) => SyncResponse::Failed(
+                "unexpected reply from the store: expected a \
+                hash tree"
+                    .into(),
+            ),
             (Some(_), Err(error)) => SyncResponse::Failed(error.to_string()),
         };
         cx.send(&from, &Message::SyncResponse { operation, body });
@@ -255,7 +259,7 @@ impl Repair {
                 self.end_comparison(cx, operation, Err(CompareError::OtherView));
             }
             SyncResponse::Failed(reason) => {
-                tracing::debug!(peer = %from.short(), reason, "not compared");
+                tracing::debug!(peer = %from.short(), reason, "replica comparison skipped");
                 self.end_comparison(cx, operation, Err(CompareError::Failed));
             }
         }

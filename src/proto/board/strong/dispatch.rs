@@ -24,7 +24,10 @@ impl Strong {
         message: Envelope,
     ) {
         if !cx.supports_strong_keys() {
-            let (kind, text) = (Message::STRONG, "no strong keys here".into());
+            let (kind, text) = (
+                Message::STRONG,
+                "this board does not support strong keys".into(),
+            );
             return cx.send(&from, &Message::Error { kind, text });
         }
         let is_from_ring = cx.ring_id() == Some(message.ring) && cx.is_member(&from);

@@ -138,7 +138,7 @@ impl Strong {
                 tracing::debug!(
                     target: LOG_TARGET,
                     %error,
-                    "this board takes no part in strong keys"
+                    "this board does not take part in strong keys"
                 );
                 self.needs_update = true;
                 self.step_down(cx);

@@ -127,7 +127,8 @@ impl Lease {
 /// The entry was written by a later release. A voter that cannot read it must not skip it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "another voter runs a later release, whose entries this one cannot read; update this board"
+    "another voter runs a newer release, whose log entries this board cannot read; update this \
+     board"
 )]
 pub struct Unreadable;
 

@@ -55,7 +55,7 @@ pub type Row = (Bytes, Option<Bytes>);
 
 /// The rows are damaged, or were not written by this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the rows of the strong keys are damaged")]
+#[error("the stored state of the strong keys is damaged")]
 pub struct Damaged;
 
 /// Encodes a row or its name. This cannot fail, since only our own types are encoded.

@@ -40,10 +40,15 @@ const DUE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DelayError {
     /// This board runs no scripts for a ring.
-    #[error("this board is in no ring, or in one of the mode partial; ask another board")]
+    #[error(
+        "delays are not available on a board that is in no ring, or in a ring in mode partial; use \
+         another board"
+    )]
     NoRing,
     /// The limit of pending delays is reached.
-    #[error("{PENDING_MAX} delays are pending; cancel some, or reuse their names")]
+    #[error(
+        "the limit of {PENDING_MAX} pending delays is reached; cancel some, or reuse their names"
+    )]
     Full,
 }
 

@@ -164,7 +164,7 @@ fn database_of_another_version_is_refused_unchanged() {
         "{error}"
     );
     assert!(
-        error.to_string().contains("start that roundel again"),
+        error.to_string().contains("run the release that wrote it"),
         "{error}"
     );
     assert_eq!(files_below(temp.path()), before);

@@ -123,7 +123,7 @@
      */
     delay(name, duration, method, params) {
       if (typeof method !== 'string') {
-        throw new Failure("ring.delay(name, ms, method, params) takes a method's name, as text");
+        throw new Failure("ring.delay(name, ms, method, params) expects a method name as a string");
       }
       result('_set_delay', { name, duration, method, params });
     },
@@ -162,14 +162,14 @@
      */
     request(device, options, surplus) {
       if (!isOptions(options) || surplus !== undefined) {
-        refuse("ring.request takes a device and one object, like {method: 'POST', path: 'on'}");
+        refuse("ring.request expects a device and one object, like {method: 'POST', path: 'on'}");
       }
       const body = options?.body;
       if (body instanceof Bytes) {
         const body_base64 = apply(toBase64, body, []);
         return result('request_device', { ...options, body: undefined, body_base64, device });
       }
-      if (body instanceof Buffer || isView(body)) refuse('a body of bytes is a Uint8Array');
+      if (body instanceof Buffer || isView(body)) refuse('a binary body must be a Uint8Array');
       return result('request_device', { ...options, device });
     },
 
@@ -182,7 +182,7 @@
      * @returns {Object<string, string>} Its out-arguments.
      */
     action(device, service, action, args) {
-      if (!isOptions(args)) refuse('ring.action takes the arguments as an object, like {Speed: 1}');
+      if (!isOptions(args)) refuse('ring.action expects an object of arguments, like {Speed: 1}');
       return result('call_action', { device, service, action, args: args ?? undefined });
     },
   });
@@ -208,10 +208,10 @@
   }
 
   const absent = (name, instead) => () => {
-    throw new Failure(`scripts have no ${name}: ${instead}`);
+    throw new Failure(`scripts cannot use ${name}: ${instead}`);
   };
-  const later = 'ring.delay(name, ms, method, params) calls a method later';
-  const elsewhere = 'ring.request speaks to the devices that the owner listed';
+  const later = 'use ring.delay(name, ms, method, params) to call a method later';
+  const elsewhere = 'use ring.request to call a device registered with set_device';
 
   /** Prints one line: text and errors as they read, other values as JSON. */
   function log(first, ...more) {
@@ -237,9 +237,9 @@
   const familiar = {
     console: freeze({ log, info: log, warn: log, error: log, debug: log }),
     setTimeout: absent('setTimeout', later),
-    setInterval: absent('setInterval', `${later}, and an owner's set_timer repeats one`),
+    setInterval: absent('setInterval', `${later}, or set_timer (owner only) to repeat it`),
     fetch: absent('fetch', elsewhere),
-    require: absent('modules', `all code stands in one text; ${elsewhere}`),
+    require: absent('modules', `put all code in one script; ${elsewhere}`),
   };
 
   for (const name of keys(fixed)) {

@@ -47,8 +47,10 @@ fn sandbox_error<E: Into<io::Error>>(what: &'static str) -> impl FnOnce(E) -> Sa
 pub fn enter() -> Result<(), SandboxError> {
     lower_priority();
     read_time_zone();
-    let own =
-        fs::read_to_string("/proc/self/statm").map_err(sandbox_error("its size is unknown"))?;
+    let own = fs::read_to_string("/proc/self/statm").map_err(sandbox_error(
+        "cannot determine the process \
+            size",
+    ))?;
     close_all_but_pipes();
     let process = [
         (Resource::RLIMIT_AS, address_space(&own)),
@@ -57,13 +59,19 @@ pub fn enter() -> Result<(), SandboxError> {
         (Resource::RLIMIT_NPROC, 0),
     ];
     for (what, max) in process {
-        setrlimit(what, max, max).map_err(sandbox_error("a limit cannot be set"))?;
+        setrlimit(what, max, max).map_err(sandbox_error("cannot set a resource limit"))?;
     }
-    prctl::set_dumpable(false).map_err(sandbox_error("its memory can be dumped"))?;
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(sandbox_error("it would outlive its board"))?;
-    prctl::set_no_new_privs().map_err(sandbox_error("it could gain privileges"))?;
-    set_signal_handlers().map_err(sandbox_error("forbidden calls cannot be reported"))?;
-    filter_calls().map_err(sandbox_error("system calls cannot be filtered"))
+    prctl::set_dumpable(false).map_err(sandbox_error("cannot disable memory dumps"))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).map_err(sandbox_error(
+        "cannot set the parent-death \
+        signal",
+    ))?;
+    prctl::set_no_new_privs().map_err(sandbox_error("cannot set no_new_privs"))?;
+    set_signal_handlers().map_err(sandbox_error(
+        "cannot install the handler for forbidden system \
+        calls",
+    ))?;
+    filter_calls().map_err(sandbox_error("cannot install the system call filter"))
 }
 
 fn set_signal_handlers() -> nix::Result<()> {

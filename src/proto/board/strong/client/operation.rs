@@ -75,7 +75,11 @@ impl Submission {
                 let key = key.clone();
                 (ReplyKind::Get, ClientOp::Read { key, may_be_old })
             }
-            _ => return Err(CallError::Internal("no call on a key".into())),
+            _ => {
+                return Err(CallError::Internal(
+                    "the call is not an operation on a key".into(),
+                ));
+            }
         };
         Ok(Submission {
             recipient: Recipient {

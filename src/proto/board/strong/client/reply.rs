@@ -32,7 +32,11 @@ pub(super) fn complete(
             renewed.ok_or(CallError::Over(lease.0))
         }
         ClientReply::Ordinary | ClientReply::Value { found: None, .. } => Err(CallError::NotFound),
-        ClientReply::Turn => Err(CallError::Internal("no lock was waited for".into())),
+        ClientReply::Turn => Err(CallError::Internal(
+            "unexpected reply: the request was not \
+            waiting for a lock"
+                .into(),
+        )),
         ClientReply::Seen(page) => Ok(Reply::Strong(StrongReply::Seen(page))),
         ClientReply::Value {
             found: Some((value, revision)),
@@ -122,7 +126,9 @@ pub(in crate::board) fn write_reply(
                 ttl_s: lock.ttl_s,
             })),
             Some((_, version)) => Err(CallError::Unmet {
-                reason: "another holds the lock; wait for it with `wait_s`, or try again".into(),
+                reason: "another client holds the lock; wait for it with `wait_s`, or try \
+                    again"
+                    .into(),
                 key: Some(lock.key.clone()),
                 version: version.map(Into::into),
             }),
@@ -134,13 +140,13 @@ fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
     let version = version.map(Version::from);
     match condition {
         _ if Refusal::from_condition(&condition) == Some(Refusal::OutOfTurn) => CallError::Unmet {
-            reason: "other clients wait for this lock, so nothing was written".into(),
+            reason: "other clients are waiting for this lock, so nothing was written".into(),
             key: None,
             version: None,
         },
         Condition::Held(lease) => CallError::Unmet {
             reason: format!(
-                "lease {} is over, so nothing was written; take the lock anew",
+                "lease {} has ended, so nothing was written; acquire the lock again",
                 lease.0
             ),
             key: None,
@@ -148,13 +154,13 @@ fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
         },
         Condition::Version(key, wanted) => {
             let reason = match (wanted, version) {
-                (_, None) => format!("{key} is not there any longer; nothing was written"),
+                (_, None) => format!("{key} no longer exists; nothing was written"),
                 (None, Some(now)) => {
-                    format!("{key} is there already, as version {now}; nothing was written")
+                    format!("{key} already exists with version {now}; nothing was written")
                 }
                 (Some(_), Some(now)) => format!(
-                    "{key} was changed since, to version {now}, so nothing was written; read it, \
-                     and try again"
+                    "{key} has changed to version {now}, so nothing was written; read it and try \
+                     again"
                 ),
             };
             CallError::Unmet {

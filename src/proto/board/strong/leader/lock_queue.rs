@@ -217,8 +217,9 @@ impl LockQueues {
             None => {
                 if !self.make_room(&key) {
                     return Some(ClientReply::Refused(format!(
-                        "too many clients wait for locks ({WAITERS_PER_LOCK_MAX} for one lock, \
-                         {WAITERS_MAX} in all); try again later"
+                        "too many clients are waiting for locks (the limit is \
+                         {WAITERS_PER_LOCK_MAX} per lock and {WAITERS_MAX} in total); try again \
+                         later"
                     )));
                 }
                 self.locks.entry(key).or_default().0.push_back(waiter);

@@ -16,7 +16,7 @@ use crate::board::strong::storage::{AppliedRequest, Voter};
 use crate::consensus::state::LeaseAge;
 
 /// The refusal of a request from an earlier boot of its board.
-const RESTARTED: &str = "the board has started again since; try again";
+const RESTARTED: &str = "the board restarted after it sent the request; try again";
 
 impl Leader {
     /// Replies to the applied writes, then serves the watches, the deferred writes and the lock

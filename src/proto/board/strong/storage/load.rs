@@ -169,7 +169,7 @@ impl Strong {
                 tracing::debug!(
                     target: LOG_TARGET,
                     %error,
-                    "the log of the strong keys begins anew"
+                    "resetting the log of the strong keys"
                 );
                 self.storage.clear(cx);
             }

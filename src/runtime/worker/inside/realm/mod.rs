@@ -148,7 +148,7 @@ impl Instance {
             let entry = entry.map_err(|error| fault(&ctx, &error, progress.get()))?;
             let entry = entry.ok_or_else(|| Fault::Compile {
                 reason: format!(
-                    "the code defines no function {}",
+                    "the code does not define a function {}",
                     source.function.as_deref().unwrap_or_default()
                 ),
                 line: None,
@@ -156,8 +156,8 @@ impl Instance {
             let kind = entry.get::<_, String>(PredefinedAtom::SymbolToStringTag);
             if kind.is_ok_and(|kind| kind.starts_with("Async")) {
                 return Err(Fault::Compile {
-                    reason: "the function is async; scripts wait by themselves: leave async and \
-                             await out"
+                    reason: "async functions are not supported; calls in scripts are synchronous, \
+                        so remove async and await"
                         .into(),
                     line: None,
                 });
@@ -250,7 +250,8 @@ fn is_late(progress: &Cell<Progress>) -> bool {
 fn no_memory() -> Fault {
     let max_mib = HEAP_BYTES_MAX >> 20;
     Fault::Room(format!(
-        "it wanted more memory than the {max_mib} MiB it may have, with the scripts that called it"
+        "the script exceeded the memory limit of {max_mib} MiB, which it shares with the scripts \
+         that called it"
     ))
 }
 
@@ -322,17 +323,18 @@ fn call_host(
     let throw = |text: String| rquickjs::Exception::throw_message(ctx, &text);
     let mut now = progress.get();
     if is_late(progress) {
-        return Err(throw("the script's time is up".into()));
+        return Err(throw("the script exceeded its time limit".into()));
     }
     if now.calls == 0 {
-        let text = format!("a run may ask the board {CALLS_MAX} times");
+        let text =
+            format!("the script exceeded the limit of {CALLS_MAX} calls to the board per run");
         return Err(throw(text));
     }
     let bytes = method.len() + params.as_ref().map_or(0, String::len);
     if bytes + dest.as_ref().map_or(0, String::len) > limit::MESSAGE_BYTES_MAX {
         let max_mib = limit::MESSAGE_BYTES_MAX >> 20;
         return Err(throw(format!(
-            "a request may have {max_mib} MiB, and this has {bytes} bytes"
+            "the request is {bytes} bytes, but the limit is {max_mib} MiB"
         )));
     }
     now.calls -= 1;
@@ -378,17 +380,17 @@ fn truncate(text: &mut String, bytes_max: usize) {
 fn json<'js>(ctx: &Ctx<'js>, value: Value<'js>) -> rquickjs::Result<String> {
     let throw = |text| Err(rquickjs::Exception::throw_type(ctx, text));
     if value.is_promise() {
-        return throw("the result is a promise; scripts wait by themselves: leave async out");
+        return throw("the result is a promise; calls in scripts are synchronous, so remove async");
     }
     if value.is_function() || value.is_symbol() {
-        return throw("the result is a function or a symbol, which JSON does not know");
+        return throw("the result is a function or a symbol, which cannot be converted to JSON");
     }
     let Some(json) = ctx.json_stringify(value)? else {
         return Ok("null".into());
     };
     let json = json.to_string()?;
     match json.len() > limit::MESSAGE_BYTES_MAX {
-        true => throw("the result has more than 1 MiB as JSON"),
+        true => throw("the result is larger than 1 MiB as JSON"),
         false => Ok(json),
     }
 }
@@ -408,7 +410,7 @@ fn fault(ctx: &Ctx<'_>, error: &rquickjs::Error, progress: Progress) -> Fault {
     }
     let mut reason = match thrown.get::<Coerced<String>>() {
         Ok(text) => text.0,
-        Err(_) => "it threw something that has no text".to_owned(),
+        Err(_) => "the script threw a value that cannot be converted to text".to_owned(),
     };
     ctx.catch();
     // If there is no memory even for the error, null is thrown.
@@ -416,7 +418,7 @@ fn fault(ctx: &Ctx<'_>, error: &rquickjs::Error, progress: Progress) -> Fault {
         return no_memory();
     }
     if reason == "RangeError: Maximum call stack size exceeded" {
-        return Fault::Room("it nests calls too deep".into());
+        return Fault::Room("the script's calls are nested too deeply".into());
     }
     truncate(&mut reason, REASON_BYTES_MAX);
     let thrown = thrown.into_object();

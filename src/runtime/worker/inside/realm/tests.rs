@@ -92,7 +92,7 @@ fn a_function_is_found_however_it_is_declared() {
     let code = "globalThis['a-b'] = (it, event) => typeof event";
     assert_eq!(call(code, "a-b").unwrap(), r#""object""#);
     let fault = call("function other() {}", "sum").unwrap_err();
-    assert_eq!(fault.to_string(), "the code defines no function sum");
+    assert_eq!(fault.to_string(), "the code does not define a function sum");
 }
 
 #[test]
@@ -315,7 +315,7 @@ fn printed_output_is_limited() {
     let (_, output) = job(many, FakeBoard::default());
     let bytes: usize = output.iter().map(String::len).sum();
     assert!(bytes <= LINE_BYTES_MAX + TRUNCATION_NOTICE.len(), "{bytes}");
-    assert!(output.last().unwrap().ends_with("left out)"));
+    assert!(output.last().unwrap().ends_with("omitted)"));
 }
 
 #[test]
@@ -328,7 +328,7 @@ fn host_calls_per_run_are_limited() {
         },
     );
     assert_eq!(output.len(), CALLS_MAX);
-    assert!(result.unwrap_err().to_string().contains("1000 times"));
+    assert!(result.unwrap_err().to_string().contains("1000 calls"));
 }
 
 #[test]
