@@ -189,7 +189,7 @@ fn editor_warns_before_overwriting_unseen_value() {
         put(&mut ring, "of somebody else");
         browser.fill("#editor-value", "edited");
         browser.click("#editor-save");
-        fault("It was changed meanwhile");
+        fault("changed while you edited it");
         assert_eq!(stored_value(&mut ring), "of somebody else");
         browser.capture_viewport("editor-replace");
         browser.click("#editor-cancel");
@@ -224,7 +224,7 @@ fn binary_value_round_trips() {
         let value = "return document.getElementById('editor-value').value";
         assert_eq!(browser.run(value), "00 ff 80 c3 28");
         select_format(&browser, "text");
-        assert!(browser.text("#editor-fault").contains("no text in UTF-8"));
+        assert!(browser.text("#editor-fault").contains("not UTF-8 text"));
         assert_eq!(
             browser.run(value),
             "00 ff 80 c3 28",
@@ -432,7 +432,7 @@ fn backup_can_be_saved_and_restored() {
         let status = "document.getElementById('bucket-done').innerText";
         browser.wait(
             "the bad line",
-            &format!("{status}.includes('Line 234 is no item')"),
+            &format!("{status}.includes('Line 234 is not a valid item')"),
         );
         choose("window.saved");
         browser.wait("the question", "document.getElementById('sure').open");

@@ -80,7 +80,7 @@ fn owner_sets_up_ring_from_phone() {
         browser.capture_page("hour-3-owner", Some(844));
 
         ring.add_with_owner_code("lan0", "attic", CODE);
-        browser.wait("it asks", &has_text("banner", "attic asks to come in"));
+        browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.capture_viewport("hour-4-asks");
         browser.click("#banner button");
         browser.wait("the question", &is_open("sure"));
@@ -95,7 +95,10 @@ fn owner_sets_up_ring_from_phone() {
         browser.capture_page("hour-5-three", None);
 
         ring.board(1).kill();
-        browser.wait("it is missed", &has_text("banner", "brave-otter is absent"));
+        browser.wait(
+            "it is missed",
+            &has_text("banner", "brave-otter is offline"),
+        );
         put(&browser, "written meanwhile");
         browser.capture_page("hour-6-absent", Some(844));
         ring.board(1).start();
@@ -177,7 +180,7 @@ fn separately_claimed_board_joins_ring_from_its_page() {
         browser.open(&second);
         browser.wait(
             "what is there",
-            &has_text("banner", "In another ring here: "),
+            &has_text("banner", "Boards of another ring on this LAN: "),
         );
         browser.capture_viewport("join-them");
         browser.click("#banner button");
@@ -187,7 +190,7 @@ fn separately_claimed_board_joins_ring_from_its_page() {
             &has_text("banner", "accept it on the page of that ring"),
         );
         browser.open("https://10.0.0.1:38400/presentation");
-        browser.wait("it asks", &has_text("banner", "attic asks to come in"));
+        browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.click("#banner button");
         browser.click("#sure-go");
         ring.settle(2);

@@ -306,7 +306,7 @@ fn join_code_from_page_admits_board() {
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the offer",
-            &format!("{banner}.includes('Or let one in by a code')"),
+            &format!("{banner}.includes('admit a board with a join code')"),
         );
         browser.click("#banner div:nth-child(2) button");
         browser.wait("the question", "document.getElementById('sure').open");

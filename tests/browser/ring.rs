@@ -140,7 +140,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
         assert!(offline_lag <= DISPLAY_LAG_MAX);
         browser.wait(
             "words",
-            "document.getElementById('health-wrong').innerText.includes('Absent')",
+            "document.getElementById('health-wrong').innerText.includes('Offline')",
         );
         assert!(browser.text("#health-unplug").starts_with("no"));
         assert!(browser.text("#events").contains("cellar is offline"));
@@ -402,14 +402,14 @@ fn offline_board_can_be_removed_from_page() {
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the remedy",
-            &format!("{banner}.includes('attic is absent')"),
+            &format!("{banner}.includes('attic is offline')"),
         );
         browser.run(
             "[...document.querySelectorAll('#banner button')]
-                .find((it) => it.innerText === 'Forget it').click()",
+                .find((it) => it.innerText === 'Remove it').click()",
         );
         browser.wait("the question", "document.getElementById('sure').open");
-        assert_eq!(browser.text("#sure-title"), "Forget attic?");
+        assert_eq!(browser.text("#sure-title"), "Remove attic?");
         browser.click("#sure-go");
         browser.wait("it is gone", &format!("!{banner}.includes('attic')"));
         ring.settle(2);

@@ -47,7 +47,7 @@ fn dry_run_changes_nothing_and_save_protects_existing_method() {
         browser.fill("#script-params", "21");
         browser.click("#script-try");
         for text in [
-            "Answers 42",
+            "Returns 42",
             r#"would put {"key":"lamp","value":21}"#,
             "<b>to 21",
         ] {
@@ -125,7 +125,7 @@ fn edit_preserves_settings_and_backup_includes_scripts() {
         );
         browser.click("#backup-save");
         browser.wait_for_text("#bucket-done", "1 item and 4 definitions in roundel-");
-        browser.wait_for_text("#bucket-done", "Not in it: locks");
+        browser.wait_for_text("#bucket-done", "Not included: locks");
         browser.capture_page("backup-scripts", None);
         call_until_ok(board, "set_program", json!({"replace": true, "zone": ""}));
         // On the second restore the trigger already exists.

@@ -101,10 +101,7 @@ fn page_accepts_signed_update_and_rejects_foreign_key() {
         let update = signed_update(&ours);
         upload(&browser, &update);
         let done = "document.getElementById('image-done').innerText";
-        browser.wait(
-            "the end",
-            &format!("{done}.startsWith('All of it is there')"),
-        );
+        browser.wait("the end", &format!("{done}.startsWith('Upload complete')"));
         assert!(
             read_stored(&data, "update.ready") == Some(update),
             "root finds all of it"

@@ -16,9 +16,9 @@ const plots = {};
 export function start() {
   const place = find('plots');
   for (const [name, title, lines] of [
-    ['operations', 'Operations a second', ['puts, gets and removes']],
+    ['operations', 'Operations per second', ['puts, gets and removes']],
     ['latency', 'Latency of operations', ['p50', 'p99']],
-    ['members', 'Boards present', ['present']],
+    ['members', 'Boards online', ['present']],
     ['written', 'Written to storage', ['a second']],
   ]) plots[name] = plot(place, title, lines);
 }
@@ -66,7 +66,7 @@ function paint() {
   const quantiles = samples.map((sample, at) => spread(samples[Math.max(0, at - LATENCY_SAMPLES)], sample));
   const [p50, p99] = [0.5, 0.99].map((part) => quantiles.map((classes) => quantile(classes, part)));
   curve(plots.latency, [p50, p99], latency, 1000);
-  const lately = p50.at(-1) === null ? 'none lately' : `${latency(p50.at(-1))} / ${latency(p99.at(-1))}`;
+  const lately = p50.at(-1) === null ? 'no recent operations' : `${latency(p50.at(-1))} / ${latency(p99.at(-1))}`;
   figure(plots.latency, lately, p50.at(-1) === null ? '' : 'p50 / p99');
 
   curve(plots.members, [samples.map((sample) => sample.present)], (top) => String(top), 1);

@@ -91,9 +91,9 @@ async function save() {
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
   say(done, `${contents(lines, program)} in ${link.download}.`
-    + `${whole ? '' : ' A board is absent, so some may be missing: plug it in and save again.'}`
+    + `${whole ? '' : ' A board is offline, so some may be missing: plug it in and save again.'}`
     + `${program.includes('"devices":[{') ? ' Keep it private: devices may have passwords.' : ''}`
-    + ` Not in it: ${omitted.join('; ')}.`);
+    + ` Not included: ${omitted.join('; ')}.`);
 }
 
 /** @type {(items: string[], program: string) => string} */
@@ -165,7 +165,7 @@ function paramsOf(line, number, more) {
   } catch {
     // It is no JSON: the same is said of it as of a line without key or value.
   }
-  throw new Failure(`Line ${number} is no item, so nothing was restored. Choose a file that was saved here or by `
+  throw new Failure(`Line ${number} is not a valid item, so nothing was restored. Choose a file that was saved here or by `
     + 'roundel export.', 0);
 }
 
@@ -183,7 +183,7 @@ async function store(items, program) {
   } catch (error) {
     waiting.length = 0;
     if (!(error instanceof Failure)) throw error;
-    throw new Failure(`${stored} of ${items.length} are restored. ${error.message} Restoring again goes on.`, 0);
+    throw new Failure(`${stored} of ${items.length} are restored. ${error.message} Restore the file again to finish.`, 0);
   }
   const refused = await define(program).catch((error) => {
     throw new Failure(`The items are restored, but not the scripts. ${error.message}`, 0);

@@ -9,7 +9,7 @@ const ASK_MS = 5000;
 const ASKED_AT_ONCE = 3;
 /** An address as this product writes it; anything else is shown and leads nowhere. */
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:]+\]):\d{1,5}$/i;
-const HEADS = ['State', 'Address', 'Id', 'Version', 'Up', 'Keys', 'Disk used', 'Disk free', 'Memory'];
+const HEADS = ['State', 'Address', 'Id', 'Version', 'Uptime', 'Keys', 'Disk used', 'Disk free', 'Memory'];
 
 const rows = find('boards-rows');
 const figures = new Map();

@@ -122,13 +122,13 @@ async function get(key) {
   try {
     const got = membersOf(await callText('get', { key }));
     complain('');
-    const note = `Written ${written(JSON.parse(got.version))}, read from ${got.acks} copies`
-      + `${got.degraded === 'true' ? ' while one is absent: it may be older than what that one holds' : ''}.`;
+    const note = `Written ${written(JSON.parse(got.version))}, read from ${many(Number(got.acks), 'replica')}`
+      + `${got.degraded === 'true' ? ' while a board is offline, which may have a newer value' : ''}.`;
     editor.openItem(key, contentOf(got), note, JSON.parse(got.version));
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.code === -32004
-      ? `Nothing is stored under ${keyText(key, 60)}. New item stores something; Search finds keys that contain it.`
+      ? `Nothing is stored under ${keyText(key, 60)}. Choose New item to create it, or Search to find similar keys.`
       : error.message);
   }
 }
@@ -157,11 +157,11 @@ function paint(degraded) {
   const which = wanted === '' ? 'of the whole ring' : `with ${keyText(wanted, 30)} in their keys`;
   const more = next === null ? '' : ', more follow';
   say(find('bucket-range'), [shown.length && `items ${from + 1} to ${from + shown.length} ${which}${more}`,
-    degraded && 'a board is absent, some may be missing'].filter(Boolean).join('; '));
+    degraded && 'a board is offline, so some may be missing'].filter(Boolean).join('; '));
   const empty = find('items-empty');
   empty.hidden = shown.length > 0;
-  if (degraded) say(empty, 'The boards that answered have none. A board is absent, and may have some.');
-  else say(empty, wanted === '' ? `The bucket is empty.${owner.writes() ? ' New item puts something into it.' : ''}`
+  if (degraded) say(empty, 'The boards that are online have no items. An offline board may have some.');
+  else say(empty, wanted === '' ? `The bucket is empty.${owner.writes() ? ' Choose New item to add one.' : ''}`
     : `No key has ${keyText(wanted, 60)} in it.`);
   find('items-back').disabled = starts.length === 1;
   find('items-on').disabled = next === null;

@@ -27,7 +27,7 @@ export function start(onChange, onWritten) {
   dialog.addEventListener('cancel', (event) => {
     if (value.readOnly || value.value === opened) return;
     event.preventDefault();
-    complain('This is not stored yet. Save stores it, Cancel throws it away.');
+    complain('Your changes are not stored yet. Choose Save, or Cancel to discard them.');
   });
   find('editor-form').addEventListener('submit', save);
   find('editor-cancel').addEventListener('click', () => dialog.close());
@@ -128,7 +128,7 @@ function unhex(text) {
   const digits = text.replace(/\s+/g, '');
   const odd = digits.search(/[^0-9a-f]/i);
   if (odd >= 0) throw new Error(`"${cut(digits.slice(odd), 2)}" is not hexadecimal. Use 0 to 9 and a to f.`);
-  if (digits.length % 2) throw new Error('A byte has two hex digits and the last has one. Add or take one.');
+  if (digits.length % 2) throw new Error('A byte has two hex digits and the last has one. Add or remove a digit.');
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
@@ -143,7 +143,7 @@ function textOf(data) {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(data);
   } catch {
-    throw new Error('These bytes are no text in UTF-8.');
+    throw new Error('These bytes are not UTF-8 text.');
   }
 }
 
@@ -189,8 +189,8 @@ async function isReplaceable() {
     return true;
   }
   if (version === base || version === '') return true;
-  complain(`${base === '' ? 'There is an item under this key already' : 'It was changed meanwhile'}, `
-    + `written ${written(version)}. Replace puts yours in its place, Cancel keeps that one.`);
+  complain(`${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}, `
+    + `written ${written(version)}. Choose Replace to overwrite it, or Cancel to keep it.`);
   base = version;
   say(find('editor-save'), 'Replace');
   return false;
@@ -198,7 +198,7 @@ async function isReplaceable() {
 
 async function save(event) {
   event.preventDefault();
-  if (key.value === '') return complain('An item needs a key. Give it one of 1 to 1,024 bytes.', key);
+  if (key.value === '') return complain('Enter a key of 1 to 1,024 bytes.', key);
   let content;
   try {
     content = member();
@@ -252,7 +252,7 @@ async function remove(event) {
     dialog.close();
     const one = keyText(all[0], 40);
     if (all.length > 1) changed(`Removed ${many(held, 'item')}.`, all[0]);
-    else changed(held ? `Removed ${one}.` : `${one} held nothing.`, all[0]);
+    else changed(held ? `Removed ${one}.` : `${one} did not exist.`, all[0]);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     const gone = all.length - removing.length;

@@ -51,10 +51,10 @@ export function show({ node, cluster, stats, age }) {
   else if (absent.length) {
     const each = absent.slice(0, 5).map((board) => `${called(board)} for ${duration(board.for_ms + age)}${givingUp(board, age)}`);
     if (absent.length > 5) each.push(`${absent.length - 5} more`);
-    ring.push(`; absent: ${each.join(', ')}`);
+    ring.push(`; offline: ${each.join(', ')}`);
     tone = 'bad';
   } else if (!cluster.settled) [ring, tone] = [[...ring, ', all present; boards are joining or leaving'], 'change'];
-  else if (all.length === 1) [ring, tone] = [[...ring, '; no neighbour found, `roundel doctor` says why'], 'warn'];
+  else if (all.length === 1) [ring, tone] = [[...ring, '; no other board found, run `roundel doctor` to see why'], 'warn'];
   else ring.push(', all present');
   fact('health-ring', ring.join(''), tone);
   replicated(cluster, stats);
@@ -67,10 +67,10 @@ export function show({ node, cluster, stats, age }) {
   const problems = [...stats.problems];
   for (const board of all) {
     const standing = standingOf(board);
-    const why = standing.word === 'diskless' ? ': it has no data partition and keeps no copies' : '';
+    const why = standing.word === 'diskless' ? ': it has no data partition and stores no replicas' : '';
     if (standing.shape === 'square') problems.push(`${called(board)} is ${standing.word}${why}.`);
   }
-  facts('health-wrong', problems.length ? problems : ['nothing'], problems.length ? 'bad' : 'good');
+  facts('health-wrong', problems.length ? problems : ['none'], problems.length ? 'bad' : 'good');
 }
 
 /** Who decides on strong keys, once somebody has asked for one. */
@@ -81,8 +81,8 @@ function decided({ strong, nodes }) {
     const board = nodes.find((node) => node.hash === id);
     return board ? called(board) : short(id);
   };
-  const few = strong.deciding ? '' : ': too few of them are there';
-  fact('health-voters', `decided by ${strong.voters.map(name).join(', ')}${few}`,
+  const few = strong.deciding ? '' : ' (no quorum: too few are online)';
+  fact('health-voters', `voters: ${strong.voters.map(name).join(', ')}${few}`,
     strong.deciding ? 'good' : 'bad');
 }
 
@@ -93,9 +93,9 @@ function without(cluster, self) {
   const copies = Math.min(cluster.copies ?? 1, holders.length);
   const away = holders.length - there;
   if (there === 0 || !holders.some((board) => board.hash === self)) return '';
-  if (holders.length === 2) return 'Without it the other board goes on, with one copy of each key.';
+  if (holders.length === 2) return 'Without it the other board keeps working, with one replica of each key.';
   // A key is written while most of its copies are there.
-  if (away <= copies - (Math.floor(copies / 2) + 1)) return 'Without it the others read and write as now.';
+  if (away <= copies - (Math.floor(copies / 2) + 1)) return 'The other boards keep reading and writing without it.';
   return there < Math.floor(copies / 2) + 1 || holders.length <= copies
     ? 'Without it nothing can be written until a board is back.'
     : 'Without it some keys cannot be written until a board is back.';
@@ -104,20 +104,20 @@ function without(cluster, self) {
 function givingUp(board, age) {
   const it = board.giving_up;
   if (!it) return '';
-  if (it.present < it.needed) return ` (not given up: ${it.present} of ${it.needed} needed are there)`;
-  return it.after_ms > age ? ` (given up in ${duration(it.after_ms - age)})`
-    : ` (being given up: ${it.votes} of ${it.needed} agree)`;
+  if (it.present < it.needed) return ` (automatic removal needs ${it.needed} boards online; there are ${it.present})`;
+  return it.after_ms > age ? ` (removed automatically in ${duration(it.after_ms - age)})`
+    : ` (being removed: ${it.votes} of ${it.needed} boards agree)`;
 }
 
 function replicated(cluster, stats) {
   const holders = cluster.nodes.filter((board) => board.standing !== 'diskless').length;
   const copies = Math.max(1, Math.min(cluster.copies ?? 1, holders));
-  const pending = stats.handover_pending ? `; ${many(stats.handover_pending, 'key')} on the way to other boards` : '';
+  const pending = stats.handover_pending ? `; ${many(stats.handover_pending, 'key')} being handed over` : '';
   const keys = many(stats.items, 'key');
   if (stats.store === 'diskless') {
     fact('health-copies', `not here: each key is on ${copies} of the other boards`, 'warn');
   } else if (stats.under_replicated > 0) {
-    fact('health-copies', `no: ${stats.under_replicated} of ${keys} here lack a copy${pending}`, 'warn');
+    fact('health-copies', `no: ${stats.under_replicated} of ${keys} here have too few replicas${pending}`, 'warn');
   } else if (copies === 1) {
     fact('health-copies', `no: ${keys}, on this board only; add a board`, 'warn');
   } else {

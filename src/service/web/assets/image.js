@@ -9,10 +9,10 @@ import { bytes, find, say } from './word.js';
 const HEAD_BYTES = 4096;
 const PART_BYTES = 512 * 1024;
 const OUTCOMES = {
-  waiting: (it) => `Version ${it.version} is on the card and waits to be tried.`,
-  trying: (it) => `Version ${it.version} is tried; it is kept once the board has been in its ring for a minute.`,
-  good: (it) => `The last update, to ${it.version}, went well.`,
-  back: (it) => `Version ${it.version} did not work, so the board went back to what it ran before: ${it.reason}.`,
+  waiting: (it) => `Version ${it.version} is installed and will be started soon.`,
+  trying: (it) => `Version ${it.version} is on trial; it is kept once the board has been in its ring for a minute.`,
+  good: (it) => `The last update, to ${it.version}, succeeded.`,
+  back: (it) => `Version ${it.version} did not work, so the update was rolled back: ${it.reason}.`,
   refused: (it) => `Version ${it.version} was refused: ${it.reason}.`,
 };
 const done = find('image-done');
@@ -41,8 +41,8 @@ export function show({ image }) {
 function ask(file) {
   complain('');
   key.ask('Update this board?', [
-    `${file.name} is written beside what runs now. Then the board restarts, and is away for a minute or two.`,
-    'If the new version does not work it goes back by itself. Nothing that it stores is lost.',
+    `${file.name} is installed next to the running version. The board then restarts, and is offline for a minute or two.`,
+    'If the new version does not work, it is rolled back automatically. No data is lost.',
   ], 'Update', async () => { send(file); });
 }
 
@@ -57,7 +57,7 @@ async function send(file) {
       say(done, `${bytes(Math.min(at + PART_BYTES, file.size))} of ${bytes(file.size)} sent …`);
     }
     await call('finish_update', {});
-    say(done, 'All of it is there. The board restarts; this page goes on by itself.');
+    say(done, 'Upload complete. The board is restarting, and this page will reconnect.');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     say(done, '');

@@ -71,8 +71,8 @@ export function paint() {
   const asking = (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id));
   const owner = session.may === 'admin';
   if (session.access === 'open') {
-    rows.push(['bad', 'This ring is open: whoever reaches it may change everything in it. Its '
-      + 'configuration says open = true; take that out and restart its boards to close it.']);
+    rows.push(['bad', 'This ring is open: anyone who can reach it can change everything in it. To '
+      + 'close it, remove open = true from the configuration of its boards and restart them.']);
   }
   if (session.access === 'provisional') {
     rows.push(['warn', `This ring trusts everyone on this LAN until you confirm it.${seen(state)}`,
@@ -81,22 +81,22 @@ export function paint() {
   if (owner && near.length && asking.length === 0) {
     const names = near.slice(0, 3).map(called).join(', ');
     rows.push(session.access === 'keyed'
-      ? ['warn', `This board is alone, with a key of its own. In another ring here: ${names}.`, ['Join them', join]]
-      : ['warn', `This board asks to come into the ring of ${names}: accept it on the page of that ring.`]);
+      ? ['warn', `This board is alone and has its own cluster key. Boards of another ring on this LAN: ${names}.`, ['Join them', join]]
+      : ['warn', `This board is waiting to join the ring of ${names}: accept it on the page of that ring.`]);
   }
   for (const board of owner ? asking : []) {
     const who = { name: board.name, hash: board.id };
-    rows.push(['warn', `${called(who)} asks to come in: ${grouped(board.id)}, at ${board.addr}.`,
+    rows.push(['warn', `${called(who)} asks to join: ${grouped(board.id)}, at ${board.addr}.`,
       ['Accept', () => accept(board)], ['Refuse', () => refuse(board)]]);
   }
   for (const board of owner ? ring.absent().slice(0, 3) : []) {
-    rows.push(['warn', `${called(board)} is absent. Plug it in again; if it will not come back, give its `
-      + 'place to the others.', ['Forget it', () => forget(board)]]);
+    rows.push(['warn', `${called(board)} is offline. Plug it in again, or remove it `
+      + 'if it will not come back.', ['Remove it', () => forget(board)]]);
   }
   if (!state?.code?.attempts) code = null;
   if (owner && session.private && asking.length) {
-    rows.push(['warn', code ? `Join code ${code}: on the new board, roundel key enter ${code}. It holds `
-      + 'for ten minutes, five attempts and one board.' : 'Or let one in by a code entered there.',
+    rows.push(['warn', code ? `Join code ${code}: on the new board, roundel key enter ${code}. It is valid `
+      + 'for ten minutes, five attempts and one board.' : 'You can also admit a board with a join code.',
     ['Make a join code', makeCode]]);
   }
   const key = JSON.stringify(rows);
@@ -118,11 +118,11 @@ export function paint() {
 function confirm({ fingerprint, members }) {
   const boards = many(members, 'board');
   ask('Confirm this ring?', [
-    (fingerprint ? `Its fingerprint is ${fingerprint} and it has ${boards}. Every board of yours `
-      + 'shows the same two' : `It has ${boards} and no fingerprint yet`)
+    (fingerprint ? `Its fingerprint is ${fingerprint} and it has ${boards}. Each of your boards `
+      + 'should show the same' : `It has ${boards} and no fingerprint yet`)
       + '; if you do not know one of the boards, revoke it first (roundel key revoke).',
-    'They get a new key that nobody else has. From then on whoever has no key only reads, and no '
-      + 'board comes in unasked.',
+    'The boards get a new cluster key. Clients without credentials can then only read, and new '
+      + 'boards need your approval.',
   ], 'Confirm', () => call('confirm_cluster', fingerprint ? { fingerprint } : {}));
 }
 
@@ -139,24 +139,24 @@ export async function close() {
 
 function accept(board) {
   ask(`Let ${called({ name: board.name, hash: board.id })} in?`, [
-    `Its id is ${grouped(board.id)}; its console and its own page show the same. It is given the `
-      + 'key of this ring and may do everything that the other boards may.',
-    'Boards that it has paired with come in too. Check the list of boards afterwards.',
+    `Its id is ${grouped(board.id)}; its console and its own page show the same. It gets the `
+      + 'cluster key and the same rights as the other boards.',
+    'Boards that it has paired with are admitted too. Check the list of boards afterwards.',
   ], 'Accept', () => call('accept_node', { node: board.id }));
 }
 
 function join() {
   ask('Join the other ring?', [
-    'This board gives its key up and asks to come in. Then accept it on the page of the other ring: that '
-      + 'one keeps its owner, its password and its key.',
-    'What is stored here comes along. Until then whoever is on this LAN may write to this board.',
+    'This board drops its cluster key and asks to join. Accept it on the page of the other ring, which '
+      + 'keeps its password and its cluster key.',
+    'Data stored here is kept. Until the board is accepted, anyone on this LAN can write to this board.',
   ], 'Ask', () => call('ask_to_join', {}));
 }
 
 function refuse(board) {
   ask(`Refuse ${called({ name: board.name, hash: board.id })}?`, [
-    `The board with the id ${grouped(board.id)} stays outside, and is not named here any more until the `
-      + 'boards of the ring are started anew.',
+    `The board with the id ${grouped(board.id)} is not admitted. Its request is hidden until the `
+      + 'boards of the ring restart.',
   ], 'Refuse', async () => {
     // Each board hears of those that ask by itself. One that does not answer names it again.
     const others = ring.present().map((hash) => call('refuse_node', { node: board.id }, hash).catch(() => null));
@@ -166,18 +166,18 @@ function refuse(board) {
 }
 
 function forget(board) {
-  ask(`Forget ${called(board)}?`, [
-    'The others make copies of what it had, and the ring waits for it no more. If it is plugged in '
-      + 'again it comes back as a new board, with nothing lost.',
-  ], 'Forget', async () => {
+  ask(`Remove ${called(board)}?`, [
+    'Make sure that it is powered off. The other boards restore its replicas. If you plug it in '
+      + 'again, it joins as a new board.',
+  ], 'Remove', async () => {
     await call('remove_node', { node: board.hash });
     return call('get_key_state', {});
   });
 }
 
 function makeCode() {
-  ask('Make a join code?', ['It lets in whichever board it is entered on first. That board may do '
-    + 'everything that the other boards may. A code made before is void.'], 'Make', async () => {
+  ask('Make a join code?', ['The first board on which you enter it is admitted, with the same '
+    + 'rights as the other boards. An earlier code stops working.'], 'Make', async () => {
     ({ code } = await call('make_join_code', {}));
     return call('get_key_state', {});
   });

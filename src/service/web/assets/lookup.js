@@ -58,13 +58,13 @@ function forget() {
 function tell({ key, found }) {
   const copies = found.copies ?? [];
   const names = copies.map((board) => called({ name: board.name, hash: board.id })
-    + (board.alive ? '' : ' (absent)'));
+    + (board.alive ? '' : ' (offline)'));
   const [owner, ...others] = names.length ? names : [called({ name: found.name, hash: found.id })];
   const where = make('p', {}, make('code', {}, cut(key, 60)), ' lives on ', make('strong', {}, owner),
-    others.length ? `, with copies on ${others.join(' and ')}.` : ', with no other copy.');
+    others.length ? `, with replicas on ${others.join(' and ')}.` : ', with no other replica.');
   const way = found.path.map((id) => ring.nameOf(id));
   const hops = found.hops === 0
-    ? 'This board knew at once, without asking another.'
+    ? 'No other board had to be asked.'
     : `${many(found.hops, 'hop')}: ${way.join(' → ')}`;
   answer.replaceChildren(where, make('p', { class: 'quiet' }, hops));
 }

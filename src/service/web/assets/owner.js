@@ -17,22 +17,22 @@ const WAYS = {
   },
   claim: {
     title: 'Claim this ring', go: 'Claim', path: 'claim', fields: ['code', 'new', 'again'],
-    note: 'Whoever can read the console of this board may own its page: `roundel run` logs a code '
-      + 'while nobody does, and `roundel key owner-code` on the board prints one at any time.',
+    note: 'To prove that you own this board, enter the code that `roundel run` logged. '
+      + 'You can also run `roundel key owner-code` on the board to print it.',
   },
   first: {
     title: 'Make this ring yours', go: 'Make it mine', path: 'claim', fields: ['new', 'again'],
-    note: 'Nobody owns it yet. Choose a password: with it you are the owner at each of its boards. They '
-      + 'get a key as well, and whoever has neither can only read.',
+    note: 'Choose the owner’s password. It works on every board of this ring. The ring also '
+      + 'gets a cluster key; clients without credentials can then only read.',
   },
   card: {
     title: 'Claim this ring', go: 'Claim', path: 'claim', fields: ['code', 'new', 'again'],
-    note: 'Whoever holds the card of this board may own its page. Switch the board off, put its card into '
+    note: 'To get the code, switch the board off, put its SD card into '
       + 'any computer and open `owner-code.txt` there.',
   },
   password: {
     title: 'Change the password', go: 'Change', path: 'password', fields: ['password', 'new', 'again'],
-    note: 'Everybody else who is logged in will have to do so anew.',
+    note: 'All other sessions will be logged out.',
   },
 };
 let session = { claimed: true, claimed_by: 'console', owner: false, may: 'read', access: 'keyed', private: true, https: '' };
@@ -82,10 +82,10 @@ const claiming = () => ({ first: 'first', card: 'card' }[session.claimed_by] ?? 
 function warn(event) {
   event.preventDefault();
   key.ask('Your browser will warn you', [
-    'Passwords go over https, and this board made its certificate itself: no company vouches for it. So '
-      + 'the browser warns, once for each board.',
-    'Choose “Advanced” or “Show details” there, then go on to the page.',
-  ], 'Go on', () => { location.href = session.https; });
+    'Passwords are only sent over https. This board’s certificate is self-signed, so '
+      + 'your browser shows a warning, once for each board.',
+    'Choose “Advanced” or “Show details” there, then continue to the page.',
+  ], 'Continue', () => { location.href = session.https; });
 }
 
 /** Another board may have been claimed since the last look, and this one with it. */

@@ -98,8 +98,8 @@ function paint() {
   const present = nodes.filter((node) => node.alive).length;
   const [name, figure] = layers.face.querySelectorAll('.middle');
   if (name) say(name, cut(cluster, Math.floor(size.radius / 6)));
-  if (figure) say(figure, `${present} of ${nodes.length} present`);
-  say(find('ring-count'), size.inside ? `${present} of ${nodes.length} present`
+  if (figure) say(figure, `${present} of ${nodes.length} online`);
+  say(find('ring-count'), size.inside ? `${present} of ${nodes.length} online`
     : 'boards at their ids, clockwise from the top');
   const labels = places();
   const seen = new Set();
@@ -115,7 +115,7 @@ function paint() {
   }
   const words = nodes.filter((node) => standingOf(node).word !== 'active')
     .map((node) => `${called(node)} ${standingOf(node).word}`);
-  const spoken = `The ring: ${many(nodes.length, 'board')}, ${present} present`
+  const spoken = `The ring: ${many(nodes.length, 'board')}, ${present} online`
     + `${words.length ? `; ${words.slice(0, 8).join(', ')}` : ''}. The table below lists them.`;
   if (picture.getAttribute('aria-label') !== spoken) picture.setAttribute('aria-label', spoken);
   drawn = nodes.length > 0;
@@ -140,7 +140,7 @@ function mark(node, label) {
   const crowd = nodes.length > 64 ? 0.6 : nodes.length > LABELS_MAX ? 0.75 : 1;
   const scale = crowd < 1 && (part || standing.tone !== 'good' || node.hash === thisHash) ? 0.85 : crowd;
   const [x, y] = place(turnOf(node.hash));
-  const role = part === 'owner' ? 'owner' : part ? `copy ${copy + 1}` : '';
+  const role = part === 'owner' ? 'primary' : part ? `replica ${copy + 1}` : '';
   const word = [standing.word === 'active' ? '' : standing.word, role,
     node.hash === thisHash ? 'this board' : ''].filter(Boolean).join(', ');
   const key = JSON.stringify([classes, x, y, scale, standing, word, node.name, label]);
@@ -218,7 +218,7 @@ function spread(side, step) {
 /** The legend, and clicks on boards. */
 export function start(onChoose) {
   const kinds = [['circle', 'good', 'active'], ['triangle', 'change', 'joining'],
-    ['wedge', 'change', 'leaving'], ['diamond', 'warn', 'suspected'], ['cross', 'bad', 'absent'],
+    ['wedge', 'change', 'leaving'], ['diamond', 'warn', 'suspected'], ['cross', 'bad', 'offline'],
     ['square', 'bad', 'other fault']];
   const around = draw('svg', { viewBox: '-10 -10 20 20', 'aria-hidden': 'true' },
     draw('circle', { r: 8, class: 'shape-icon', 'data-tone': 'this' }));

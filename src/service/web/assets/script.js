@@ -143,7 +143,7 @@ function open(it, kind) {
   name.readOnly = it !== null;
   code.value = isMethod ? (it?.code ?? START) : JSON.stringify(opened, null, 2);
   code.readOnly = kind === 'device';
-  say(find('script-label'), isMethod ? 'JavaScript that defines a function of this name' : 'Its members');
+  say(find('script-label'), isMethod ? 'JavaScript that defines a function of this name' : 'Definition, as JSON');
   find('script-params').parentElement.hidden = !isMethod;
   find('script-try').hidden = !isMethod;
   find('script-save').hidden = kind === 'device';
@@ -169,7 +169,7 @@ async function attempt(work) {
   try {
     await work();
   } catch (error) {
-    if (error instanceof SyntaxError) return complain(`This is no JSON: ${error.message}.`);
+    if (error instanceof SyntaxError) return complain(`This is not JSON: ${error.message}.`);
     if (!(error instanceof Failure)) throw error;
     return complain(error.message);
   }
@@ -185,7 +185,7 @@ function tryOut() {
     try {
       const told = await call('post_job', { code: typed() + called, params, timeout: 5000 }, undefined, true);
       const would = told.would.map((it) => `would ${it.method} ${JSON.stringify(it.params)}`);
-      said.push(`Answers ${JSON.stringify(told.result)}`, ...would);
+      said.push(`Returns ${JSON.stringify(told.result)}`, ...would);
     } finally {
       const { lines } = await call('get_script_log', { name: 'job', after: next });
       say(result, [...said, ...lines.map((line) => `prints ${line.text}`)].join('\n'));
@@ -214,7 +214,7 @@ function save(event) {
 function remove() {
   const { name: gone } = opened;
   dialog.close();
-  key.ask(`Remove ${gone}?`, ['It goes from every board and cannot be brought back.'], 'Remove', async () => {
+  key.ask(`Remove ${gone}?`, ['It is removed from every board. This cannot be undone.'], 'Remove', async () => {
     await call(`remove_${openedKind}`, { name: gone });
     say(find('script-done'), `${gone} is removed.`);
     await load();

@@ -29,14 +29,14 @@ export async function callText(method, params, dest, isDry) {
     });
     answer = await response.text();
   } catch {
-    throw new Failure('This board does not answer. The page goes on by itself once it does; '
+    throw new Failure('This board does not answer. The page reconnects by itself; '
       + 'other boards of the ring have the same data.', 0);
   }
   let members;
   try {
     members = membersOf(answer);
   } catch {
-    throw new Failure('The answer could not be read: something else than this board answered. '
+    throw new Failure('The answer could not be read: it did not come from this board. '
       + 'Load the page again.', 0);
   }
   if (members.result !== undefined) return members.result;
@@ -74,7 +74,7 @@ function spoken(error) {
   const text = reason[0].toUpperCase() + reason.slice(1);
   const ended = /[.!?]$/.test(text) ? text : `${text}.`;
   return error.data?.outcome === 'unknown'
-    ? `${ended} It may have been done or not; an item can be saved or removed again.` : ended;
+    ? `${ended} The change may or may not have been applied. It is safe to repeat it.` : ended;
 }
 
 /** The members of the object at the start of a text, each as the characters it is written in, so

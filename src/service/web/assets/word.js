@@ -43,7 +43,7 @@ export const SHAPES = {
 /** How a board stands: its word, its shape and its tone. What is not known here is shown by its
  * word, as a fault. */
 export function standingOf(node) {
-  if (!node.alive) return { word: 'absent', shape: 'cross', tone: 'bad' };
+  if (!node.alive) return { word: 'offline', shape: 'cross', tone: 'bad' };
   if (node.suspect) return { word: 'suspected', shape: 'diamond', tone: 'warn' };
   switch (node.standing) {
     case 'member':
