@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A line ends with CRLF or LF and has less than 512 bytes. Commands are case-insensitive. Source:
-//! the project's seed document, and the program pzog.
+//! pzog's description of its protocol, and the program itself.
 
 use roundel_base::limit;
 

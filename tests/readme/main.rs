@@ -37,8 +37,9 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 18] = [
+const PAGES: [(&str, &str); 24] = [
     ("README.md", include_str!("../../README.md")),
+    page!("concepts"),
     page!("install"),
     page!("raspberry-pi"),
     page!("guarantees"),
@@ -50,7 +51,12 @@ const PAGES: [(&str, &str); 18] = [
     page!("strong-keys"),
     page!("scripts"),
     page!("devices"),
+    page!("message-log"),
+    page!("zeromq"),
+    page!("zre"),
     page!("keys"),
+    page!("upgrading"),
+    page!("releasing"),
     page!("SECURITY"),
     page!("performance"),
     page!("troubleshooting"),
@@ -356,6 +362,21 @@ fn troubleshooting_messages_exist_in_source() {
         .filter(|messages| !text.contains(**messages))
         .collect();
     assert!(unknown.is_empty(), "the program does not say {unknown:?}");
+}
+
+#[test]
+fn every_page_is_checked_and_listed_in_readme() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    for entry in fs::read_dir(docs).unwrap() {
+        let name = format!("docs/{}", entry.unwrap().file_name().to_string_lossy());
+        if name.ends_with(".md") {
+            assert!(
+                PAGES.iter().any(|it| it.0 == name),
+                "{name} is not in PAGES"
+            );
+            assert!(page("README.md").contains(&name), "README lacks {name}");
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! number but assign the ids differently. The first form has two messages: a request without
 //! fields, and its reply. All other messages belong to the second form.
 //!
-//! Source: the grammar in the project's seed document (first form), and the program at-once (second
+//! Source: the grammar in @Once's design notes (first form), and the program at-once (second
 //! form).
 
 use bytes::Bytes;
