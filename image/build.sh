@@ -126,6 +126,9 @@ if [ -n "$wifi" ]; then
     LC_ALL=C
     [ ${#ssid} -ge 1 ] && [ ${#ssid} -le 32 ] ||
         fail "the name of a wireless network has 1 to 32 bytes, not ${#ssid}" 2
+    case $ssid in
+    *[[:cntrl:]]*) fail "the name of a wireless network must not contain control characters" 2 ;;
+    esac
     case $psk in
     *[!\ -~]*) fail "the password in ${wifi#*:} has other characters than printable ASCII" 2 ;;
     esac

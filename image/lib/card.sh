@@ -53,15 +53,17 @@ make_boot() {
     *) install -m 600 "$key" "$boot/cluster.key" ;;
     esac
     if [ -n "$wifi" ]; then
-        # A name in hexadecimal needs no quoting; a password ends at the last quotation mark.
-        {
-            [ -z "$country" ] || echo "country=$country"
-            echo "network={"
-            echo "    ssid=$(printf %s "$ssid" | od -An -v -tx1 | tr -d ' \n')"
-            echo "    scan_ssid=1"
-            printf '    psk="%s"\n' "$psk"
-            echo "}"
-        } >"$boot/wifi.conf"
+        # The template, filled in. The board removes one pair of quotes and takes the rest literally.
+        while IFS= read -r line; do
+            case $line in
+            ssid=) printf 'ssid="%s"\n' "$ssid" ;;
+            password=) printf 'password="%s"\n' "$psk" ;;
+            country=) echo "country=$country" ;;
+            *) printf '%s\n' "$line" ;;
+            esac
+        done <board/common/boot/wifi.conf >"$boot/wifi.conf"
+    elif [ -n "${WIFI_MODULES:-}" ]; then
+        install -m 644 board/common/boot/wifi.conf "$boot/"
     fi
     # What all boards of a family share, then this board's own.
     for overlay in "${directory%/*}/common/boot" "$directory/boot"; do

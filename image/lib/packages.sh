@@ -6,9 +6,10 @@ base_packages="busybox-static udev libc6 libudev1 libkmod2 libcap2 libacl1 libbl
 libpcre2-8-0 liblzma5 libzstd1 libssl3 e2fsprogs libext2fs2 libcom-err2 libuuid1
 rdate libbsd0 libmd0"
 
-# What joins a wireless network, for --wifi; the firmware is the board's.
+# What joins a wireless network, on a model with a radio; the firmware is the board's.
 wifi_packages="wpasupplicant iw wireless-regdb libdbus-1-3 libnl-3-200 libnl-genl-3-200
-libnl-route-3-200 libpcsclite1 libreadline8 libtinfo6 libsystemd0 liblz4-1 libgcrypt20 libgpg-error0"
+libnl-route-3-200 libpcsclite1 libreadline8 libtinfo6 libsystemd0 liblz4-1 libgcrypt20 libgpg-error0
+iwd libell0 dbus-daemon libapparmor1 libaudit1 libcap-ng0 libexpat1"
 
 write_apt() {
     mkdir -p "$packages/lists/partial" "$packages/cache/archives/partial" "$packages/apt.conf.d"
@@ -112,7 +113,7 @@ fetch_packages() {
     : >"$work/packages.list"
     open_archive "$SUITE"
     # shellcheck disable=SC2086
-    fetch $base_packages ${PACKAGES:-} ${wifi:+$wifi_packages $WIFI_PACKAGES}
+    fetch $base_packages ${PACKAGES:-} ${WIFI_MODULES:+$wifi_packages $WIFI_PACKAGES}
     open_archive "${KERNEL_SUITE:-$SUITE}"
     if [ -n "$pinned" ]; then
         package=linux-image-$pinned

@@ -44,7 +44,7 @@ prepare_modules() {
     # shellcheck disable=SC2086
     MODULES_BOOT="$(suppliers "$MODULES_BOOT" $trees) $MODULES_BOOT"
     # shellcheck disable=SC2086
-    MODULES="$(suppliers "$MODULES ${wifi:+$WIFI_MODULES}" $trees) $MODULES"
+    MODULES="$(suppliers "$MODULES ${WIFI_MODULES:-}" $trees) $MODULES"
 }
 
 suppliers() {
@@ -80,6 +80,8 @@ take_modules() {
 
 # Modules that every board has.
 common_modules="ext4 squashfs overlay vfat nls_cp437 nls_ascii nls_iso8859-1 sd_mod"
+# iwd uses the kernel's cryptography.
+iwd_modules="algif_hash algif_skcipher ecb cmac des_generic sha512"
 
 make_root() {
     root=$work/root
@@ -100,7 +102,7 @@ make_root() {
     for entry in $root_programs; do
         take "${entry%%:*}" "${entry#*:}"
     done
-    [ -z "$wifi" ] || take_wifi
+    [ -z "${WIFI_MODULES:-}" ] || take_wifi
     take_libraries "$(find "$root/bin/udevadm" "$root/sbin" -type f)"
     # The loader, by the name that programs carry.
     loader=$(readelf -l "$root/bin/udevadm" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
@@ -110,7 +112,8 @@ make_root() {
     ln -s ../../bin/udevadm "$root/lib/systemd/systemd-udevd"
     udev_rules
     # shellcheck disable=SC2086
-    take_modules "$root" $common_modules $MODULES_BOOT $MODULES ${wifi:+$WIFI_MODULES}
+    take_modules "$root" $common_modules $MODULES_BOOT $MODULES \
+        ${WIFI_MODULES:+$WIFI_MODULES $iwd_modules}
     for overlay in board/common/root "$directory/root"; do
         [ -d "$overlay" ] && cp -R "$overlay/." "$root/"
     done
@@ -134,6 +137,8 @@ RELEASE
 take_wifi() {
     take wpasupplicant sbin/wpa_supplicant
     take iw sbin/iw
+    install -m 755 "$work/packages/iwd/usr/libexec/iwd" "$work/packages/dbus-daemon/usr/bin/dbus-daemon" \
+        "$root/sbin/"
     # The rules of radio, signed by the key that Debian's kernel knows.
     for file in regulatory.db regulatory.db.p7s; do
         found=$(find "$work/packages/wireless-regdb" -name "$file-debian")
