@@ -30,6 +30,7 @@ qemu-system-aarch64 qemu-system-arm
 qemu-aarch64 qemu-user
 fdtput device-tree-compiler
 dnsmasq dnsmasq-base
+busybox busybox-static
 depmod kmod
 mksquashfs squashfs-tools
 mkfs.vfat dosfstools

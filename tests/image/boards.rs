@@ -17,7 +17,7 @@ fn check_image(board: &str, drivers: &[&str]) {
     fs::write(&password, "eight or more\n").expect("there is room");
     let network = format!("home:{}", password.display());
     let options: &[&str] = match board {
-        "rpi2" => &[],
+        "rpi2" | "rpi4" => &[],
         _ => &["--wifi", &network, "--country", "DE"],
     };
     let image = guest::build(board, options, out.path());
@@ -26,6 +26,14 @@ fn check_image(board: &str, drivers: &[&str]) {
     println!("{board}: {:.1} MB (goal 64)", bytes as f64 / 1e6);
     assert!(bytes <= WIFI_BYTES_MAX, "{board}: {bytes} bytes");
     let work = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image/work");
+    for file in [
+        "boot/wifi.conf",
+        "root/sbin/wpa_supplicant",
+        "root/sbin/iwd",
+    ] {
+        let exists = work.join(board).join(file).exists();
+        assert_eq!(exists, board != "rpi2", "{board}: {file}");
+    }
     let list = work.join(board).join("initramfs/modules");
     let list = fs::read_to_string(list).expect("the build lists its modules");
     for driver in drivers {

@@ -10,13 +10,18 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use roundel::base::id::Id;
+use roundel::security::identity::Signer;
+use roundel::wire::update::HEAD_BYTES;
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::{self, Node, StartOptions};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
+use crate::boot_partition::key_pair;
 use crate::guest::{self, Guest, Machine, READY_TIME_MAX};
+use crate::update;
 
 /// Deadline for a ready guest to join a ring. Emulation is slow.
 pub const RING_TIME_MAX: Duration = Duration::from_secs(60);
@@ -103,15 +108,31 @@ impl Dhcp {
 
     /// Starts a server that leases 10.77.`third`.*. The bridge must have an address already.
     pub fn start_for_subnet(lab: &Lab, third: u8) -> Self {
+        Dhcp::spawn(lab, third, &["--port=0"])
+    }
+
+    /// Starts a server that also sends two search domains and serves DNS. Only names in
+    /// `search.example` resolve, all to the loopback address.
+    fn start_with_dns(lab: &Lab) -> Self {
+        guest::hub_ip(lab, "addr add 10.77.255.1/16 dev br0\n");
+        let options = [
+            "--no-resolv",
+            "--no-hosts",
+            "--dhcp-ignore-names",
+            "--dhcp-option=15,domain.example",
+            "--dhcp-option=option:domain-search,search.example",
+            "--address=/search.example/127.0.0.1",
+            "--local=/#/",
+        ];
+        Dhcp::spawn(lab, 200, &options)
+    }
+
+    fn spawn(lab: &Lab, third: u8, options: &[&str]) -> Self {
         let leases = lab.directory().join("leases");
         let mut command = Command::new("dnsmasq");
         command
-            .args([
-                "--no-daemon",
-                "--conf-file=/dev/null",
-                "--port=0",
-                "--interface=br0",
-            ])
+            .args(["--no-daemon", "--conf-file=/dev/null", "--interface=br0"])
+            .args(options)
             .args([
                 "--bind-interfaces",
                 "--dhcp-authoritative",
@@ -287,13 +308,14 @@ fn image_boots_joins_ring_and_recovers_from_power_cut() {
     // machine takes longer.
     let image = image();
     let lab = Lab::new(ROUNDEL, "image", 3);
-    let _dhcp = Dhcp::start(&lab);
+    let _dhcp = Dhcp::start_with_dns(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
         .map(|board| Node::spawn(&lab, board, StartOptions::on(board)))
         .collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     let card = guest::card(image, lab.directory());
     guest::write_boot_file(&card, "roundel.toml", &settings());
+    write_update_key(&card);
     let boot = boot_files(&card, lab.directory());
     let machine = Machine {
         board: "aarch64-virt",
@@ -338,11 +360,58 @@ fn image_boots_joins_ring_and_recovers_from_power_cut() {
     let (_, boot) = advertisement.expect("it is heard again");
     assert!(boot > boot_before, "BOOTID {boot} after {boot_before}");
     assert!(data_mib(&mut guest) > 1_500, "it has grown");
+    assert_uses_search_domains(&mut guest);
+    assert_uses_update_key(&mut guest);
     println!(
         "after a power cut ready in {again:.1?}; {} acknowledged keys, all there",
         acknowledged.len()
     );
     guest.cut_power();
+}
+
+/// Asserts that roundel resolves names in the search domains, and accepts its own name in them.
+fn assert_uses_search_domains(guest: &mut Guest<'_>) {
+    let printed = guest.shell("roundel status --json --node $(hostname):38400");
+    assert!(printed.contains(guest.id()), "{printed}");
+    let url = format!("http://{}/description.xml", guest.endpoint());
+    for (domain, is_accepted) in [("domain", true), ("search", true), ("other", false)] {
+        let host = format!("Host: roundel-770000.{domain}.example");
+        let arguments = ["-s", "-m", "20", "-H", &host, &url];
+        let printed = guest.lab().board(0).output("curl", &arguments);
+        assert_eq!(printed.contains("<UDN>"), is_accepted, "{host}: {printed}");
+    }
+}
+
+/// Asserts that the daemon's user can verify an update with the adopted key but not replace the key.
+fn assert_uses_update_key(guest: &mut Guest<'_>) {
+    let printed = guest.shell(
+        "cp /boot/signed.update /tmp; chmod 644 /tmp/signed.update; \
+         start-stop-daemon -S -c roundel -n none -a /bin/sh -- -c '\
+         roundel update --check /tmp/signed.update && echo is\\-verified; \
+         for f in /data/update.pub /etc/roundel/update.pub; do \
+         [ -s $f -a ! -w $f -a ! -w ${f%/*} ] && echo is\\-protected; done'",
+    );
+    assert!(printed.contains("is-verified"), "{printed}");
+    assert_eq!(printed.matches("is-protected").count(), 2, "{printed}");
+}
+
+/// Puts a new `update.pub` on the boot partition, with a small update that is signed with its key.
+fn write_update_key(card: &Path) {
+    let private = card.with_extension("signing.key");
+    guest::write_boot_file(card, "update.pub", &key_pair(&private, "P-256"));
+    let release = guest::verify(image());
+    let field = |name: &str| release.lines().find_map(|line| line.strip_prefix(name));
+    let [commit, built, kernel] = ["COMMIT=", "BUILT=", "KERNEL="].map(|it| field(it).expect(it));
+    let head = format!(
+        "roundel-update 1\nboard=aarch64-virt\nversion={}\ncommit={commit}\nbuilt={built}\n\
+         kernel={kernel}\nstore=1-999\nlength=4\nsha256={}\n",
+        env!("CARGO_PKG_VERSION"),
+        Id::of(b"root")
+    );
+    let signature = update::signer(&private).sign(head.as_bytes());
+    let digits: Vec<_> = signature.iter().map(|it| format!("{it:02x}")).collect();
+    let head = format!("{head}signature={}\n", digits.concat());
+    guest::write_boot_file(card, "signed.update", &format!("{head:\0<HEAD_BYTES$}root"));
 }
 
 /// Sets the owner's password from another machine, as the page does.

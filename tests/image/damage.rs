@@ -100,10 +100,10 @@ fn a_lost_data_partition_leaves_the_board_diskless() {
     guest.wait_ready();
     wait_diskless(
         &guest,
-        "data partition cannot be used, so this board keeps nothing",
+        "data partition cannot be used, so this board stores no data",
     );
     let reported = problems(&guest);
-    assert!(reported.contains("write the card anew"), "{reported}");
+    assert!(reported.contains("flash the SD card again"), "{reported}");
     let console = guest.console();
     assert!(
         console.contains("cannot be used"),

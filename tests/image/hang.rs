@@ -96,8 +96,11 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     let mut guest = Guest::start_with(&lab, &machine, &hardware);
     guest.wait_ready();
     wait_led(&mut guest, "trigger timer 200 1800");
-    let printed = guest.shell("ls -l /dev/watchdog*; dmesg | grep 'watchdog is fed'");
-    assert!(printed.contains("the watchdog is fed"), "{printed}");
+    let printed = guest.shell("ls -l /dev/watchdog*; dmesg | grep 'watchdog is active'");
+    assert!(
+        printed.contains("the hardware watchdog is active"),
+        "{printed}"
+    );
     assert_eq!(
         printed.matches("crw-------").count(),
         2,

@@ -4,6 +4,7 @@
 
 mod boards;
 mod boot;
+mod boot_partition;
 mod cable;
 mod clock;
 mod damage;

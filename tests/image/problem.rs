@@ -19,6 +19,7 @@ fn guest_with_malformed_boot_files_starts_and_reports_them() {
         "name = \"kitchen\"\nopen = true\nclutser = \"home\"\nbind_port = 38_401\n",
     );
     guest::write_boot_file(&card, "cluster.key", "roundel-key-1 1 not-a-key\n");
+    guest::write_boot_file(&card, "wifi.conf", "ssid=home\r\npassword=short\r\n");
     let boot = boot::boot_files(&card, lab.directory());
     let mut guest = Guest::start(
         &lab,
@@ -69,4 +70,8 @@ fn guest_with_malformed_boot_files_starts_and_reports_them() {
     assert!(health.contains("\nalone"), "{health}");
     let status = guest.shell("roundel status --node 127.0.0.1:38401");
     assert!(status.contains("'clutser'"), "{status}");
+    let mistake = "wifi.conf, line 2: the password is too short";
+    assert!(state["problems"].to_string().contains(mistake), "{state}");
+    let note = guest.shell("cat /boot/wifi-problem.txt; grep /boot /proc/mounts");
+    assert!(note.contains(mistake) && note.contains(" ro,"), "{note}");
 }

@@ -53,7 +53,7 @@ fn sh(line: &str) -> String {
 }
 
 /// Loads a private signing key from `file`.
-fn signer(file: &Path) -> Identity {
+pub fn signer(file: &Path) -> Identity {
     let der = file.with_extension("der");
     let (file, to) = (file.display(), der.display());
     sh(&format!(
@@ -350,7 +350,7 @@ fn crash_looping_update_is_rolled_back() {
     assert_slot(&after, "a", false);
     let last = &after["last_update"];
     assert_eq!(last["outcome"], "back", "{last}");
-    assert_eq!(last["reason"], "roundel ended again and again", "{last}");
+    assert_eq!(last["reason"], "roundel kept exiting", "{last}");
 }
 
 #[test]
@@ -402,7 +402,7 @@ fn update_that_does_not_rejoin_ring_in_time_is_rolled_back() {
     let last = &after["last_update"];
     assert_eq!(last["outcome"], "back", "{last}");
     assert_eq!(
-        last["reason"], "it was not in its ring within 2 minutes",
+        last["reason"], "the board did not rejoin its ring within 2 minutes",
         "{last}"
     );
     boot::wait_for_members(&node, &[&node[0].id, guest.id()]);

@@ -87,7 +87,7 @@ fn try_small_disk(machine: &Machine<'_>, guest: &mut Guest<'_>, disk: &Path) {
             .ok_or(problems)
     });
     println!("after {took:.1?}: {problems}");
-    assert!(problems.contains("take a larger one"), "{problems}");
+    assert!(problems.contains("use a larger disk"), "{problems}");
     assert!(device(guest).starts_with("/dev/vda"), "{}", device(guest));
     wait_for_value(guest, "a", "before");
     put(guest, "a", "after the small disk");
@@ -211,7 +211,7 @@ fn store_moves_to_usb_disk_and_missing_disk_is_reported() {
     );
 
     pull(&machine, &disk);
-    wait_diskless(&guest, "was pulled");
+    wait_diskless(&guest, "was unplugged");
     guest.cut_power();
 
     let mut guest = Guest::start(&lab, &machine);
