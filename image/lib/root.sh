@@ -138,7 +138,7 @@ take_wifi() {
     take wpasupplicant sbin/wpa_supplicant
     take iw sbin/iw
     install -m 755 "$work/packages/iwd/usr/libexec/iwd" "$work/packages/dbus-daemon/usr/bin/dbus-daemon" \
-        "$root/sbin/"
+        "$work/packages/wpasupplicant/usr/bin/wpa_passphrase" "$root/sbin/"
     # The rules of radio, signed by the key that Debian's kernel knows.
     for file in regulatory.db regulatory.db.p7s; do
         found=$(find "$work/packages/wireless-regdb" -name "$file-debian")

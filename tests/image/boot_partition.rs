@@ -8,7 +8,8 @@ use std::process::Command;
 const TEMPLATE: &str = include_str!("../../board/common/boot/wifi.conf");
 const ACTIVE_KEY: &str = "etc/roundel/update.pub";
 
-/// A board's root file system. `mount` only logs its arguments, and `wifi-join` does nothing.
+/// A board's root file system. `mount` and `wpa_passphrase` only record their arguments, and
+/// `wifi-join` does nothing.
 struct Root(tempfile::TempDir);
 
 impl Root {
@@ -27,6 +28,10 @@ impl Root {
         }
         for (program, body) in [
             ("bin/mount", "echo \"$@\" >>/mounts"),
+            (
+                "sbin/wpa_passphrase",
+                "printf '%s\\n' \"$@\" >/derived; echo psk=0123",
+            ),
             ("sbin/wpa_supplicant", ""),
             ("lib/roundel/wifi-join", ""),
         ] {
@@ -135,8 +140,9 @@ fn wifi_settings_are_read_in_every_encoding() {
         .replace("\ncountry=", "\ncountry=de");
     let expected = format!(
         "country=DE\npmf=1\nsae_pwe=2\nnetwork={{\nssid={}\nscan_ssid=1\n\
-         key_mgmt=SAE WPA-PSK WPA-PSK-SHA256\npsk=\"eight or more\"\n}}\n",
-        hex("Café 東 🏠")
+         key_mgmt=SAE WPA-PSK WPA-PSK-SHA256\nsae_password={}\npsk=0123\n}}\n",
+        hex("Café 東 🏠"),
+        hex("eight or more")
     );
     for bytes in encodings(&text) {
         assert_eq!(root.wifi(bytes), "");
@@ -162,9 +168,13 @@ fn special_characters_in_wifi_settings_stay_text() {
     ] {
         assert_eq!(root.wifi(format!("ssid={typed}\npassword={typed}")), "");
         let written = root.read("run/wifi/mixed.conf");
-        for line in [format!("ssid={}", hex(meant)), format!("psk=\"{meant}\"")] {
+        for line in [
+            format!("ssid={}", hex(meant)),
+            format!("sae_password={}", hex(meant)),
+        ] {
             assert!(written.lines().any(|it| it == line), "{line}: {written}");
         }
+        assert_eq!(root.read("derived"), format!("{meant}\n{meant}\n"));
     }
     root.wifi("ssid=../a\npassword=\" back\\slash\"");
     let profile = root.read(&format!("run/wifi/iwd/={}.psk", hex("../a")));

@@ -69,8 +69,8 @@ function check() {
     else mistake(at["security"], "unknown security mode; use auto, wpa2, wpa3 or open")
 }
 
-# The name and the WPA3 password are in hexadecimal. A WPA2 passphrase cannot be, but wpa_supplicant
-# takes everything between the first and the last quote of a line literally.
+# wpa_supplicant has no escapes for a quoted passphrase, so it gets only hexadecimal values. `wifi`
+# completes an empty psk= with the key that it derives from the files `ssid` and `passphrase`.
 function write_supplicant(method, key_management, pmf,    to) {
     to = out "/" method ".conf"
     if (country != "") print "country=" country >to
@@ -78,9 +78,8 @@ function write_supplicant(method, key_management, pmf,    to) {
     # sae_pwe=2 allows both ways of deriving the WPA3 password element.
     print "pmf=" pmf "\nsae_pwe=2\nnetwork={\nssid=" hex(ssid) "\nscan_ssid=1" >to
     print "key_mgmt=" key_management >to
-    if (security == "wpa3") print "sae_password=" hex(password) >to
-    else if (is_key) print "psk=" password >to
-    else if (security != "open") print "psk=\"" password "\"" >to
+    if (key_management ~ /SAE/) print "sae_password=" hex(password) >to
+    if (key_management ~ /PSK/) print "psk=" (is_key ? password : "") >to
     print "}" >to
     print method >(out "/methods")
 }
@@ -103,6 +102,10 @@ function write() {
     if (security == "wpa3") {
         write_iwd()
         return write_supplicant("wpa3", "SAE", 2)
+    }
+    if (!is_key) {
+        print ssid >(out "/ssid")
+        print password >(out "/passphrase")
     }
     if (security == "wpa2" || is_key) {
         write_supplicant("wpa2", "WPA-PSK WPA-PSK-SHA256", 1)
