@@ -4,13 +4,15 @@ set -eu
 
 usage() {
     cat <<'TEXT'
-usage: image/archive.sh ARCHITECTURE [--binary FILE]
+usage: image/archive.sh ARCHITECTURE [--binary FILE] [--out DIR]
 
-Makes target/image/roundel-VERSION-ARCHITECTURE.tar.gz and prints its path: bin/roundel, share/man,
-share/bash-completion, share/zsh, share/fish and share/doc. Unpack it in /usr/local, or anywhere.
+Builds DIR/roundel-VERSION-ARCHITECTURE.tar.gz and prints its path. The archive contains bin/roundel
+and, in share/, the manual pages, shell completions and documentation. Unpack it in /usr/local or any
+other directory.
 
   ARCHITECTURE  x86_64, aarch64 or armv7
-  --binary      a static binary made before; without it, image/cross.sh makes it
+  --binary      use this static binary instead of compiling one with image/cross.sh
+  --out         the output directory (default: target/image)
 TEXT
 }
 
@@ -24,20 +26,28 @@ armv7) emulator=qemu-arm ;;
 esac
 architecture=$1
 [ "$architecture" != "$(uname -m)" ] || emulator=
-case ${2:-} in
-'') binary=$(image/cross.sh "$architecture") ;;
---binary) binary=${3:?a file} ;;
-*) usage >&2 && exit 2 ;;
-esac
+shift
+binary=
+out=target/image
+while [ $# -gt 0 ]; do
+    case $1 in
+    --binary) binary=${2:?--binary needs a file} ;;
+    --out) out=${2:?--out needs a directory} ;;
+    *) usage >&2 && exit 2 ;;
+    esac
+    shift 2
+done
+[ -n "$binary" ] || binary=$(image/cross.sh "$architecture")
 [ -z "$emulator" ] || command -v $emulator >/dev/null || {
-    echo "image/archive.sh: $emulator is missing; it is in the package qemu-user" >&2
+    echo "image/archive.sh: $emulator is missing; install the package qemu-user" >&2
     exit 1
 }
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
 name=roundel-$version-$architecture
-tree=target/image/work/$name
-rm -rf "$tree"
+umask 022
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
 install -D -m 755 "$binary" "$tree/bin/roundel"
 share=$tree/share
 mkdir -p "$share/man/man1" "$share/bash-completion/completions" "$share/zsh/site-functions" \
@@ -48,5 +58,6 @@ $emulator "$binary" completions bash >"$share/bash-completion/completions/rounde
 $emulator "$binary" completions zsh >"$share/zsh/site-functions/_roundel"
 $emulator "$binary" completions fish >"$share/fish/vendor_completions.d/roundel.fish"
 cp -r README.md CHANGELOG.md LICENSE LICENSE-MIT LICENSE-APACHE docs "$share/doc/roundel/"
-tar -C "$tree" --owner 0 --group 0 --sort name --mtime "$day" -czf "target/image/$name.tar.gz" bin share
-echo "target/image/$name.tar.gz"
+mkdir -p "$out"
+tar -C "$tree" --owner 0 --group 0 --sort name --mtime "$day" -czf "$out/$name.tar.gz" bin share
+echo "$out/$name.tar.gz"

@@ -8,30 +8,31 @@ usage: image/build.sh BOARD [--key new|FILE|none] [--hostname H] [--wifi SSID:PS
                       [--country CC] [--sign new|FILE] [--kernel VERSION] [--binary FILE]
                       [--out DIR] [--lagging-archive]
 
-Makes DIR/roundel-BOARD-VERSION.img.zst, its .bmap, its list of contents (.sbom.json) and SHA256SUMS;
-with --sign also the .update for `roundel update`.
+Builds the SD card image DIR/roundel-BOARD-VERSION.img.zst, with its block map (.bmap), software bill
+of materials (.sbom.json) and SHA256SUMS. With --sign, also builds the .update for `roundel update`.
 
-  BOARD       a folder of board/ with a meta file, like raspberrypi/rpi4 or rpi4
-  --key       the cluster's key on the boot partition: 'new' makes one and keeps it beside the image,
-              FILE is a cluster.key made before; 'none' (default): the boards pair by themselves
-  --hostname  the board's name; without it, each board makes one from its hardware address
-  --wifi      the network's name, and a file whose first line is its password
-  --country   where the board is, like DE: its rules of radio; without it those that hold everywhere
-  --sign      the private key that signs updates: boards with this image take updates signed with it,
-              and no others; 'new' makes one and keeps it beside the image. Without it the image
-              takes no updates
-  --kernel    this one instead of the archive's newest, like 6.1.0-58-arm64: an update replaces the
-              root and not the kernel, so it is built for the one on the cards. One that the archive
-              has no more is taken from what earlier builds here have kept
-  --binary    a static binary made before; without it, image/cross.sh makes it
-  --out       where to (default: target/image)
+  BOARD       one of the boards listed below, such as rpi4 or raspberrypi/rpi4
+  --key       the cluster key to put on the boot partition: an existing FILE, or 'new' to create one
+              next to the image. With 'none' (the default), the boards pair automatically
+  --hostname  the board's name (default: derived from its hardware address)
+  --wifi      fill in wifi.conf: the network's name, and a file whose first line is the password
+  --country   with --wifi, the country whose radio regulations apply, such as DE (default: only the
+              channels that are allowed worldwide)
+  --sign      the private key that signs updates: an existing FILE, or 'new' to create one next to the
+              image. Its public key is built into the image. Without --sign, a board accepts updates
+              only after it has adopted update.pub from its boot partition
+  --kernel    use this kernel, such as 6.1.0-58-arm64, instead of Debian's newest. An update must be
+              built for the kernel on the SD card. If Debian no longer has that kernel, it is taken
+              from target/image/packages, where earlier builds cached it
+  --binary    use this static binary instead of compiling one with image/cross.sh
+  --out       the output directory (default: target/image)
   --lagging-archive
-              take packages from a mirror that is behind: an index past its date, and no security suite
-              where its index is damaged. Signatures and hashes are checked all the same; what the
-              image misses may have been mended since. The list of contents says so
+              accept an outdated Debian mirror: allow an expired index, and skip the security suite if
+              its index is damaged. Signatures and checksums are still verified, but the image may lack
+              security fixes. The .sbom.json records that this option was used
 
-Needs root for nothing but missing packages. Two builds of one commit from the same packages are the
-same to the bit, but for the keys of '--key new' and '--sign new', and signatures.
+Root is needed only to install missing tools. Two builds of the same commit from the same packages are
+identical, except for signatures and the keys from '--key new' and '--sign new'.
 TEXT
     echo
     boards
@@ -63,7 +64,7 @@ binary=
 out=target/image
 lagging=
 value() {
-    [ $# -ge 2 ] || fail "$1 takes a value; see image/build.sh --help" 2
+    [ $# -ge 2 ] || fail "$1 needs a value; see image/build.sh --help" 2
 }
 while [ $# -gt 0 ]; do
     case $1 in
@@ -77,9 +78,9 @@ while [ $# -gt 0 ]; do
     --binary) value "$@" && binary=$2 && shift ;;
     --out) value "$@" && out=$2 && shift ;;
     --lagging-archive) lagging=yes ;;
-    -*) fail "there is no option $1; see image/build.sh --help" 2 ;;
+    -*) fail "unknown option $1; see image/build.sh --help" 2 ;;
     *)
-        [ -z "$board" ] || fail "one board at a time: '$board' or '$1'?" 2
+        [ -z "$board" ] || fail "specify one board at a time, not both '$board' and '$1'" 2
         board=$1
         ;;
     esac
@@ -94,18 +95,18 @@ for meta in board/*/*/meta; do
     esac
 done
 if [ -z "$directory" ]; then
-    echo "image/build.sh: there is no board '$board'" >&2
+    echo "image/build.sh: unknown board '$board'" >&2
     boards >&2
     exit 2
 fi
 board=${directory##*/}
 case $hostname in
-*[!a-zA-Z0-9-]* | -* | *-) fail "a host name has letters, digits and inner '-': not '$hostname'" 2 ;;
+*[!a-zA-Z0-9-]* | -* | *-) fail "invalid host name '$hostname': use letters, digits and '-', with no '-' at either end" 2 ;;
 esac
-[ ${#hostname} -le 63 ] || fail "a host name has at most 63 letters" 2
+[ ${#hostname} -le 63 ] || fail "the host name must be at most 63 characters long" 2
 case $key in
 new | none) ;;
-*) [ -r "$key" ] || fail "the key $key cannot be read; --key takes new, none or a file" 2 ;;
+*) [ -r "$key" ] || fail "cannot read the cluster key $key; --key takes new, none or a file" 2 ;;
 esac
 case $pinned in
 '') ;;
@@ -113,14 +114,14 @@ case $pinned in
 esac
 case $sign in
 '' | new) ;;
-*) [ -r "$sign" ] || fail "the signing key $sign cannot be read; --sign takes new or a file" 2 ;;
+*) [ -r "$sign" ] || fail "cannot read the signing key $sign; --sign takes new or a file" 2 ;;
 esac
 if [ -n "$wifi" ]; then
     case $wifi in
     *:*) ;;
     *) fail "--wifi takes SSID:PSK-FILE, the network's name and the file with its password" 2 ;;
     esac
-    [ -r "${wifi#*:}" ] || fail "the password file ${wifi#*:} cannot be read" 2
+    [ -r "${wifi#*:}" ] || fail "cannot read the password file ${wifi#*:}" 2
     ssid=${wifi%%:*}
     psk=$(head -n 1 "${wifi#*:}")
     LC_ALL=C
@@ -130,18 +131,18 @@ if [ -n "$wifi" ]; then
     *[[:cntrl:]]*) fail "the name of a wireless network must not contain control characters" 2 ;;
     esac
     case $psk in
-    *[!\ -~]*) fail "the password in ${wifi#*:} has other characters than printable ASCII" 2 ;;
+    *[!\ -~]*) fail "the password in ${wifi#*:} must contain only printable ASCII characters" 2 ;;
     esac
     [ ${#psk} -ge 8 ] && [ ${#psk} -le 63 ] ||
-        fail "the password of a wireless network has 8 to 63 characters; that in ${wifi#*:} has ${#psk}" 2
+        fail "the Wi-Fi password must have 8 to 63 characters; the one in ${wifi#*:} has ${#psk}" 2
     grep -q '^WIFI_MODULES=' "$directory/meta" ||
-        fail "the board $board has no wireless network: leave --wifi out" 2
+        fail "the board $board has no Wi-Fi; omit --wifi" 2
 fi
 case $country in
 '' | [A-Z][A-Z]) ;;
 *) fail "--country takes two capital letters, like DE; not '$country'" 2 ;;
 esac
-[ -z "$country" ] || [ -n "$wifi" ] || fail "--country is for --wifi" 2
+[ -z "$country" ] || [ -n "$wifi" ] || fail "--country requires --wifi" 2
 
 # Each missing program with the package that has it.
 missing=
@@ -168,7 +169,7 @@ git git
 readelf binutils
 dtc device-tree-compiler
 LIST
-[ -z "$missing" ] || fail "programs are missing; install what has them:$missing"
+[ -z "$missing" ] || fail "required programs are missing; install their packages:$missing"
 export PATH="$PATH:/usr/sbin:/sbin"
 
 # What depends on nothing but the commit.
@@ -179,7 +180,7 @@ umask 022
 
 # shellcheck source=/dev/null
 . "$directory/meta"
-[ -z "$binary" ] || [ -r "$binary" ] || fail "the binary $binary cannot be read"
+[ -z "$binary" ] || [ -r "$binary" ] || fail "cannot read the binary $binary"
 
 work=target/image/work/$board
 rm -rf "$work"
@@ -200,7 +201,7 @@ if [ -z "$binary" ]; then
 fi
 await_binary() {
     [ -n "$compiling" ] || return 0
-    wait "$compiling" || fail "the binary could not be built: see above"
+    wait "$compiling" || fail "compiling roundel failed; see the errors above"
     compiling=
     binary=$(cat "$work/binary")
 }

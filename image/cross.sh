@@ -8,15 +8,15 @@ usage() {
 usage: image/cross.sh ARCHITECTURE [--test]
        image/cross.sh --tools
 
-Builds roundel as one static binary and prints its path.
+Compiles roundel as a static binary and prints its path.
 
   ARCHITECTURE  aarch64, armv7 or x86_64
-  --test        build the unit tests instead of the program, one for each crate, and the scenarios
-  --tools       only install what is missing
+  --test        build each crate's unit tests and the scenario tests instead of the program
+  --tools       install the missing build tools and exit
 
-What is missing is installed (as root): rustc-web, cargo-web and rust-web-src of Debian, and
-cargo-zigbuild, ziglang and libclang of PyPI in target/cross/venv. Where Docker is there is also
-`cross build --release --target TRIPLE` (Cross.toml).
+Missing tools are installed automatically: Debian's rustc-web, cargo-web and rust-web-src (this needs
+root), and cargo-zigbuild, ziglang and libclang from PyPI, in target/cross/venv. If you have Docker,
+`cross build --profile board --target TRIPLE` is an alternative; see Cross.toml.
 TEXT
 }
 
@@ -44,7 +44,7 @@ esac
 if ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-web ] &&
     ! dpkg -s rust-web-src >/dev/null 2>&1; then
     [ "$(id -u)" -eq 0 ] ||
-        fail "Debian's rustc-web, cargo-web and rust-web-src are missing; install them"
+        fail "the compiler is missing; run as root: apt-get install rustc-web cargo-web rust-web-src"
     apt-get update -q >&2
     DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
         rustc-web cargo-web rust-web-src >&2
@@ -54,10 +54,10 @@ tools="cargo-zigbuild==0.24.1 ziglang==0.17.1 libclang==18.1.1"
 venv=$PWD/target/cross/venv
 if [ "$(cat "$venv/tools" 2>/dev/null)" != "$tools" ]; then
     mkdir -p target/cross
-    python3 -m venv "$venv" || fail "python3 makes no venv; install python3-venv"
+    python3 -m venv "$venv" || fail "cannot create a Python virtual environment; install python3-venv"
     # shellcheck disable=SC2086
     "$venv/bin/pip" install --quiet $tools >&2 ||
-        fail "PyPI's packages cannot be installed: see above, and try again"
+        fail "cannot install the build tools from PyPI; see pip's error above"
     echo "$tools" >"$venv/tools"
 fi
 [ -n "$triple" ] || exit 0

@@ -6,12 +6,12 @@ usage() {
     cat <<'TEXT'
 usage: image/deb.sh ARCHITECTURE [--binary FILE] [--out DIR]
 
-Makes DIR/roundel_VERSION_ARCHITECTURE.deb: the static binary, its manual pages and completions,
-the systemd units, and the rules of udev in udev/package.
+Builds DIR/roundel_VERSION_ARCHITECTURE.deb and prints its path. The package contains the static
+binary, manual pages, shell completions, systemd units and the udev rules in udev/package.
 
   ARCHITECTURE  arm64, armhf or amd64
-  --binary      a static binary made before; without it, image/cross.sh makes it
-  --out         where to (default: target/image)
+  --binary      use this static binary instead of compiling one with image/cross.sh
+  --out         the output directory (default: target/image)
 TEXT
 }
 
@@ -28,7 +28,7 @@ while [ $# -gt 0 ]; do
     case $1 in
     --help | -h) usage && exit 0 ;;
     --binary | --out)
-        [ $# -ge 2 ] || fail "$1 takes a value; see image/deb.sh --help" 2
+        [ $# -ge 2 ] || fail "$1 needs a value; see image/deb.sh --help" 2
         [ "$1" = --out ] && out=$2 || binary=$2
         shift
         ;;
@@ -38,9 +38,9 @@ while [ $# -gt 0 ]; do
     shift
 done
 [ -n "$architecture" ] || { usage >&2 && exit 2; }
-command -v dpkg-deb >/dev/null || fail "dpkg-deb is missing; it is in the package dpkg"
+command -v dpkg-deb >/dev/null || fail "dpkg-deb is missing; install the package dpkg"
 [ -n "$binary" ] || binary=$(image/cross.sh "$architecture")
-[ -r "$binary" ] || fail "the binary $binary cannot be read"
+[ -r "$binary" ] || fail "cannot read the binary $binary"
 
 # Runs the binary here, whatever it was built for.
 case $architecture in
@@ -50,7 +50,7 @@ armhf) emulator=qemu-arm ;;
 amd64) emulator=qemu-x86_64 ;;
 esac
 [ -z "$emulator" ] || command -v $emulator >/dev/null ||
-    fail "$emulator is missing; it is in the package qemu-user"
+    fail "$emulator is missing; install the package qemu-user"
 run() {
     $emulator "$binary" "$@"
 }
@@ -61,8 +61,9 @@ umask 022
 # Nobody reads mail for it: the domain is one that cannot exist.
 maintainer="the roundel developers <roundel@roundel.invalid>"
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
-tree=target/image/work/deb-$architecture
-rm -rf "$tree"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+tree=$work/package
 install -D -m 755 "$binary" "$tree/usr/bin/roundel"
 # The program itself has its manual pages and completions.
 pages=$tree/usr/share/man/man1
@@ -98,7 +99,7 @@ done
     echo "The Apache License, Version 2.0, is in /usr/share/common-licenses/Apache-2.0."
 } >"$doc/copyright"
 {
-    printf 'roundel (%s) stable; urgency=medium\n\n  * What is new stands in CHANGELOG.md.\n\n' "$version"
+    printf 'roundel (%s) stable; urgency=medium\n\n  * See CHANGELOG.md for the changes.\n\n' "$version"
     echo " -- $maintainer  $(date -R -d "@$SOURCE_DATE_EPOCH")"
 } | gzip -9 -n >"$doc/changelog.gz"
 install -D -m 644 board/common/boot/roundel.toml "$tree/etc/roundel/roundel.toml"
@@ -116,10 +117,10 @@ Installed-Size: $(du -sk "$tree" | cut -f1)
 Section: net
 Priority: optional
 Suggests: iw
-Description: zero-configuration replicated store for the boards of a LAN
- Boards that run roundel find each other by SSDP, join one ring and keep what
- they are given, replicated. Any UPnP control point, curl or a browser can ask
- them.
+Description: replicated key-value store for a LAN that needs no configuration
+ Machines that run roundel discover each other with SSDP, form a ring and
+ replicate the values that are stored on any of them. Clients can use the
+ command line, HTTP, a web browser or a UPnP control point.
 CONTROL
 find "$tree" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 mkdir -p "$out"

@@ -6,10 +6,11 @@ usage() {
     cat <<'TEXT'
 usage: image/verify.sh FILE.img.zst
 
-Checks the image against SHA256SUMS beside it, its partition table and file systems, the root's
-version and board, the list of contents, and an .update beside it: signed by the key in the image,
-whole, and of this root.
-Prints what it found; exit 1 with the reason for the first thing that is wrong.
+Verifies an SD card image: its checksums in SHA256SUMS, partition table, file systems, version, model
+and software bill of materials (.sbom.json). If an .update file is next to the image, it must be
+complete, signed with the image's key and contain the same root file system.
+
+Prints a summary, or exits with code 1 and describes the first problem.
 TEXT
 }
 
@@ -23,13 +24,13 @@ case ${1:-} in
 '') usage >&2 && exit 2 ;;
 esac
 image=$1
-[ -r "$image" ] || fail "$image cannot be read"
+[ -r "$image" ] || fail "cannot read $image"
 . "$(dirname "$0")/lib/verify_update.sh"
 directory=$(dirname "$image")
 name=$(basename "$image" .img.zst)
 export PATH="$PATH:/usr/sbin:/sbin"
 while read -r program package; do
-    command -v "$program" >/dev/null || fail "$program is missing; it is in the package $package"
+    command -v "$program" >/dev/null || fail "$program is missing; install the package $package"
 done <<'LIST'
 zstd zstd
 mtype mtools
@@ -40,12 +41,12 @@ e2fsck e2fsprogs
 python3 python3
 LIST
 
-[ -r "$directory/SHA256SUMS" ] || fail "$directory/SHA256SUMS is missing; keep it beside the image"
+[ -r "$directory/SHA256SUMS" ] || fail "$directory/SHA256SUMS is missing; put it in the same directory as the image"
 update=$directory/$name.update
 for file in "$name.img.zst" "$name.bmap" "$name.sbom.json" "$name.update"; do
     [ "$file" != "$name.update" ] || [ -e "$update" ] || continue
     grep " $file\$" "$directory/SHA256SUMS" | (cd "$directory" && sha256sum --check --status) ||
-        fail "$file is not what SHA256SUMS says: copy it anew"
+        fail "$file is missing or does not match SHA256SUMS; download or copy it again"
 done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -55,7 +56,7 @@ zstd -q -d --long=27 "$image" -o "$work/card"
 number() {
     od -An -v -tu"$2" -j "$1" -N "$2" "$work/card" | tr -d ' '
 }
-[ "$(number 510 2)" = 43605 ] || fail "there is no partition table"
+[ "$(number 510 2)" = 43605 ] || fail "the image has no partition table"
 set -- 12:boot 131:root-a 131:root-b 131:data
 at=446
 end=1
@@ -65,12 +66,12 @@ for expected; do
     start=$(number $((at + 8)) 4)
     length=$(number $((at + 12)) 4)
     [ "$type" = "${expected%%:*}" ] || fail "partition ${expected#*:} has type $type, not ${expected%%:*}"
-    [ "$start" -ge "$end" ] || fail "partition ${expected#*:} begins inside another"
+    [ "$start" -ge "$end" ] || fail "partition ${expected#*:} overlaps the previous partition"
     end=$((start + length))
     starts="$starts $start:$length"
     at=$((at + 16))
 done
-[ $((end * 512)) -le "$(stat -c %s "$work/card")" ] || fail "the card ends before its last partition"
+[ $((end * 512)) -le "$(stat -c %s "$work/card")" ] || fail "the image is shorter than its partition table requires"
 part() {
     range=$(echo "$starts" | tr ' ' '\n' | grep . | sed -n "${1}p")
     dd if="$work/card" of="$work/$2" bs=512 skip="${range%%:*}" count="${range#*:}" status=none
@@ -82,17 +83,17 @@ for file in vmlinuz initrd cmdline.txt roundel.toml README.txt; do
 done
 signature=$(number 440 4)
 mtype -i "$work/boot" ::/cmdline.txt | grep -q "roundel.disk=$(printf %08x "$signature")" ||
-    fail "cmdline.txt names another disk than this one"
-release=$(unsquashfs -cat "$work/root" etc/roundel-release) || fail "root A is no squashfs"
-unsquashfs -ll "$work/root" bin/roundel | grep -q '^-rwx' || fail "root A has no roundel"
+    fail "roundel.disk in cmdline.txt does not match the image's disk signature"
+release=$(unsquashfs -cat "$work/root" etc/roundel-release) || fail "slot a does not contain a squashfs"
+unsquashfs -ll "$work/root" bin/roundel | grep -q '^-rwx' || fail "slot a does not contain bin/roundel"
 case $name in
 "roundel-$(echo "$release" | sed -n 's/^BOARD=//p')-$(echo "$release" | sed -n 's/^VERSION=//p')") ;;
-*) fail "the root says '$(echo "$release" | head -2 | tr '\n' ' ')', the file's name $name" ;;
+*) fail "the image contains '$(echo "$release" | head -2 | tr '\n' ' ')', but the file is named $name" ;;
 esac
 e2fsck -f -n "$work/data" >/dev/null 2>&1 || fail "the data partition's file system has errors"
 [ "$(dumpe2fs -h "$work/data" 2>/dev/null | sed -n 's/^Filesystem volume name: *//p')" = ROUNDELDATA ] ||
-    fail "the data partition has another label than ROUNDELDATA"
-python3 - "$directory/$name.sbom.json" <<'PYTHON' || fail "the list of contents is damaged"
+    fail "the data partition is not labelled ROUNDELDATA"
+python3 - "$directory/$name.sbom.json" <<'PYTHON' || fail "$name.sbom.json is damaged"
 import json, sys
 parts = json.load(open(sys.argv[1]))["components"]
 assert {part["name"] for part in parts} >= {"busybox-static", "udev", "tokio"}
@@ -102,4 +103,4 @@ echo "$release"
 # A squashfs says how long it is in its superblock.
 echo "root: $(od -An -v -tu8 -j 40 -N 8 "$work/root" | tr -d ' ') bytes"
 [ ! -e "$update" ] || check_update
-echo "$name: checks"
+echo "$name: OK"

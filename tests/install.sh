@@ -39,6 +39,7 @@ cpio cpio
 zstd zstd
 xz xz-utils
 bmaptool bmap-tools
+buildah buildah
 valgrind valgrind
 npm npm
 javac default-jdk-headless

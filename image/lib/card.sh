@@ -20,7 +20,7 @@ make_boot() {
         mkdir -p "$boot/overlays"
         python3 image/lib/overlay.py "$kernel_tree/usr/lib/linux-image-$kernel/${trees%:*}" \
             "$kernel_tree/usr/lib/linux-image-$kernel/${trees#*:}" "$boot/overlays/${overlay%%:*}.dtbo" ||
-            fail "the overlay ${overlay%%:*} cannot be made; without it some of these boards do not start"
+            fail "the overlay ${overlay%%:*} could not be built; some revisions of this model need it to boot"
     done
     # TREE:NAME, a tree that some revisions ask for by another name.
     for copy in ${DTB_NAMES:-}; do
@@ -44,11 +44,11 @@ make_boot() {
         rm -f "$key"
         # A key is 32 random bytes; the form is that of `roundel key new`.
         (umask 077 && {
-            echo "# The key of this cluster: whoever has it is a member. Keep it."
+            echo "# The cluster key. Anyone who has it can join the ring, so keep it secret."
             echo "roundel-key-1 1 $(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')"
         } >"$key")
         install -m 600 "$key" "$boot/cluster.key"
-        echo "image/build.sh: the key is kept in $key" >&2
+        echo "image/build.sh: wrote the cluster key to $key" >&2
         ;;
     *) install -m 600 "$key" "$boot/cluster.key" ;;
     esac
@@ -127,7 +127,7 @@ make_card() {
         mcopy -s -m -i "$top/$fat" "$file" ::/
     done)
     [ "$(stat -c %s "$work/root.squashfs")" -le $((root_size * 1048576 - 4096)) ] ||
-        fail "the root is larger than its $root_size MiB slot, of which an update's head takes 4 KiB"
+        fail "the root file system exceeds its slot ($root_size MiB, less 4 KiB for the update header)"
     ext4=$work/data.ext4
     rm -f "$ext4"
     truncate -s "${data_size}M" "$ext4"
@@ -157,7 +157,7 @@ make_card() {
     case $BINARY in
     aarch64) target=aarch64-unknown-linux-musl ;;
     armv7) target=armv7-unknown-linux-musleabihf ;;
-    *) fail "the board's BINARY is aarch64 or armv7, not '$BINARY'" ;;
+    *) fail "BINARY in the board's meta file must be aarch64 or armv7, not '$BINARY'" ;;
     esac
     python3 image/lib/sbom.py ${lagging:+--lagging-archive} "$work/packages.list" "$work/packages" \
         $target "$board" "$version" "$SOURCE_DATE_EPOCH" >"$out/$name.sbom.json"

@@ -46,14 +46,14 @@ def read(file: Path) -> Tree:
 def overlay(before: Tree, after: Tree) -> str:
     """The overlay's source."""
     if before.keys() != after.keys():
-        sys.exit(f"overlay.py: only one tree has {sorted(before.keys() ^ after.keys())}")
+        sys.exit(f"overlay.py: these nodes are in only one of the two trees: {sorted(before.keys() ^ after.keys())}")
     lines = ["/dts-v1/;", "/plugin/;", "", "/ {"]
     for number, (path, properties) in enumerate(
         (path, now) for path, now in after.items() if now != before[path]
     ):
         gone = before[path].keys() - properties.keys()
         if gone:
-            sys.exit(f"overlay.py: no overlay takes {sorted(gone)} out of {path}")
+            sys.exit(f"overlay.py: an overlay cannot remove {sorted(gone)} from {path}")
         lines += [f"\tfragment@{number} {{", f'\t\ttarget-path = "{path}";', "\t\t__overlay__ {"]
         for name, value in properties.items():
             if (name, value) not in before[path].items():
@@ -77,7 +77,7 @@ def main() -> None:
         apply = ["fdtoverlay", "-i", given.before, "-o", made.name, given.to]
         subprocess.run(apply, check=True)
         if read(Path(made.name)) != wanted:
-            sys.exit(f"overlay.py: {given.to} does not make {given.after} of {given.before}")
+            sys.exit(f"overlay.py: {given.to} does not turn {given.before} into {given.after}")
 
 
 main()

@@ -101,7 +101,7 @@ def needed(tree: Path, drivers: dict[str, set[str]], wanted: set[str]) -> set[st
 
     todo = [each for each in nodes if each.is_used() and modules_of(each) & wanted]
     if not todo:
-        sys.exit(f"suppliers.py: {tree.name} has nothing that {' '.join(sorted(wanted))} drives")
+        sys.exit(f"suppliers.py: {tree.name} has no enabled device for {' '.join(sorted(wanted))}")
     found: set[str] = set()
     seen: set[int] = set()
     while todo:

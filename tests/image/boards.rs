@@ -9,8 +9,7 @@ use crate::guest;
 /// Size goal for an image that includes the Wi-Fi firmware.
 const WIFI_BYTES_MAX: u64 = 64_000_000;
 
-/// Builds and verifies the image of one model. `drivers` are the modules that its SD card
-/// controller depends on, according to the kernel's device tree.
+/// Builds and verifies the image of one model.
 fn check_image(board: &str, drivers: &[&str]) {
     let out = tempfile::tempdir().expect("a directory");
     let password = out.path().join("password");
@@ -22,7 +21,13 @@ fn check_image(board: &str, drivers: &[&str]) {
     };
     let image = guest::build(board, options, out.path());
     println!("{}", guest::verify(&image));
-    let bytes = fs::metadata(&image).expect("the image exists").len();
+    check_contents(board, &image, drivers);
+}
+
+/// Checks the size of an image that was just built, and its initramfs. `drivers` are the modules
+/// that the SD card controller depends on, according to the kernel's device tree.
+pub fn check_contents(board: &str, image: &Path, drivers: &[&str]) {
+    let bytes = fs::metadata(image).expect("the image exists").len();
     println!("{board}: {:.1} MB (goal 64)", bytes as f64 / 1e6);
     assert!(bytes <= WIFI_BYTES_MAX, "{board}: {bytes} bytes");
     let work = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image/work");
@@ -42,6 +47,7 @@ fn check_image(board: &str, drivers: &[&str]) {
 }
 
 #[test]
+#[ignore = "the release test checks this model without --wifi: ./tests/run --long"]
 fn the_image_of_the_raspberry_pi_4_verifies_and_is_small() {
     check_image("rpi4", &["fixed", "gpio_regulator"]);
 }

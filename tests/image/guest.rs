@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::node::{self, RpcError};
@@ -65,11 +65,15 @@ pub fn hub_ip(lab: &Lab, lines: &str) {
     lab.hub().run(move || netns::ip(None, &lines));
 }
 
-/// Builds an image with `image/build.sh` and returns its path. Builds run one at a time, because
-/// they share unpacked files.
-pub fn build(board: &str, options: &[&str], out: &Path) -> PathBuf {
+/// Makes image builds run one at a time, because they share unpacked files.
+pub fn lock_builds() -> MutexGuard<'static, ()> {
     static BUILDING: Mutex<()> = Mutex::new(());
-    let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
+    BUILDING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Builds an image with `image/build.sh` and returns its path.
+pub fn build(board: &str, options: &[&str], out: &Path) -> PathBuf {
+    let _building = lock_builds();
     let binary = binary(match board {
         "armv7-virt" | "rpi2" => "armv7",
         _ => "aarch64",

@@ -9,7 +9,7 @@ use roundel_test_support::wait;
 use crate::{ROUNDEL, guest};
 
 /// Runs the demo: three boards form a ring, one dies, and nothing is lost.
-fn assert_demo_works(program: &Path) {
+pub fn assert_demo_works(program: &Path) {
     let lab = Lab::new(ROUNDEL, "install", 1);
     let text = lab
         .board(0)

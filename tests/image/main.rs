@@ -15,6 +15,7 @@ mod link_local;
 mod machines;
 mod package;
 mod problem;
+mod release;
 mod rolling;
 mod script;
 mod udev;

@@ -32,7 +32,7 @@ fn wrong_options_are_refused_before_anything_is_built() {
             &["rpi4", "--key", "/nowhere"][..],
             "--key takes new, none or a file",
         ),
-        (&["rpi4", "--hostname", "a b"], "a host name has letters"),
+        (&["rpi4", "--hostname", "a b"], "invalid host name"),
         (&["rpi4", "--wifi", "home"], "SSID:PSK-FILE"),
         (&["rpi4", "--wifi", "home:/nowhere"], "/nowhere"),
         (
@@ -40,7 +40,7 @@ fn wrong_options_are_refused_before_anything_is_built() {
             "--sign takes new or a file",
         ),
         (&["rpi4", "--kernel", "newest"], "like 6.1.0-58-arm64"),
-        (&["rpi4", "--colour", "red"], "no option --colour"),
+        (&["rpi4", "--colour", "red"], "unknown option --colour"),
         (&["rpi4", "rpi3"], "one board at a time"),
     ] {
         let (code, text) = run("image/build.sh", arguments);
@@ -59,12 +59,7 @@ fn wireless_networks_are_checked_before_anything_is_built() {
     };
     let good = password("good", "eight or more\n");
     for (board, wifi, country, part) in [
-        (
-            "rpi2",
-            format!("home:{good}"),
-            "DE",
-            "has no wireless network",
-        ),
+        ("rpi2", format!("home:{good}"), "DE", "has no Wi-Fi"),
         ("rpi4", format!("home:{good}"), "de", "two capital letters"),
         ("rpi4", format!(":{good}"), "DE", "1 to 32 bytes"),
         (
@@ -136,7 +131,7 @@ fn damaged_image_fails_verification() {
     .expect("there is room");
     let (code, text) = run("image/verify.sh", &[&path]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("not what SHA256SUMS says"), "{text}");
+    assert!(text.contains("does not match SHA256SUMS"), "{text}");
 }
 
 /// A card powered by a regulator, which a GPIO controller on a bus switches; and a disabled
@@ -195,7 +190,7 @@ fn card_supplier_drivers_are_found_from_device_tree() {
     let (code, text) = needed("display");
     assert_eq!(code, Some(1), "it is switched off: {text}");
     assert!(
-        text.contains("tree.dtb has nothing that display drives"),
+        text.contains("tree.dtb has no enabled device for display"),
         "{text}"
     );
 }

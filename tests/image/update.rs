@@ -230,12 +230,12 @@ fn update_file_is_verified_with_its_image() {
     write_update(&path, &flipped[HEAD_BYTES..], &signing_key());
     let another = fs::read(&path).expect("it was written");
     for (bytes, part) in [
-        (&foreign, "not signed with this board's update key"),
-        (&flipped, "not what its head says"),
-        (&another, "another than the image's"),
+        (&foreign, "not signed with the image's key"),
+        (&flipped, "does not match the checksum in its header"),
+        (&another, "differs from the image's"),
         (
             &good[..good.len() - 1].to_vec(),
-            "not as long as its head says",
+            "does not have the length given in its header",
         ),
     ] {
         let (code, text) = with_sum(bytes);
@@ -245,7 +245,7 @@ fn update_file_is_verified_with_its_image() {
     fs::write(&path, &flipped).expect("there is room");
     let (code, text) = verify(folder.path());
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("not what SHA256SUMS says"), "{text}");
+    assert!(text.contains("does not match SHA256SUMS"), "{text}");
 }
 
 /// Simulates a compromised roundel that stages an unsigned root. The privileged updater must refuse

@@ -1,0 +1,54 @@
+# Builds a release when a version tag is pushed, and attaches its files to a draft release.
+# See docs/releasing.md.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: write
+
+jobs:
+  release:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Download the updates of the previous release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          mkdir -p target/previous
+          previous=$(gh release list --exclude-drafts --exclude-pre-releases --limit 1 \
+            --json tagName --jq '.[].tagName')
+          if [ -n "$previous" ]; then
+            gh release download "$previous" --pattern '*.unsigned' --dir target/previous
+          fi
+
+      # The build needs Debian 12's compiler and package archive. buildah needs --privileged to
+      # create namespaces inside a container.
+      - name: Build
+        run: |
+          docker run --rm --privileged --volume "$PWD:/src" --workdir /src \
+            --env DEBIAN_FRONTEND=noninteractive --env TAG="$GITHUB_REF_NAME" \
+            --env RELEASES="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases" \
+            debian:12 sh -euc '
+              apt-get update -q
+              image/release.sh --packages |
+                xargs apt-get install -q -y --no-install-recommends ca-certificates
+              git config --global --add safe.directory /src
+              image/release.sh --tag "$TAG" --base-url "$RELEASES/download/$TAG" \
+                --previous target/previous
+            '
+
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" target/dist/* --draft --verify-tag \
+            --title "roundel ${GITHUB_REF_NAME#v}" \
+            --notes "See docs/install.md for which file to download, and CHANGELOG.md for what changed."
