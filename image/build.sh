@@ -126,9 +126,9 @@ if [ -n "$wifi" ]; then
     psk=$(head -n 1 "${wifi#*:}")
     LC_ALL=C
     [ ${#ssid} -ge 1 ] && [ ${#ssid} -le 32 ] ||
-        fail "the name of a wireless network has 1 to 32 bytes, not ${#ssid}" 2
+        fail "the Wi-Fi network name must have 1 to 32 bytes, not ${#ssid}" 2
     case $ssid in
-    *[[:cntrl:]]*) fail "the name of a wireless network must not contain control characters" 2 ;;
+    *[[:cntrl:]]*) fail "the Wi-Fi network name must not contain control characters" 2 ;;
     esac
     case $psk in
     *[!\ -~]*) fail "the password in ${wifi#*:} must contain only printable ASCII characters" 2 ;;

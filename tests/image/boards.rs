@@ -1,5 +1,5 @@
 //! The Raspberry Pi images. QEMU does not emulate this hardware, so only their contents are
-//! checked.
+//! checked. `release.rs` builds and checks the image of the Raspberry Pi 4.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ fn check_image(board: &str, drivers: &[&str]) {
     fs::write(&password, "eight or more\n").expect("there is room");
     let network = format!("home:{}", password.display());
     let options: &[&str] = match board {
-        "rpi2" | "rpi4" => &[],
+        "rpi2" => &[],
         _ => &["--wifi", &network, "--country", "DE"],
     };
     let image = guest::build(board, options, out.path());
@@ -44,12 +44,6 @@ pub fn check_contents(board: &str, image: &Path, drivers: &[&str]) {
     for driver in drivers {
         assert!(list.lines().any(|line| line == *driver), "{driver}: {list}");
     }
-}
-
-#[test]
-#[ignore = "the release test checks this model without --wifi: ./tests/run --long"]
-fn the_image_of_the_raspberry_pi_4_verifies_and_is_small() {
-    check_image("rpi4", &["fixed", "gpio_regulator"]);
 }
 
 #[test]
