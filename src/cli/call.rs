@@ -12,31 +12,32 @@ use super::output::out::Out;
 
 /// Arguments of `roundel call`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "For example:
-
+#[command(after_help = "\
+Examples:
   roundel call get_node_stats
   roundel call find_ring_successor '{\"key\": \"lamp\"}'
   roundel call echo '{\"a\": 1}' --dest '*'
   roundel call get_node_state --dest ID --forward")]
 pub struct Args {
-    /// The method's name.
+    /// The name of the method.
     method: String,
-    /// Its parameters, as a JSON object or array; scripts and aliases take any JSON.
+    /// The parameters, as a JSON object or array. Scripts and aliases accept any JSON.
     #[arg(value_name = "PARAMS", default_value = "{}")]
     params: String,
-    /// Send it on: `.` this board, `?` any, `*` every one, `key:KEY` who keeps that, or an id.
+    /// Where to run the method: `.` (this board), `?` (any board), `*` (all boards), `key:KEY` (the
+    /// board responsible for KEY), or a board's id.
     #[arg(long, value_name = "DEST")]
     dest: Option<String>,
-    /// Let the board pass the call on to the one it is for.
+    /// Let the board forward the call to its destination instead of redirecting you.
     #[arg(long)]
     forward: bool,
-    /// Have so many boards run it.
+    /// Run the method on this many boards.
     #[arg(long, value_name = "COUNT")]
     quorum: Option<usize>,
-    /// Only if this JavaScript is true; it sees `params`.
+    /// Run the method only if this JavaScript expression is true. It can use `params`.
     #[arg(long, value_name = "JS")]
     cond: Option<String>,
-    /// Change nothing, and say what would change.
+    /// Dry run: show what would change, without changing anything.
     #[arg(long)]
     dry: bool,
     #[command(flatten)]
@@ -48,7 +49,7 @@ pub struct Args {
 /// # Errors
 /// A usage error if the parameters are not JSON. Also fails if no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let next = "put JSON into single quotes for the shell: '{\"key\": \"lamp\"}'";
+    let next = "enclose the JSON in single quotes: '{\"key\": \"lamp\"}'";
     let params: Box<RawValue> = serde_json::from_str(&args.params)
         .map_err(|error| Failure::usage(format!("the parameters are not JSON: {error}"), next))?;
     let mut client = target::connect(&args.client).await?;

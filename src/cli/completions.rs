@@ -8,13 +8,13 @@ use super::output::out::Out;
 
 /// Arguments of `roundel completions`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "For example:
-
+#[command(after_help = "\
+Examples:
   roundel completions bash > /etc/bash_completion.d/roundel
   roundel completions zsh > ~/.zfunc/_roundel
   roundel completions fish > ~/.config/fish/completions/roundel.fish")]
 pub struct Args {
-    /// Which shell.
+    /// The shell to generate the script for.
     shell: clap_complete::Shell,
 }
 

@@ -58,7 +58,7 @@ impl Failure {
 
     /// Creates a failure caused by the environment, for which no specific remedy is known.
     pub fn failed(what: impl Into<String>) -> Self {
-        let next = "try again; if it comes back, `roundel doctor` looks for the cause";
+        let next = "try again; if the error persists, run `roundel doctor`";
         Failure::new(Kind::Failed, what, next)
     }
 
@@ -161,8 +161,8 @@ impl From<io::Error> for Failure {
         }
         Failure::new(
             Kind::Failed,
-            format!("the output cannot be written: {error}"),
-            "make room, or send the output elsewhere",
+            format!("cannot write the output: {error}"),
+            "free some disk space, or redirect the output",
         )
     }
 }

@@ -11,23 +11,25 @@ use super::client::rpc::RpcError;
 use super::client::shape::GetResult;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::Out;
+use super::output::out::{Out, counted};
 
 /// Arguments of `roundel get`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-JSON is printed as it was stored, with a line end. With --raw, a JSON text prints its content and \
-bytes are printed exactly as they are, with nothing added:
+A JSON value is printed as it was stored, followed by a newline. With --raw, a string is printed \
+without quotes, bytes are printed unchanged, and no newline is added. The exit code is 3 if the \
+key does not exist.
 
+Examples:
   roundel get lamp
   roundel get --raw photo > photo.jpg")]
 pub struct Args {
-    /// The key.
+    /// The key to read.
     key: String,
-    /// Print the bare content: a text without quotes, bytes as they are, no line end.
+    /// Print only the content: a string without quotes, bytes unchanged, no newline.
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-    /// How many copies must answer [default: quorum].
+    /// How many replicas must reply [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
     #[command(flatten)]
@@ -57,7 +59,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let reply: GetResult = client.call_as("get", &params).await?;
     if reply.degraded {
-        super::output::out::note("a copy was absent: this value may not be the newest");
+        super::output::out::note("a replica is offline, so this value may be out of date");
     }
     let bytes = match (&reply.value, &reply.value_base64) {
         (Some(json), None) => {
@@ -76,8 +78,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if !args.raw && out.is_terminal && !is_text(&bytes) {
         return Err(Failure::new(
             Kind::Failed,
-            format!("the value is {} bytes that are no text", bytes.len()),
-            "send them to a file: roundel get --raw KEY > FILE",
+            format!(
+                "the value is binary ({})",
+                counted(bytes.len() as u64, "byte")
+            ),
+            "write it to a file: roundel get --raw KEY > FILE",
         ));
     }
     match args.raw {

@@ -18,12 +18,14 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Arguments of `roundel join`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Boards of one cluster on one LAN join by themselves; this is for a network that carries no \
-multicast:
+Boards with the same cluster name on one LAN join each other automatically. Use this command if \
+the network does not carry multicast. The board that joins is the one on this machine, or the \
+one given by --node.
 
+Example:
   roundel join 192.168.1.20:38400")]
 pub struct Args {
-    /// A board of the ring to join; the port may be left out (38400).
+    /// The address or URL of any board in the ring to join. The default port is 38400.
     #[arg(value_name = "HOST:PORT")]
     address: String,
     #[command(flatten)]
@@ -49,12 +51,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             let next = joined.successors.first().map(|node| escaped(&node.label()));
             writeln!(
                 out,
-                "joined, between {} and {}",
+                "joined the ring between {} and {}",
                 escaped(&joined.predecessor.label()),
                 next.unwrap_or_else(|| "itself".to_owned())
             )?;
         }
-        Err(_) => writeln!(out, "joined")?,
+        Err(_) => writeln!(out, "joined the ring")?,
     }
     Ok(())
 }

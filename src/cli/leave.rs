@@ -9,7 +9,7 @@ use super::client::args::ClientArgs;
 use super::client::shape::Left;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::Out;
+use super::output::out::{Out, counted};
 use super::output::progress::Progress;
 
 /// The reply timeout. It exceeds the longest leave timeout of a board, which the handoff may
@@ -19,12 +19,14 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(3_700);
 /// Arguments of `roundel leave`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The board hands everything it holds to the others and then tells them; nothing is lost. With \
---immediate it stops taking part at once and tells nobody: to the others it is absent, and they \
-make new copies of what it held only when it is struck off (`roundel nodes --forget`). A board \
-that left comes back with `roundel join`, or when it is started again.")]
+The board hands its data over to the other boards and then leaves the ring, so nothing is lost.
+
+With --immediate, the board stops at once without notifying the others. They treat it as \
+offline, and restore its replicas only after it has been removed (`roundel nodes --forget`).
+
+A board that has left joins again when it restarts, or with `roundel join`.")]
 pub struct Args {
-    /// Hand nothing over and tell nobody.
+    /// Leave at once, without handing over data or notifying the other boards.
     #[arg(long)]
     immediate: bool,
     #[command(flatten)]
@@ -51,13 +53,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     match serde_json::from_str::<Left>(result.get()) {
         Ok(left) if !left.to.is_empty() => {
-            let boards = match left.to.len() {
-                1 => "another board".to_owned(),
-                boards => format!("{boards} other boards"),
-            };
-            writeln!(out, "left; {} items handed to {boards}", left.transferred)?;
+            let items = counted(left.transferred, "item");
+            let boards = counted(left.to.len() as u64, "other board");
+            writeln!(out, "left the ring; handed over {items} to {boards}")?;
         }
-        _ => writeln!(out, "left")?,
+        _ => writeln!(out, "left the ring")?,
     }
     Ok(())
 }

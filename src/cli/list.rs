@@ -7,7 +7,7 @@ use super::client::pages::{Method, Pages};
 use super::client::shape::Item;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, escaped, note, shortened};
+use super::output::out::{Out, counted, escaped, note, shortened};
 use super::output::progress::Progress;
 
 /// Minimum width of the key column.
@@ -16,13 +16,21 @@ const KEY_WIDTH: usize = 24;
 /// Arguments of `roundel list` and `roundel scan`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints a line for each item, key and value; with --json an object for each. To a terminal long \
-values are shortened; `roundel export` writes everything.")]
+Prints one line for each key, with its value, in key order. With --json, each line is a JSON \
+object. On a terminal, long values are shortened; use `roundel get` or `roundel export` to see \
+them in full.
+
+`roundel scan` covers the whole ring. `roundel list` shows only the replicas on one board.")]
 pub struct Args {
-    /// Only keys that start with this.
-    #[arg(long, value_name = "TEXT", default_value = "")]
+    /// List only the keys that start with this prefix.
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
     prefix: String,
-    /// At most so many items [default: all].
+    /// List at most this many keys [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     #[command(flatten)]
@@ -53,10 +61,10 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
     }
     drop(progress);
     if count == 0 && !args.client.json && !pages.degraded {
-        note("there are no such keys");
+        note("no such keys");
     }
     if pages.degraded {
-        note("a board is absent: some keys may be missing; `roundel nodes` shows which");
+        note("a board is offline, so some keys may be missing; see `roundel nodes`");
     }
     Ok(())
 }
@@ -81,7 +89,7 @@ fn on_one_line(json: &str) -> String {
 fn format_item(item: &Item, width: Option<usize>) -> String {
     let value = match (&item.value, &item.value_base64) {
         (Some(json), _) => on_one_line(json.get()),
-        (None, Some(text)) => format!("<{} bytes>", decoded_len(text)),
+        (None, Some(text)) => format!("<{}>", counted(decoded_len(text) as u64, "byte")),
         (None, None) => String::new(),
     };
     let key = escaped(&item.key);

@@ -8,15 +8,15 @@ use super::output::out::{Out, note};
 
 /// Arguments of `roundel man`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "For example:
-
+#[command(after_help = "\
+Examples:
   roundel man | man -l -
   roundel man --out /usr/local/share/man/man1")]
 pub struct Args {
-    /// Write a page for the program and one for each verb into this directory.
+    /// Write the main page and one page for each command to this directory.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// The date at the foot of the pages.
+    /// The date to print in the footer of the pages.
     #[arg(long, value_name = "YYYY-MM-DD", default_value = "")]
     date: String,
 }
@@ -34,7 +34,7 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Failure::new(
             Kind::Failed,
             format!("{} cannot be written: {error}", dir.display()),
-            "choose a directory this user may write",
+            "choose a directory that you have permission to write to",
         )
     };
     std::fs::create_dir_all(dir)
@@ -44,7 +44,7 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
             write_all(&command, &args.date, dir)
         })
         .map_err(unwritable)?;
-    note(&format!("the pages are in {}", dir.display()));
+    note(&format!("wrote the manual pages to {}", dir.display()));
     Ok(())
 }
 

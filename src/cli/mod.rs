@@ -13,7 +13,7 @@ use std::io::Write;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 mod backup;
 pub mod bench;
@@ -25,6 +25,7 @@ pub mod doctor;
 pub mod export;
 pub mod failure;
 pub mod get;
+mod help;
 pub mod import;
 pub mod join;
 pub mod key;
@@ -58,13 +59,15 @@ use failure::Failure;
 use output::out::Out;
 
 const AFTER_HELP: &str = "\
-Client verbs ask the board named by --node, else by ROUNDEL_NODE, else the one on this machine \
-(127.0.0.1:38400), else one found over SSDP.
+Run `roundel COMMAND --help` for the options of a command.
 
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 unavailable (retry later), \
-5 unauthorised, 6 a condition was not met or a lock was lost.";
+Commands connect to the board given by --node or ROUNDEL_NODE. Without either, they use the \
+board on this machine (127.0.0.1:38400), or else search the LAN for one.
 
-/// Boards on a LAN find each other, form one ring and keep what they are given.
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable (retry later), 5 \
+unauthorised, 6 condition not met or lock lost.";
+
+/// A replicated key-value store for Raspberry Pis that needs no configuration.
 #[derive(Debug, Parser)]
 #[command(name = "roundel", version, after_help = AFTER_HELP, max_term_width = 100)]
 pub struct Cli {
@@ -74,65 +77,70 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Run a board: find the others, join their ring, serve.
+    /// Run a board: find the other boards on the LAN and serve the store.
     Run(run::Args),
-    /// Watch a ring of several boards form, lose one and heal, all on this machine.
+    /// Show a ring forming, losing a board and recovering, all on this machine.
     Demo(demo::Args),
     /// Store a value under a key.
+    #[command(visible_alias = "set")]
     Put(put::Args),
     /// Print the value of a key.
     Get(get::Args),
-    /// Remove a key.
+    /// Remove a key, or all keys with a prefix.
+    #[command(visible_aliases = ["del", "delete"])]
     Remove(remove::Args),
-    /// List what the board itself holds.
+    /// List only the keys and values stored on one board.
     List(list::Args),
-    /// List what the whole ring holds, in key order.
+    /// List the keys and values of the whole ring.
     Scan(list::Args),
-    /// Say in words how the board and its data are, and whether it is safe to unplug.
+    /// Show the health of a board and whether it is safe to unplug.
     Status(status::Args),
-    /// Draw the ring.
+    /// Draw the ring and its boards.
     Ring(ring::Args),
-    /// List the boards of the cluster, or strike one off for good.
+    /// List the boards of the ring, or remove an offline board.
     Nodes(nodes::Args),
-    /// Show the ring live in the terminal.
+    /// Monitor the ring live in the terminal.
     Top(top::Args),
-    /// Run a command while one lock of the ring is held.
+    /// Run a command while holding a ring-wide lock.
     Lock(lock::Args),
-    /// Say what changes below a prefix of strong keys, or run a command each time.
+    /// Print changes to strong keys, or run a command for each change.
     Watch(watch::Args),
-    /// Call any JSON-RPC method.
+    /// Call a JSON-RPC method.
     Call(call::Args),
-    /// Program the ring in JavaScript: methods, timers, triggers.
+    /// Manage the JavaScript methods, timers and triggers of the ring.
     Script(script::Args),
-    /// Run JavaScript once on a board, and print its value.
+    /// Run JavaScript once on a board and print the result.
     Job(script::JobArgs),
-    /// Look around and call methods at a prompt, or from a script.
+    /// Call methods at an interactive prompt or from a script.
     Shell(shell::Args),
-    /// List the boards that answer on the LAN, of every cluster.
+    /// Find boards on the LAN.
     Search(search::Args),
-    /// Make a board join the ring of another.
+    /// Make a board join a ring that it cannot discover by itself.
     Join(join::Args),
-    /// Make a board leave its ring.
+    /// Make a running board hand over its data and leave the ring.
     Leave(leave::Args),
-    /// Update the image of a board, or of all, one after the other.
+    /// Install a system image update on one board or on all boards.
     Update(update::Args),
-    /// Put a load on a board and measure it.
+    /// Measure the throughput and latency of a board.
     Bench(bench::Args),
-    /// Find out why a board sees no neighbours.
+    /// Diagnose problems with a board and its network.
     Doctor(doctor::Args),
-    /// Write everything the ring holds as JSON lines.
+    /// Write keys and values as JSON lines.
     Export(export::Args),
-    /// Store what an export wrote.
+    /// Save keys, scripts, timers, triggers and devices (same as `export --all`).
+    Backup(export::BackupArgs),
+    /// Load a backup or an export into the ring.
+    #[command(visible_alias = "restore")]
     Import(import::Args),
-    /// List the ZRE peers that a board hears of, or say something to them.
+    /// List ZRE (Zyre) peers, or send messages to them.
     Zre(zre::Args),
-    /// Read the message log of the ring, or send messages to it.
+    /// Read the ring's message log, or send messages to it.
     Relay(relay::Args),
-    /// Make, show and replace the cluster's key, let boards in, make tokens.
+    /// Manage the cluster key, admit boards and create tokens.
     Key(key::Args),
-    /// Print the completions of a shell.
+    /// Print a shell completion script.
     Completions(completions::Args),
-    /// Print the manual page, or write one for each verb.
+    /// Print the manual page, or write all manual pages to a directory.
     Man(man::Args),
 }
 
@@ -147,11 +155,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
     let cli = match parse(&args) {
         Ok(cli) => cli,
-        Err(error) => {
-            // If the pipe is closed, there is no reader left to report that error to.
-            let _ = error.print();
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
-        }
+        Err(error) => return report_unparsed(&args, &error),
     };
     let json = cli.verb.json();
     let mut out = Out::stdout();
@@ -165,6 +169,28 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             ExitCode::from(failure.exit_code())
         }
     }
+}
+
+/// Prints the help, the version or the usage error that `error` holds, and returns the exit code.
+fn report_unparsed(args: &[OsString], error: &clap::Error) -> ExitCode {
+    let mut options = args.iter().take_while(|word| *word != "--");
+    let json = options.any(|word| word == "--json");
+    let verb = args.get(1).and_then(|word| word.to_str());
+    if let Some(failure) = verb.and_then(help::reserved) {
+        failure.report(json);
+    } else if json && error.use_stderr() {
+        let text = error.to_string();
+        let problem = text.split("\n\n").next().unwrap_or_default();
+        let words: Vec<_> = problem
+            .trim_start_matches("error:")
+            .split_whitespace()
+            .collect();
+        Failure::usage(words.join(" "), "add --help to see the usage").report(json);
+    } else {
+        // If the pipe is closed, there is no reader left to report that error to.
+        let _ = error.print();
+    }
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
 /// Parses the command line.
@@ -182,13 +208,13 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
         Some(Ok(RunOnly::Run(args))) => Ok(Cli {
             verb: Verb::Run(args),
         }),
-        _ => Cli::try_parse_from(args),
+        _ => Cli::from_arg_matches(&command().try_get_matches_from(args)?),
     }
 }
 
-/// Returns the definition of the whole command line, for completions and manual pages.
+/// Returns the definition of the whole command line, for parsing, completions and manual pages.
 pub fn command() -> clap::Command {
-    Cli::command()
+    help::with_groups(Cli::command())
 }
 
 impl Verb {
@@ -215,6 +241,7 @@ impl Verb {
             Verb::Bench(args) => args.client.json,
             Verb::Doctor(args) => args.client.json,
             Verb::Export(args) => args.client.json,
+            Verb::Backup(args) => args.client.json,
             Verb::Import(args) => args.client.json,
             Verb::Demo(args) => args.json,
             Verb::Zre(args) => args.json(),
@@ -239,7 +266,7 @@ impl Verb {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(|error| Failure::failed(format!("the event loop cannot start: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot start the event loop: {error}")))?;
         // A boxed future is compiled once, instead of once for each codegen unit that may poll it.
         let work: Pin<Box<dyn Future<Output = Result<(), Failure>> + '_>> = Box::pin(async {
             match self {
@@ -265,6 +292,7 @@ impl Verb {
                 Verb::Bench(args) => bench::run(args, out).await,
                 Verb::Doctor(args) => doctor::run(args, out).await,
                 Verb::Export(args) => export::run(args, out).await,
+                Verb::Backup(args) => export::run(args.into(), out).await,
                 Verb::Import(args) => import::run(args, out).await,
                 Verb::Demo(args) => demo::run(args, out).await,
                 Verb::Key(args) => key::run(&args, out).await,

@@ -16,11 +16,12 @@ use roundel_base::id::Id;
 /// Arguments of `roundel nodes`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
---forget is for a board that will not come back: its place in the ring is given to the others, \
-which then restore the copies it held. To take a board out that still runs, use `roundel leave` \
-on it instead.")]
+Use --forget for a board that will not come back. Make sure it is powered off first. The other \
+boards take over its keys and restore the missing replicas. To remove a board that is still \
+running, use `roundel leave` instead.")]
 pub struct Args {
-    /// Strike this absent board off for good, by id, start of the id, or name.
+    /// Permanently remove this offline board from the ring. Give its name, its id, or at least the
+    /// first 4 digits of the id.
     #[arg(long, value_name = "ID|NAME")]
     forget: Option<String>,
     #[command(flatten)]
@@ -55,7 +56,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         if args.client.json {
             writeln!(out, "{}", result.get())?;
         } else {
-            writeln!(out, "forgotten {} ({})", escaped(query), short(&id))?;
+            writeln!(
+                out,
+                "removed {} ({}) from the ring",
+                escaped(query),
+                short(&id)
+            )?;
         }
         return Ok(());
     }
@@ -92,12 +98,12 @@ pub(super) fn mark(node: &Node, this: &str) -> Mark {
 pub(super) fn describe_state(node: &Node) -> String {
     match (node.alive, node.suspect, node.standing.as_str()) {
         (false, ..) => match &node.giving_up {
-            Some(it) => format!("absent, {}", it.describe()),
-            None => "absent".to_owned(),
+            Some(it) => format!("offline, {}", it.describe()),
+            None => "offline".to_owned(),
         },
         _ if node.clone.is_some() => {
             let at = node.clone.as_deref().map(escaped).unwrap_or_default();
-            format!("its card is cloned, at {at}")
+            format!("a clone of its SD card is running at {at}")
         }
         (true, true, _) => "suspected".to_owned(),
         (true, false, "" | "member") => escaped(&node.state),
@@ -132,7 +138,7 @@ pub(super) fn format_table(nodes: &[Node], this: &str, paint: Paint) -> String {
 
 /// The next step to suggest when no board of the ring has the given name.
 pub(super) const NAME_REMEDY: &str =
-    "`roundel nodes` lists them; give the name, or at least 4 digits of the id";
+    "give a name or at least 4 digits of an id, as listed by `roundel nodes`";
 
 /// Returns the boards' ids and names, for [`find_board`].
 pub(super) fn ids_and_names(nodes: &[Node]) -> impl Iterator<Item = (&str, Option<&str>)> {
@@ -160,12 +166,12 @@ pub(super) fn find_board<'a>(
         (Some((id, _)), None) => Ok(id.to_owned()),
         (None, _) => Err(Failure::new(
             Kind::NotFound,
-            format!("no board is called '{}'", escaped(query)),
+            format!("no board matches '{}'", escaped(query)),
             next,
         )),
         _ => Err(Failure::usage(
-            format!("several boards are called '{}'", escaped(query)),
-            "give more of the id; `roundel nodes --json` shows the ids in full",
+            format!("more than one board matches '{}'", escaped(query)),
+            "give more digits of the id; `roundel nodes --json` shows the full ids",
         )),
     }
 }
@@ -226,7 +232,7 @@ mod tests {
         assert!(lines[1].starts_with("1  @  attic"), "{table}");
         assert!(lines[2].starts_with("2  x  cellar"), "{table}");
         assert!(
-            lines[2].contains("absent") && lines[2].contains("5 s"),
+            lines[2].contains("offline") && lines[2].contains("5 s"),
             "{table}"
         );
     }

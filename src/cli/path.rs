@@ -51,8 +51,11 @@ pub(super) fn expand_home(path: &mut PathBuf) -> Result<(), Failure> {
     let home = std::env::home_dir().filter(|home| home.is_absolute());
     let home = home.ok_or_else(|| {
         Failure::usage(
-            format!("{}: this process has no home directory", path.display()),
-            "write the whole path",
+            format!(
+                "cannot expand '~' in {}: this user has no home directory",
+                path.display()
+            ),
+            "use an absolute path",
         )
     })?;
     *path = home.join(rest);

@@ -9,46 +9,47 @@ use super::client::args::{ClientArgs, Consistency};
 use super::client::shape::{Written, short};
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, escaped};
+use super::output::out::{Out, counted, escaped};
 use super::span;
 use super::value::{self, EncodedValue, ReadOptions};
 
 /// Arguments of `roundel put`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-VALUE is sent as JSON if it reads as JSON ({\"on\": true}, 42, \"text\"), and as a JSON text \
-otherwise (hello). @FILE and - (standard input) are stored as bytes, exactly as they are; with \
---json-value their content is stored as JSON.
+If VALUE is valid JSON ({\"on\": true}, 42, \"text\"), it is stored as JSON. Anything else \
+(hello) is stored as a JSON string. @FILE and - (standard input) are stored as bytes, unchanged, \
+unless you add --json-value. A key that starts with strong/ is a strong key.
 
+Examples:
   roundel put lamp '{\"on\": true}'
   roundel put greeting 'good morning'
   roundel put photo @photo.jpg
   date | roundel put now -")]
 pub struct Args {
-    /// 1 to 1,024 bytes of UTF-8.
+    /// The key: 1 to 1,024 bytes of UTF-8.
     key: String,
-    /// JSON, a text, @FILE or - (at most 512 KiB).
+    /// JSON, a string, @FILE, or - for standard input (at most 512 KiB).
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// Store VALUE as a text whatever it looks like: 42, @home, -.
+    /// Store VALUE as a string, even if it looks like JSON, @FILE or -.
     #[arg(long, conflicts_with = "json_value")]
     string: bool,
-    /// Store VALUE, or the content of @FILE or -, as JSON; refuse it if it is not.
+    /// Store VALUE, or the content of @FILE or -, as JSON; fail if it is not valid JSON.
     #[arg(long)]
     json_value: bool,
-    /// How many copies must have it on stable storage [default: quorum].
+    /// How many replicas must have written the value to disk [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
-    /// Of a strong key (strong/…): only if there is none yet.
+    /// Strong keys only: store the value only if the key does not exist.
     #[arg(long, conflicts_with = "expect")]
     new: bool,
-    /// Of a strong key: only if this version stands there, as `get --json` says it.
+    /// Strong keys only: store the value only if the key has this version (see `get --json`).
     #[arg(long, value_name = "VERSION")]
     expect: Option<String>,
-    /// Of a strong key: it goes after this.
+    /// Strong keys only: remove the key after this time, such as 30s, 5m or 1d.
     #[arg(long, value_name = "TIME", value_parser = span::parse)]
     ttl: Option<Duration>,
-    /// Of a strong key: only while this lease runs, as `roundel lock` names it.
+    /// Strong keys only: store the value only while this lease from `roundel lock` is valid.
     #[arg(long, value_name = "LEASE")]
     held: Option<u64>,
     #[command(flatten)]
@@ -123,26 +124,23 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{}", result.get())?);
     }
     let written: Written = client.call_as("put", &params).await?;
-    let boards = match written.acks {
-        1 => "1 board".to_owned(),
-        acks => format!("{acks} boards"),
-    };
+    let boards = counted(written.acks as u64, "board");
     writeln!(
         out,
-        "stored {} on {boards} (owner {})",
+        "stored {} on {boards} (primary {})",
         escaped(&args.key),
         short(&written.node)
     )?;
     if written.degraded {
         let hinted = match written.hinted {
             0 => String::new(),
-            n => format!("; {n} more kept for it elsewhere until it is back"),
+            n => format!("; {} will be delivered later", counted(n as u64, "replica")),
         };
         writeln!(
             out,
             "{}",
             out.paint.warn(&format!(
-                "a board that should hold it is absent or takes no puts{hinted}"
+                "a board that should store this key is offline or cannot write{hinted}"
             ))
         )?;
     }

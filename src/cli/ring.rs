@@ -18,9 +18,14 @@ const NAMES_MAX: usize = 20;
 /// Arguments of `roundel ring`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Boards stand at their ids, clockwise from the top: @ the board that was asked, o alive, \
-? suspected, ! without a data partition, x absent. Each id on the circle belongs to the next board \
-clockwise.")]
+Each board is drawn at the position of its id, clockwise from the top.
+
+Symbols:
+  @  the board you are connected to
+  o  online
+  ?  suspected to be offline
+  !  online, but without a data partition
+  x  offline")]
 pub struct Args {
     #[command(flatten)]
     pub(super) client: ClientArgs,

@@ -13,58 +13,63 @@ use roundel_config::{Config, File, Overrides};
 /// Arguments of `roundel run`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Needs no configuration: the board finds the others of its cluster on the LAN and joins them. It \
-prints one line, `ready name=… id=… http=http://ADDR:PORT …`, once it serves; logs go to standard \
-error (RUST_LOG=debug for more). SIGTERM makes it hand over and leave.")]
+No configuration is needed: the board finds the other boards on the LAN that have the same \
+cluster name, and joins their ring. When it is ready, it prints one line: `ready name=… id=… \
+http=http://ADDR:PORT …`. Logs go to standard error; set RUST_LOG=debug for more detail. On \
+SIGTERM, the board hands over its data and leaves the ring.")]
 pub struct Args {
-    /// Read this TOML file; flags override it.
+    /// Read settings from this TOML file. Command-line options override them.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Keep store and identity here [default: /var/lib/roundel, or under XDG_DATA_HOME].
+    /// The directory for the board's data and identity [default: /var/lib/roundel, or roundel under
+    /// XDG_DATA_HOME].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Use this interface only; may be repeated.
+    /// Use only this network interface. Can be repeated.
     #[arg(long = "interface", value_name = "IF")]
     interfaces: Vec<String>,
-    /// Serve on this port, TCP and UDP [default: 38400 or the next free one].
+    /// The TCP and UDP port to listen on [default: 38400, or the next free port].
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
-    /// Meet only boards of this cluster [default: roundel].
+    /// The cluster name. Only boards with the same cluster name form a ring [default: roundel].
     #[arg(long, value_name = "NAME")]
     cluster: Option<Name>,
-    /// Read the cluster's key from this file [default: cluster.key in the data directory].
+    /// Read the cluster key from this file [default: cluster.key in the data directory].
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// When this board founds the ring: "full", or "partial" for more than 1,024 boards; a board
-    /// that joins takes the ring's mode [default: full].
+    /// The mode of a new ring: "full", or "partial" for more than 1,024 boards. A board that joins
+    /// an existing ring uses the mode of that ring [default: full].
     #[arg(long, value_name = "MODE", value_parser = ["full", "partial"])]
     ring_mode: Option<String>,
-    /// What people call this board [default: two words from its id].
+    /// The board's name [default: two words derived from its id].
     #[arg(long, value_name = "NAME")]
     name: Option<Name>,
-    /// Delay replies by an exponentially distributed time with this mean, to try slow networks.
+    /// Simulate a slow network: delay replies by a random (exponentially distributed) time with
+    /// this mean.
     #[arg(long, value_name = "MS")]
     reply_delay_mean_ms: Option<u64>,
-    /// Answer phones that look for `NAME.local` or `roundel.local`, and lead port 80 to the page;
-    /// where Avahi runs, it does that [default: not].
+    /// Answer mDNS queries for `NAME.local` and `roundel.local`, and redirect port 80 to the web
+    /// page. If Avahi is running, it answers the queries instead [default: off].
     #[arg(long)]
     mdns: bool,
-    /// Start even if the configuration or the key file cannot be used: with what can be, never more
-    /// open than they might have said; the problems are in `roundel status`.
+    /// Start even if the configuration file or the cluster key file has errors. The board uses the
+    /// valid settings, restricts access if a security setting may have been lost, and reports the
+    /// errors in `roundel status`.
     #[arg(long, requires = "data")]
     tolerant: bool,
-    /// Show what start scripts wrote to this file, a problem a line, among the problems.
+    /// Also report the problems that start scripts wrote to this file, one per line.
     #[arg(long, value_name = "FILE", requires = "tolerant")]
     problems: Option<PathBuf>,
-    /// Take the clock for a guess while this file is there: it stood while the power was off, and
-    /// whether a token has expired is not known.
+    /// While this file exists, treat the system clock as not set, so that the board cannot tell
+    /// whether a token has expired.
     #[arg(long, value_name = "FILE")]
     guessed_clock: Option<PathBuf>,
-    /// Let whoever knows the code in this file claim the page at any time, and the first who comes
-    /// while the ring has no key: for boards that run from a card, which has that file.
+    /// The file with the owner code, for boards that run from the SD card image. Anyone who knows
+    /// the code can claim the web page. While the ring has no cluster key, the first visitor can
+    /// claim it without the code.
     #[arg(long, value_name = "FILE")]
     owner_code: Option<PathBuf>,
-    /// Stop when standard input closes: the demo's boards do not outlive it.
+    /// Stop when standard input closes, so that the demo's boards exit with the demo.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
@@ -138,14 +143,14 @@ fn configure(args: Args) -> Result<Config, Failure> {
     expand_paths(&mut config)?;
     if config.data.as_os_str().is_empty() {
         return Err(Failure::usage(
-            "there is no home directory to keep the data in",
-            "say where with --data DIR",
+            "cannot choose a data directory, because this user has no home directory",
+            "specify one with --data DIR",
         ));
     }
     Ok(config)
 }
 
-const CONFIG_REMEDY: &str = "correct it and start again; nothing was changed";
+const CONFIG_REMEDY: &str = "correct the setting and start again; nothing was changed";
 
 fn read(path: &Path) -> Result<File, Failure> {
     let bytes = read_config(path).map_err(|error| {
@@ -157,7 +162,7 @@ fn read(path: &Path) -> Result<File, Failure> {
         }
         Failure::usage(
             format!("{} cannot be read: {error}", path.display()),
-            "check the path; without --config every setting has a default",
+            "check the path, or omit --config to use the default settings",
         )
     })?;
     let text = text::read(&bytes)

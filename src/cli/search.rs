@@ -24,16 +24,16 @@ const SEARCH_TIME: Duration = Duration::from_secs(3);
 /// Arguments of `roundel search`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Search on this interface only; may be repeated.
+    /// Search only on this network interface. Can be repeated.
     #[arg(long = "interface", value_name = "IF")]
     interfaces: Vec<String>,
-    /// List every UPnP device, whatever it is.
+    /// List all UPnP devices, not only roundel boards.
     #[arg(long, conflicts_with = "cluster")]
     all: bool,
-    /// Only boards of this cluster.
+    /// List only the boards with this cluster name.
     #[arg(long, value_name = "NAME")]
     cluster: Option<Name>,
-    /// Print an object for each board or device, a line each.
+    /// Print one JSON object per line for each board or device.
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -52,8 +52,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if found.is_empty() {
         return Err(Failure::new(
             Kind::Unavailable,
-            "no board answers on the LAN",
-            "start one with `roundel run`, or ask `roundel doctor` why none is seen",
+            "no board was found on the LAN",
+            "start a board with `roundel run`, or check the network with `roundel doctor`",
         ));
     }
     if args.json {
@@ -95,15 +95,15 @@ async fn run_all(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let found = found.map_err(|error| {
         Failure::new(
             Kind::Failed,
-            format!("the LAN cannot be searched: {error}"),
-            "name an interface with --interface, or ask `roundel doctor` about the network",
+            format!("cannot search the LAN: {error}"),
+            "choose an interface with --interface, or check the network with `roundel doctor`",
         )
     })?;
     if found.is_empty() {
         return Err(Failure::new(
             Kind::Unavailable,
-            "no UPnP device answers on the LAN",
-            "name an interface with --interface, or ask `roundel doctor` about the network",
+            "no UPnP device was found on the LAN",
+            "choose an interface with --interface, or check the network with `roundel doctor`",
         ));
     }
     let mut devices = describe_all(found).await;
@@ -177,6 +177,8 @@ async fn fetch_summary(found: &FoundDevice) -> Result<Summary, String> {
     match response.map_err(|error| error.to_string())? {
         (200, body) => Summary::parse(&body)
             .map_err(|error| format!("its description cannot be read: {error}")),
-        (status, _) => Err(format!("its description was answered with status {status}")),
+        (status, _) => Err(format!(
+            "the request for its description returned HTTP status {status}"
+        )),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 const EXPECTED_FORMAT: &str =
-    "a whole number of seconds, minutes, hours or days: 15s, 45m, 12h, 30d";
+    "expected a whole number followed by s, m, h or d, such as 15s, 45m, 12h or 30d";
 
 /// Parses a non-zero duration.
 ///

@@ -15,10 +15,9 @@ use roundel_base::problem::Problem;
 use roundel_base::text::{self, TextError};
 use roundel_config::{Config, ConfigError, Overrides, Salvage};
 
-const LINE_REMEDY: &str = "correct it and restart the board; until then it goes without";
-const LOCKDOWN_REMEDY: &str = "correct it and restart the board; until then it goes without, is \
-                             never `open`, takes no writes from SOAP or without a key, and \
-                             without a key lets no stranger in";
+const LINE_REMEDY: &str = "correct it and restart the board; until then the setting is ignored";
+const LOCKDOWN_REMEDY: &str = "correct it and restart the board; until then it ignores `open`, \
+    refuses SOAP and unauthenticated writes, and admits no board without the cluster key";
 
 /// Builds a configuration from the usable part of the file. Its problems are the file's errors and
 /// those that start scripts wrote to `scripts`.
@@ -54,7 +53,7 @@ pub fn fall_back_to_stderr(config: &mut Config, failure: &Failure) {
         file: None,
         line: None,
         reason: failure.what().to_owned(),
-        remedy: "until then the log is that of standard error".to_owned(),
+        remedy: "until this is fixed, the board logs to standard error".to_owned(),
     });
 }
 
@@ -94,7 +93,7 @@ fn salvage(path: &Path, problems: &mut Vec<Problem>) -> Salvage {
         Problem::of_file(&file_name, line, &error.reason(), next)
     }));
     if salvage.errors.len() >= limit::CONFIG_PROBLEMS_MAX {
-        let reason = "so much of it is wrong that none of it is used";
+        let reason = "the file has too many errors, so all of it is ignored";
         problems.push(Problem::of_file(&file_name, None, reason, LOCKDOWN_REMEDY));
     }
     salvage
@@ -114,7 +113,8 @@ fn read_script_problems(path: &Path) -> Vec<Problem> {
             .collect(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(error) => {
-            let reason = format!("what the start scripts found cannot be read: {error}");
+            let reason =
+                format!("the problems reported by the start scripts cannot be read: {error}");
             vec![Problem::of_file(
                 &path.display().to_string(),
                 None,
@@ -130,7 +130,7 @@ fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
     let omitted = problems.len().saturating_sub(limit::PROBLEMS_MAX - 1);
     if problems.len() > limit::PROBLEMS_MAX {
         problems.truncate(limit::PROBLEMS_MAX - 1);
-        let report = format!("{omitted} more problems; put these right first");
+        let report = format!("{omitted} more problems are not shown; fix the ones above first");
         problems.extend(Problem::from_line(&report));
     }
     problems

@@ -63,7 +63,7 @@ fn parse_literal(argument: &str, options: ReadOptions) -> Result<EncodedValue, F
         Err(failure) if options.json => Err(failure),
         Err(failure) => {
             if argument.trim_start().starts_with(['{', '[']) {
-                note(&format!("{}; it is stored as a text", failure.what()));
+                note(&format!("{}; storing it as a string", failure.what()));
             }
             Ok(text(argument))
         }
@@ -80,7 +80,7 @@ fn json(text: &str) -> Result<EncodedValue, Failure> {
 fn not_json(why: String) -> Failure {
     Failure::usage(
         format!("the value is not JSON: {why}"),
-        "correct it, or leave out --json-value to store it as it is",
+        "correct the JSON, or omit --json-value to store the value as it is",
     )
 }
 
@@ -94,7 +94,7 @@ fn unreadable(name: &str, error: &std::io::Error) -> Failure {
     Failure::new(
         Kind::Failed,
         format!("{name} cannot be read: {error}"),
-        "check the name; to store a text that starts with '@', add --string",
+        "check the path; to store a string that starts with '@', add --string",
     )
 }
 
@@ -107,10 +107,10 @@ fn read_bounded(name: &str, from: impl Read) -> Result<Vec<u8>, Failure> {
         return Err(Failure::new(
             Kind::Failed,
             format!(
-                "{name} does not fit: a value has at most {} KiB",
+                "{name} is too large: a value can be at most {} KiB",
                 limit::VALUE_BYTES_MAX / 1_024
             ),
-            "split it over several keys",
+            "split the data across several keys",
         ));
     }
     Ok(bytes)

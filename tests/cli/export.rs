@@ -115,3 +115,26 @@ fn export_is_complete_or_reports_failure() {
     assert_eq!(names.len(), 1, "no part of a file is left");
     assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 250);
 }
+
+#[test]
+fn importing_empty_input_says_so() {
+    let fake = FakeBoard::new(|_, _| result(Value::Null));
+    for (input, is_empty) in [("", true), ("\n \n", true), ("nonsense\n", false)] {
+        let output = fake.run_with(&["import"], input.as_bytes());
+        let says_empty = text(&output.stderr).contains("the input is empty");
+        assert_eq!((says_empty, code(&output) == 0), (is_empty, is_empty));
+    }
+}
+
+#[test]
+fn json_summary_names_the_file_and_stays_out_of_the_export() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    let output = bucket(3, false).run(&["export", path, "--json"]);
+    let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(summary, json!({"file": path, "items": 3, "complete": true}));
+    for destination in ["-", "/dev/stdout"] {
+        let output = bucket(3, false).run(&["export", destination, "--json"]);
+        assert_eq!(text(&output.stdout).lines().count(), 3);
+    }
+}

@@ -7,7 +7,9 @@
 mod bench;
 mod export;
 mod fake;
+mod help;
 mod key;
+mod remove;
 mod shell;
 mod strong;
 mod supervisor;
@@ -22,33 +24,12 @@ use serde_json::{Value, json};
 
 /// The program that Cargo built for this target.
 const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
-const VERBS: &[&str] = &[
-    "key",
-    "run",
-    "demo",
-    "put",
-    "get",
-    "remove",
-    "list",
-    "scan",
-    "status",
-    "ring",
-    "nodes",
-    "top",
-    "lock",
-    "watch",
-    "call",
-    "shell",
-    "search",
-    "join",
-    "leave",
-    "bench",
-    "doctor",
-    "export",
-    "import",
-    "completions",
-    "man",
-];
+
+fn verb_names() -> Vec<String> {
+    let command = roundel::cli::command();
+    let verbs = command.get_subcommands();
+    verbs.map(|verb| verb.get_name().to_owned()).collect()
+}
 
 fn command(args: &[&str]) -> Command {
     let mut command = process::command(ROUNDEL);
@@ -92,7 +73,7 @@ fn code(output: &Output) -> i32 {
 #[test]
 fn every_subcommand_has_help() {
     let all = text(&roundel(&["--help"], b"").stdout);
-    for verb in VERBS {
+    for verb in &verb_names() {
         let output = roundel(&[verb, "--help"], b"");
         let help = text(&output.stdout);
         assert_eq!(code(&output), 0, "{verb}");
@@ -218,7 +199,7 @@ fn json_values_are_sent_verbatim() {
         assert!(!request.contains("value_base64"), "{request}");
         assert_eq!(
             text(&output.stdout),
-            "stored k on 2 boards (owner abababab)\n"
+            "stored k on 2 boards (primary abababab)\n"
         );
     }
 }
@@ -386,9 +367,9 @@ fn import_reports_bad_lines_and_stores_the_rest() {
     let printed = text(&output.stderr);
     assert_eq!(code(&output), 1);
     assert_eq!(text(&output.stdout), "2 items stored, 2 left out\n");
-    assert!(printed.contains("line 3 is left out"), "{printed}");
+    assert!(printed.contains("skipped line 3"), "{printed}");
     assert!(
-        printed.contains("line 4 is left out: the key is refused"),
+        printed.contains("skipped line 4: the key is refused"),
         "{printed}"
     );
     let requests = fake.requests();
@@ -507,10 +488,13 @@ fn nodes_forget_accepts_board_name() {
 fn join_and_leave_print_their_outcome() {
     let fake = home();
     let printed = text(&fake.run(&["join", "10.0.0.9"]).stdout);
-    assert_eq!(printed, "joined, between cellar and itself\n");
+    assert_eq!(printed, "joined the ring between cellar and itself\n");
     assert!(fake.requests()[0].contains("\"sponsoring_node\":\"10.0.0.9:38400\""));
     let printed = text(&fake.run(&["leave"]).stdout);
-    assert_eq!(printed, "left; 5 items handed to another board\n");
+    assert_eq!(
+        printed,
+        "left the ring; handed over 5 items to 1 other board\n"
+    );
     assert!(fake.requests()[1].contains("\"mode\":\"orderly\""));
 }
 
@@ -539,7 +523,7 @@ fn completions_and_man_pages_cover_every_subcommand() {
         code(&roundel(&["man", "--out", out.to_str().unwrap()], b"")),
         0
     );
-    for verb in VERBS {
+    for verb in &verb_names() {
         assert!(out.join(format!("roundel-{verb}.1")).exists(), "{verb}");
     }
 }
@@ -573,7 +557,7 @@ fn top_needs_terminal_or_json() {
 #[test]
 fn manual_mentions_every_subcommand() {
     let page = std::fs::read_to_string("docs/command-line.md").unwrap();
-    for verb in VERBS {
+    for verb in &verb_names() {
         assert!(page.contains(&format!("`{verb}")), "{verb}");
     }
 }

@@ -223,7 +223,7 @@ fn lock_retries_unreachable_board_only_during_wait() {
         let output = lock.args(wait).args(["--", "true"]).output().unwrap();
         assert_eq!(code(&output), 4);
         assert!(began.elapsed().as_secs() >= least_s);
-        assert_eq!(text(&output.stderr).contains("asked again"), least_s > 0);
+        assert_eq!(text(&output.stderr).contains("; retrying"), least_s > 0);
     }
 }
 

@@ -90,7 +90,7 @@ fn search_without_devices_prints_advice_instead_of_list() {
         &["search", "--all", "--interface", "eth0"],
     );
     assert!(
-        output.starts_with("roundel: no UPnP device answers on the LAN\n  next: "),
+        output.starts_with("roundel: no UPnP device was found on the LAN\n  next: "),
         "{output}"
     );
 }

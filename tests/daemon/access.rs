@@ -125,7 +125,7 @@ fn cli_authenticates_with_cluster_key_or_token() {
             "{printed}"
         );
         let (code, printed) = put(&["--token", &read, "--key", file(&key_file)], &[]);
-        assert!(code == Some(2) && printed.contains("keep one"), "{printed}");
+        assert!(code == Some(2) && printed.contains("only one"), "{printed}");
         let got = roundel(&["get", "lamp", "--node", &node, "--token", &read], &[]);
         assert_eq!(text(&got.stdout), "1");
         let remote = roundel(
@@ -133,7 +133,7 @@ fn cli_authenticates_with_cluster_key_or_token() {
             &[],
         );
         assert!(
-            text(&remote.stderr).contains("in the clear"),
+            text(&remote.stderr).contains("a token unencrypted"),
             "{}",
             text(&remote.stderr)
         );
@@ -263,7 +263,7 @@ fn wrong_or_unneeded_cluster_key_is_rejected() {
         let keyless = start_board(&data, &["--config", file(&config)]);
         let (code, printed) = put(&keyless);
         assert!(
-            code == Some(5) && printed.contains("it has no key"),
+            code == Some(5) && printed.contains("it has no cluster key"),
             "{printed}"
         );
     });

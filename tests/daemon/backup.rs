@@ -91,7 +91,7 @@ fn restore_recreates_definitions_and_fires_no_trigger() {
     let directory = tempfile::tempdir().unwrap();
     let (file, output_text) = backup(directory.path(), &["--all"]);
     for part in [
-        "1 items and 8 definitions",
+        "1 item and 8 definitions",
         "keep it private",
         "not in the backup: locks",
     ] {
@@ -122,7 +122,7 @@ fn restore_recreates_definitions_and_fires_no_trigger() {
         std::fs::write(&file, cut.join("\r\n")).unwrap();
         let (code, output_text) = roundel(board, &["import", &file]);
         assert!(
-            code == 1 && output_text.contains("cut short"),
+            code == 1 && output_text.contains("is truncated"),
             "{output_text}"
         );
     });
@@ -142,7 +142,7 @@ fn backup_without_secrets_lists_affected_devices() {
     keyed(move |board| {
         let (code, output_text) = roundel(board, &["import", &copy]);
         assert!(
-            code == 1 && output_text.contains("device phone is left out"),
+            code == 1 && output_text.contains("skipped device phone"),
             "{output_text}"
         );
         assert!(

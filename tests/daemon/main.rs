@@ -33,6 +33,7 @@ mod tls;
 mod tolerant;
 mod trigger;
 mod unit;
+mod verb;
 mod watch;
 mod worker;
 mod zeromq;

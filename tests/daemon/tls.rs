@@ -181,7 +181,10 @@ fn cli_over_tls_requires_matching_pin() {
         let other = verb(&["remove", "greeting", "--tls", &"ab".repeat(32)]);
         let errors = text(&other.stderr);
         assert_eq!(other.status.code(), Some(5), "{errors}");
-        assert!(errors.contains("not the one that --tls names"), "{errors}");
+        assert!(
+            errors.contains("does not match the id given with --tls"),
+            "{errors}"
+        );
         let got = verb(&["get", "greeting"]);
         assert_eq!(text(&got.stdout).trim(), "\"hello\"", "nothing was removed");
         assert_healthy(&mut daemon);

@@ -31,13 +31,13 @@ fn remote_backup_is_complete_and_not_overwritten_by_partial_export() {
     let output = export(&[]);
     assert!(output.contains("add --key FILE"), "{output}");
     let output = export(&["--key", &key]);
-    assert!(output.contains("1 items and 1 definitions"), "{output}");
+    assert!(output.contains("1 item and 1 definition"), "{output}");
     let backup = fs::read_to_string(&file).unwrap();
     assert!(backup.contains("secret-topic"), "{output}");
 
     nodes[1].kill();
     nodes[2].kill();
     let output = export(&["--key", &key]);
-    assert!(output.contains("the old file is kept"), "{output}");
+    assert!(output.contains("the old file was kept"), "{output}");
     assert_eq!(fs::read_to_string(&file).unwrap(), backup);
 }

@@ -71,8 +71,8 @@ fn clients_that_start_before_the_board_wait_for_it() {
         )
     });
     for (watch, lock) in &clients {
-        watch.wait_for_output("it is asked again", TIMEOUT);
-        lock.wait_for_output("it is asked again", TIMEOUT);
+        watch.wait_for_output("; retrying", TIMEOUT);
+        lock.wait_for_output("; retrying", TIMEOUT);
     }
     let node = Node::start(&lab, 0);
     wait::until("a put", TIMEOUT, || {

@@ -67,7 +67,7 @@ fn top_lists_voters_and_reports_lost_quorum() {
         until("all three vote", DEADLINE, || {
             let screen = top.screen();
             let mut lines = screen.lines();
-            let line = lines.find(|line| line.starts_with("strong keys: decided by"));
+            let line = lines.find(|line| line.starts_with("strong keys: voters are"));
             let is_named = |name| line.is_some_and(|line| line.contains(name));
             let are_named = ["attic", "cellar", "roof"].into_iter().all(is_named);
             are_named.then_some(()).ok_or(screen)
@@ -75,7 +75,7 @@ fn top_lists_voters_and_reports_lost_quorum() {
         boards[1].kill();
         boards[2].kill();
         top.wait_for_screen(&[
-            "too few of them are there",
+            "no quorum: too few are online",
             "Strong keys and locks are unavailable",
             "roundel nodes --forget ID",
         ]);

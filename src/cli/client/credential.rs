@@ -56,10 +56,10 @@ pub(super) fn board_that_needs_tls(challenge: &[u8]) -> Option<Id> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChallengeError {
     /// The response is not a valid challenge.
-    #[error("it answers no challenge")]
+    #[error("it did not send a valid authentication challenge")]
     Form,
     /// The board has no cluster key.
-    #[error("it has no key")]
+    #[error("it has no cluster key")]
     Keyless,
     /// The system's random source failed.
     #[error("the system's random source failed")]
@@ -77,13 +77,13 @@ impl Credential {
             args.token.as_deref().filter(|it| !it.is_empty()),
         ) {
             (Some(_), Some(_)) => Err(Failure::usage(
-                "--key and --token are two ways to prove oneself",
-                "keep one of them; ROUNDEL_KEY_FILE and ROUNDEL_TOKEN count as well",
+                "--key and --token cannot be used together",
+                "use only one; ROUNDEL_KEY_FILE and ROUNDEL_TOKEN also set them",
             )),
             (Some(path), None) => Ok(Credential::Key(Arc::new(key(path)?))),
             (None, Some(token)) => {
                 let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
-                    Failure::usage("the token has characters that no token has", TOKEN_REMEDY)
+                    Failure::usage("the token contains invalid characters", TOKEN_REMEDY)
                 })?;
                 value.set_sensitive(true);
                 Ok(Credential::Token(value))
@@ -101,15 +101,16 @@ impl Credential {
         let in_the_clear = tls == Tls::Off && !address.ip().to_canonical().is_loopback();
         match self {
             Credential::Token(_) if in_the_clear => Err(Failure::usage(
-                format!("a token is not sent in the clear, and {address} is another machine"),
-                "add --tls ID (`roundel nodes` shows ids), or use --key FILE: it sends no secret",
+                format!("refusing to send a token unencrypted to another machine ({address})"),
+                "add --tls ID (`roundel nodes --json` shows the ids), or use --key FILE, which \
+                 sends no secret",
             )),
             _ => Ok(()),
         }
     }
 }
 
-const TOKEN_REMEDY: &str = "copy it whole; `roundel key token` makes a new one";
+const TOKEN_REMEDY: &str = "copy the complete token, or create a new one with `roundel key token`";
 
 /// Reads a cluster key file.
 ///
@@ -119,7 +120,8 @@ pub fn key(path: &Path) -> Result<ClusterKey, Failure> {
     read_key(path).map_err(|error| {
         Failure::usage(
             error.to_string(),
-            "name the file that the boards have; as root, <data>/cluster.key",
+            "give the file with the cluster key; on a board, root can read it from cluster.key \
+             in the data directory",
         )
     })
 }

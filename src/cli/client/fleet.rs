@@ -355,5 +355,5 @@ impl Fleet {
 }
 
 fn warn(failure: &Failure) {
-    note(&format!("{}; it is asked again", failure.what()));
+    note(&format!("{}; retrying", failure.what()));
 }

@@ -134,9 +134,9 @@ impl Voters {
         let names: Vec<String> = self.voters.iter().map(name).collect();
         let no_quorum = match self.deciding {
             true => "",
-            false => ": too few of them are there",
+            false => " (no quorum: too few are online)",
         };
-        format!("decided by {}{no_quorum}", names.join(", "))
+        format!("voters are {}{no_quorum}", names.join(", "))
     }
 }
 
@@ -174,7 +174,7 @@ impl Cluster {
     /// Returns a note to print below the list of boards, or `None` if it covers the whole ring.
     pub fn caveat(&self) -> Option<&'static str> {
         (self.mode.as_deref() == Some("partial")).then_some(
-            "ring mode partial: these are the boards next to the one asked, not the whole ring",
+            "ring mode partial: only the neighbours of this board are listed, not the whole ring",
         )
     }
 }
@@ -233,12 +233,15 @@ pub struct RemovalProgress {
 }
 
 impl RemovalProgress {
-    /// Describes the progress, as a phrase to follow "absent".
+    /// Describes the progress, as a phrase to follow "offline".
     pub fn describe(&self) -> String {
         match (self.present < self.needed, self.after_ms) {
-            (true, _) => format!("kept: {} of {} votes", self.present, self.needed),
-            (false, 0) => "being given up".to_owned(),
-            (false, ms) => format!("given up in {}", crate::output::out::format_ms(ms)),
+            (true, _) => format!(
+                "not removed: only {} of {} votes",
+                self.present, self.needed
+            ),
+            (false, 0) => "being removed".to_owned(),
+            (false, ms) => format!("will be removed in {}", crate::output::out::format_ms(ms)),
         }
     }
 }

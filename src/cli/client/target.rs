@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Once;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -14,7 +15,9 @@ use tokio::net::TcpStream;
 use super::args::ClientArgs;
 use super::credential::Credential;
 use super::rpc::Client;
+use super::tls::Tls;
 use crate::failure::{Failure, Kind};
+use crate::output::out::note;
 use roundel_base::id::Id;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::discovery::search;
@@ -44,7 +47,14 @@ pub struct Found {
 /// Fails if a host name does not resolve, no board replies, or boards of several clusters reply.
 pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     if let Some(node) = args.node.as_deref().filter(|node| !node.is_empty()) {
-        return client(args, resolve(node).await?);
+        let address = resolve(node).await?;
+        let client = client(args, address)?;
+        if is_tls_expected_but_off(node, address, args.tls) {
+            // A client that fails over connects many times.
+            static NOTED: Once = Once::new();
+            NOTED.call_once(|| note("an https:// address does not turn on TLS; use --tls ID"));
+        }
+        return Ok(client);
     }
     let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT);
     let attempt = tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(local)).await;
@@ -57,10 +67,10 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
         true => Failure::new(
             Kind::Unavailable,
             format!(
-                "no board answers on this machine ({local}), and {}",
+                "no board is running on this machine ({local}), and roundel {}",
                 failure.what()
             ),
-            "start one with `roundel run`, or name one with --node HOST:PORT",
+            "start a board with `roundel run`, or specify one with --node HOST:PORT",
         ),
         false => failure,
     })?;
@@ -81,7 +91,7 @@ pub fn client(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure>
     Ok(client.with_credential(credential))
 }
 
-/// Resolves an IP address or a host name, with or without a port.
+/// Resolves an IP address or a host name, with or without a port, or an HTTP or HTTPS URL.
 ///
 /// # Errors
 /// A usage error for invalid syntax; a general failure for a name that does not resolve.
@@ -93,8 +103,8 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
     let unknown = |why: String| {
         Failure::new(
             Kind::Failed,
-            format!("the name '{host}' has no address{why}"),
-            "use the board's address instead; `roundel search` lists the boards of the LAN",
+            format!("cannot resolve the host name '{host}'{why}"),
+            "use the board's IP address; `roundel search` lists the boards on the LAN",
         )
         .transient()
     };
@@ -104,14 +114,37 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
     addresses.next().ok_or_else(|| unknown(String::new()))
 }
 
-/// Splits host and port. A missing port is the default port.
+/// Returns whether `node` is an HTTPS URL of another machine although no board is pinned. The
+/// scheme alone cannot turn TLS on, because a board's certificate is verified by its id.
+fn is_tls_expected_but_off(node: &str, address: SocketAddr, tls: Tls) -> bool {
+    let is_https = strip_scheme(node.trim(), "https://").is_some();
+    is_https && tls == Tls::Off && !address.ip().to_canonical().is_loopback()
+}
+
+fn strip_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
+    let (start, rest) = text.split_at_checked(scheme.len())?;
+    start.eq_ignore_ascii_case(scheme).then_some(rest)
+}
+
+/// Returns the host and port of a URL. The scheme is optional, because browsers hide it.
+fn authority(url: &str) -> &str {
+    let url = url.trim();
+    let rest = strip_scheme(url, "http://").or_else(|| strip_scheme(url, "https://"));
+    let rest = rest.unwrap_or(url);
+    rest.split(['/', '?', '#']).next().unwrap_or(rest)
+}
+
+/// Splits host and port. A missing port is the default port, also in a URL: a board's port 80 only
+/// redirects browsers.
 fn split(text: &str) -> Result<(&str, u16), Failure> {
     let refused = || {
         Failure::usage(
-            format!("'{text}' is not the address of a board"),
-            "write HOST:PORT, such as 192.168.1.20:38400, kitchen.local or [fe80::1]:38400",
+            format!("'{text}' is not a valid board address"),
+            "use a host, HOST:PORT or a URL, such as kitchen.local, 192.168.1.20:38400, \
+             [fe80::1]:38400 or http://192.168.1.20:38400",
         )
     };
+    let text = authority(text);
     if text.parse::<std::net::Ipv6Addr>().is_ok() {
         return Ok((text, PORT_DEFAULT));
     }
@@ -147,9 +180,9 @@ pub fn choose(found: &[Found]) -> Result<SocketAddr, Failure> {
     match (each.next(), each.next()) {
         (None, _) => Err(Failure::new(
             Kind::Unavailable,
-            "no board answers, neither on this machine nor on the LAN",
-            "start one with `roundel run`, name one with --node HOST:PORT, or ask `roundel \
-             doctor` why none is seen",
+            "no board was found on this machine or on the LAN",
+            "start a board with `roundel run`, specify one with --node HOST:PORT, or check the \
+             network with `roundel doctor`",
         )),
         (Some((_, address)), None) => Ok(*address),
         _ => {
@@ -160,8 +193,8 @@ pub fn choose(found: &[Found]) -> Result<SocketAddr, Failure> {
                 .join(", ");
             Err(Failure::new(
                 Kind::Failed,
-                format!("boards of several clusters answer: {list}"),
-                "say which one with --cluster NAME, or name a board with --node HOST:PORT",
+                format!("found boards with different cluster names: {list}"),
+                "choose a ring with --cluster NAME, or a board with --node HOST:PORT",
             ))
         }
     }
@@ -178,8 +211,8 @@ pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Ve
     let replies = result.map_err(|error| {
         Failure::new(
             Kind::Failed,
-            format!("the LAN cannot be searched: {error}"),
-            "name a board with --node HOST:PORT, or ask `roundel doctor` about the network",
+            format!("cannot search the LAN: {error}"),
+            "specify a board with --node HOST:PORT, or check the network with `roundel doctor`",
         )
         .transient()
     })?;
@@ -240,6 +273,28 @@ mod tests {
     }
 
     #[test]
+    fn url_is_reduced_to_host_and_port() {
+        for (url, host, port) in [
+            ("http://10.0.0.1:38401", "10.0.0.1", 38_401),
+            ("HTTPS://a.local:5/presentation?x=1:2#keys", "a.local", 5),
+            ("http://roundel.local/", "roundel.local", 38_400),
+            (" 10.0.0.1:5/presentation\n", "10.0.0.1", 5),
+            ("http://[::1]:7/", "::1", 7),
+        ] {
+            assert_eq!(split(url).unwrap(), (host, port), "{url}");
+        }
+    }
+
+    #[test]
+    fn https_url_of_another_machine_without_a_pin_is_noted() {
+        let (remote, local) = (found("a", 1).address, ([127, 0, 0, 1], 5).into());
+        assert!(is_tls_expected_but_off("https://a", remote, Tls::Off));
+        assert!(!is_tls_expected_but_off("http://a", remote, Tls::Off));
+        assert!(!is_tls_expected_but_off("https://a", local, Tls::Off));
+        assert!(!is_tls_expected_but_off("https://a", remote, Tls::Unpinned));
+    }
+
+    #[test]
     fn invalid_address_is_a_usage_error() {
         for text in [
             "",
@@ -250,7 +305,10 @@ mod tests {
             "a:0",
             "a b:5",
             "[::1]x",
-            "http://a:5",
+            "ftp://a:5",
+            "http://",
+            "http:///path",
+            "http://user:password@a:5",
         ] {
             assert_eq!(split(text).unwrap_err().exit_code(), 2, "{text}");
         }

@@ -10,15 +10,16 @@ use crate::backup::{self, Header, Program};
 use crate::client::rpc::{Client, RpcError};
 use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
+use crate::output::out::counted;
 use crate::script::{MASK, METADATA};
 use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
 
 /// Data that every backup leaves out.
 const ALWAYS_OMITTED: [&str; 3] = [
-    "locks and the keys that end with them",
+    "locks and the keys attached to them",
     "the cluster key, the owner's password and each board's settings",
-    "pending delays, the message log and the record of runs",
+    "pending delays, the message log and the script log",
 ];
 
 /// The result of `export_program`.
@@ -60,9 +61,9 @@ pub(super) async fn fetch(
         }
     }
     if exported.unreadable > 0 {
-        let count = exported.unreadable;
+        let definitions = counted(exported.unreadable, "definition");
         omitted.push(format!(
-            "{count} definitions that need newer software on this board"
+            "{definitions} that this board's release is too old to read"
         ));
     }
     let now = SystemTime::now()
@@ -86,8 +87,8 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
         .map_err(Failure::from)
         .map_err(|failure| match failure.kind() {
             Kind::Unauthorised => failure.with_next(
-                "scripts are shown to an administrator only: add --key FILE, or export on a board; \
-             without --all the items alone are written",
+                "a full backup requires admin access: add --key FILE, or run the command on a \
+                 board. `roundel export` without --all saves only the keys and values",
             ),
             _ => failure,
         })?;

@@ -7,40 +7,83 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use serde_json::{Value, json};
+
 use super::backup::{self, Header, Trailer};
 use super::client::args::ClientArgs;
 use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, escaped, note};
+use super::output::out::{Out, counted, escaped, note};
 use super::output::progress::Progress;
 use file::{PendingExport, SaveOutcome};
 
 /// Arguments of `roundel export`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each line is {\"key\": …, \"value\": … or \"value_base64\": …, \"version\": …}. Locks, and keys \
-that end with one, are left out; a key that expires has \"ttl_s\". If a board is offline, items \
-may be missing: the exit code is then 4, an existing FILE is kept, and the export is written to \
-FILE.incomplete.
+Each line is a JSON object with \"key\", \"value\" or \"value_base64\", and \"version\". A key \
+that expires also has \"ttl_s\". Locks and the keys attached to them are not exported.
 
+If a board is offline, items may be missing. The exit code is then 4, and if FILE exists, it is \
+kept and the export is written to FILE.incomplete.
+
+Examples:
   roundel export --all backup.jsonl
   roundel export --prefix lamp/ | gzip > lamps.jsonl.gz")]
 pub struct Args {
-    /// Write here [default: standard output].
+    /// The file to write [default: standard output].
     file: Option<PathBuf>,
-    /// Only keys that start with this.
-    #[arg(long, value_name = "TEXT", default_value = "")]
+    /// Export only the keys that start with this prefix.
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
     prefix: String,
-    /// A whole backup: also scripts, timers, triggers and devices. Needs an administrator.
+    /// Write a full backup, with scripts, timers, triggers and devices. Requires admin access.
     #[arg(long, conflicts_with = "prefix")]
     all: bool,
-    /// Leave the passwords and tokens of devices out of the backup.
+    /// Omit the passwords and tokens of devices from the backup.
     #[arg(long, requires = "all")]
     no_secrets: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
+}
+
+/// Arguments of `roundel backup`, which is `roundel export --all`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Requires admin access: run it on a board, or add --key FILE. The backup contains the secrets of \
+devices, so keep it private.
+
+If a board is offline, items may be missing. The exit code is then 4, and if FILE exists, it is \
+kept and the backup is written to FILE.incomplete.
+
+Examples:
+  roundel backup backup.jsonl
+  roundel restore backup.jsonl")]
+pub(super) struct BackupArgs {
+    /// The file to write [default: standard output].
+    file: Option<PathBuf>,
+    /// Omit the passwords and tokens of devices from the backup.
+    #[arg(long)]
+    no_secrets: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+impl From<BackupArgs> for Args {
+    fn from(backup: BackupArgs) -> Self {
+        Args {
+            file: backup.file,
+            prefix: String::new(),
+            all: true,
+            no_secrets: backup.no_secrets,
+            client: backup.client,
+        }
+    }
 }
 
 /// Writes the items.
@@ -63,7 +106,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         header,
         items: 0,
     };
-    let outcome = match args.file.as_deref().filter(|file| *file != Path::new("-")) {
+    let path = args.file.as_deref().filter(|file| *file != Path::new("-"));
+    let outcome = match path {
         None => export
             .write(out)
             .await
@@ -72,16 +116,22 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     };
     if !args.client.json {
         export.report(has_secrets);
+    } else if let Some(path) = path.filter(|path| !file::is_stream(path)) {
+        // A stream may be standard output, where a summary would become part of the export.
+        writeln!(out, "{}", export.summary(path, &outcome, has_secrets))?;
     }
     let suffix = match outcome {
         SaveOutcome::AtDestination => String::new(),
         SaveOutcome::Beside(path) => {
-            format!("; the old file is kept, and this is {}", path.display())
+            format!(
+                "; the old file was kept, and this export is in {}",
+                path.display()
+            )
         }
         SaveOutcome::KeptPrevious(path) => {
             let path = path.display();
             note(&format!(
-                "there are no items; the old file is kept as {path}"
+                "the export is empty; the old file was kept as {path}"
             ));
             String::new()
         }
@@ -89,8 +139,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if export.pages.degraded {
         return Err(Failure::new(
             Kind::Unavailable,
-            format!("a board was absent: some items may be missing from what was written{suffix}"),
-            "bring the board back or remove it (`roundel nodes` shows which), and export again",
+            format!("a board is offline, so items may be missing from the export{suffix}"),
+            "find the board with `roundel nodes`, bring it back or remove it, and export again",
         ));
     }
     Ok(())
@@ -112,7 +162,7 @@ impl Export {
             Failure::new(
                 Kind::Failed,
                 format!("{} cannot be written: {error}", path.display()),
-                "make room or choose another place; what was there before is untouched",
+                "free some disk space or choose another path; an existing file was not changed",
             )
         };
         if file::is_stream(path) {
@@ -156,17 +206,35 @@ impl Export {
         Ok(())
     }
 
-    fn report(&self, has_secrets: bool) {
-        let items = self.items;
-        let Some(header) = &self.header else {
-            return note(&format!("{items} items written"));
+    /// Returns the result for `--json`. `file` is where the export actually is.
+    fn summary(&self, path: &Path, outcome: &SaveOutcome, has_secrets: bool) -> Value {
+        let file = match outcome {
+            SaveOutcome::Beside(other) => other,
+            SaveOutcome::AtDestination | SaveOutcome::KeptPrevious(_) => path,
         };
-        let definitions = backup::definition_count(&header.program);
-        note(&format!(
-            "{items} items and {definitions} definitions written"
-        ));
+        let mut summary = json!({
+            "file": file.to_string_lossy(), "items": self.items, "complete": !self.pages.degraded,
+        });
+        if let Some(header) = &self.header {
+            summary["definitions"] = json!(backup::definition_count(&header.program));
+            summary["secrets"] = json!(has_secrets);
+            summary["omitted"] = json!(header.omitted);
+        }
+        summary
+    }
+
+    fn report(&self, has_secrets: bool) {
+        let items = counted(self.items, "item");
+        let Some(header) = &self.header else {
+            return note(&format!("{items} written"));
+        };
+        let definitions = counted(
+            backup::definition_count(&header.program) as u64,
+            "definition",
+        );
+        note(&format!("{items} and {definitions} written"));
         if has_secrets {
-            note("the backup holds the secrets of devices: keep it private");
+            note("the backup contains the secrets of devices; keep it private");
         }
         for omitted in &header.omitted {
             note(&format!("not in the backup: {}", escaped(omitted)));

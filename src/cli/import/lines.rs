@@ -88,15 +88,15 @@ fn read(
             continue;
         };
         if matches!(&content, Ok(Content::Header(it)) if it.backup != backup::FORMAT) {
-            let what = "this backup was written by newer software";
+            let what = "this backup was written by a newer release of roundel";
             return Err(Failure::usage(what, "update roundel, and import again"));
         }
         // Without its header a backup would be imported as plain items, which fire triggers.
         if let (Err(why), true) = (&content, is_header(&line)) {
             return Err(Failure::usage(
                 format!("line {number}, the header of the backup, cannot be read: {why}"),
-                "correct it and import again; to store only the items, remove that line and use \
-                 --no-triggers",
+                "correct the line and import again; to restore only the items, delete the line \
+                 and use --no-triggers",
             ));
         }
         let line = Line {
@@ -126,21 +126,21 @@ fn detect_wrong_format(first: &[u8]) -> Option<Failure> {
         .find(|(start, ..)| first.starts_with(start))
     {
         return Some(Failure::usage(
-            format!("this is packed by {format_name}"),
-            format!("unpack it on its way: {command} FILE | roundel import"),
+            format!("the input is compressed with {format_name}"),
+            format!("decompress it first: {command} FILE | roundel import"),
         ));
     }
     if text::is_utf16(first) {
         return Some(Failure::usage(
-            "this is saved as UTF-16",
+            "the input is encoded as UTF-16",
             "save it as UTF-8, and import again",
         ));
     }
     let first = text::without_mark(first).trim_ascii_start();
     first.starts_with(b"[").then(|| {
         Failure::usage(
-            "this is one JSON array, and an import has an item a line",
-            "cut it into lines on its way: jq -c '.[]' FILE | roundel import",
+            "the input is a JSON array, but import expects one JSON object per line",
+            "convert it first: jq -c '.[]' FILE | roundel import",
         )
     })
 }
@@ -154,7 +154,7 @@ fn parse(line: &[u8]) -> Result<Option<Content>, String> {
         return Ok(None);
     }
     if line.len() as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
-        return Err("it is longer than any item".to_owned());
+        return Err("the line is too long".to_owned());
     }
     let item: Item = match serde_json::from_str(text) {
         Ok(item) => item,

@@ -19,7 +19,7 @@ use crate::client::rpc::{Client, RpcError};
 use crate::client::shape::Item;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, escaped, note};
+use crate::output::out::{Out, counted, escaped, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
 
@@ -38,19 +38,21 @@ const STEP_BYTES: u64 = 1_024;
 /// Arguments of `roundel import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each line is {\"key\": …, \"value\": … or \"value_base64\": …}; a version is ignored: the items \
-are written anew, over what is there. A strong key with \"ttl_s\" goes after that time. A bad \
-line is named and left out, the others are stored; the exit code is then 1.
+Reads a file from `roundel backup`, `roundel export` or the web page. Existing keys with the \
+same names are overwritten; all other keys are kept.
 
-A backup from `export --all` or from the page also brings back scripts, timers, triggers and \
-devices, and its items fire no trigger.")]
+Each line is a JSON object with \"key\" and either \"value\" or \"value_base64\". \"version\" is \
+ignored. A strong key with \"ttl_s\" expires after that many seconds. Invalid lines are reported \
+and skipped, the other lines are stored, and the exit code is 1.
+
+A backup also restores scripts, timers, triggers and devices. Its keys do not fire triggers.")]
 pub struct Args {
-    /// Read this file [default: standard input].
+    /// The file to read [default: standard input].
     file: Option<PathBuf>,
-    /// How many copies must have each item on stable storage [default: quorum].
+    /// How many replicas must have written each value to disk [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
-    /// Fire no trigger. Needs an administrator if the ring has triggers.
+    /// Do not fire triggers. Requires admin access if the ring has triggers.
     #[arg(long)]
     no_triggers: bool,
     #[command(flatten)]
@@ -68,8 +70,10 @@ impl Counts {
     fn skip_line(&mut self, number: u64, why: &str) {
         self.failed += 1;
         match self.failed {
-            1..REPORTED_MAX => note(&format!("line {number} is left out: {why}")),
-            REPORTED_MAX => note(&format!("line {number} is left out: {why}; and more")),
+            1..REPORTED_MAX => note(&format!("skipped line {number}: {why}")),
+            REPORTED_MAX => note(&format!(
+                "skipped line {number}: {why}; further errors are only counted"
+            )),
             _ => {}
         }
     }
@@ -103,20 +107,19 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         None => None,
     };
     let mut counts = json!({"stored": stored, "failed": failed});
-    let mut text = format!("{stored} items stored, {failed} left out");
+    let mut text = format!("{} stored, {failed} left out", counted(stored, "item"));
     if let Some(Ok(program::Restored { defined, refused })) = &restored {
         (counts["defined"], counts["refused"]) = (json!(defined), json!(refused));
-        text += &format!("; {defined} definitions restored, {refused} left out");
+        let defined = counted(*defined as u64, "definition");
+        text += &format!("; {defined} restored, {refused} left out");
     }
-    writeln!(
-        out,
-        "{}",
-        if args.client.json {
-            counts.to_string()
-        } else {
-            text
-        }
-    )?;
+    if is_stored && !is_backup && stored + failed == 0 {
+        note("the input is empty, so there was nothing to import");
+    }
+    match args.client.json {
+        true => writeln!(out, "{counts}")?,
+        false => writeln!(out, "{text}")?,
+    }
     if let Some((number, failure)) = import.fatal {
         return Err(failure.at(&format!("line {number}")));
     }
@@ -124,20 +127,20 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let restored = restored.transpose();
     let restored = restored.map_err(|failure| failure.at("the scripts were not restored"))?;
     let (what, next) = if is_backup && import.trailer.is_none() {
-        let what = "the backup was cut short, so items may be missing";
+        let what = "the backup file is truncated, so items may be missing";
         (
             what.to_owned(),
-            "all that it has is restored; look for a whole copy of the file",
+            "everything in the file was restored; look for a complete copy of it",
         )
     } else if failed > 0 {
         (
-            format!("{failed} lines were left out"),
-            "correct the lines named above and import again; storing the others twice is harmless",
+            format!("{} could not be imported", counted(failed, "line")),
+            "correct the lines listed above and import the whole file again",
         )
     } else if restored.is_some_and(|it| it.refused > 0) {
         (
-            "some devices were left out".to_owned(),
-            "write their secrets into the first line of the file and import again, or define them \
+            "some devices could not be restored".to_owned(),
+            "add their secrets to the first line of the file and import it again, or define them \
              with `roundel call set_device`",
         )
     } else {
@@ -156,7 +159,7 @@ fn open(file: Option<&Path>) -> Result<(Box<dyn Read + Send>, Option<u64>), Fail
         Failure::new(
             Kind::Failed,
             format!("{} cannot be read: {error}", path.display()),
-            "check the name; `roundel export FILE` writes such a file",
+            "check the path; `roundel backup FILE` creates a file to import",
         )
     })?;
     Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
@@ -240,7 +243,7 @@ impl Import {
             match line.content {
                 Ok(Content::Item(item)) => self.start_put(line.number, item).await,
                 Ok(Content::Header(_)) if self.header.is_some() => {
-                    let why = "it begins another backup; import that by itself";
+                    let why = "a second backup starts here; import it separately";
                     self.count.skip_line(line.number, why);
                 }
                 Ok(Content::Header(header)) => {
@@ -313,8 +316,8 @@ impl Import {
         let is_old_board = why.contains("has no parameter 'triggers'");
         if is_old_board {
             failure = failure.with_next(
-                "this board's software cannot store items without firing triggers; update it, or \
-                 name an updated board with --node",
+                "this board's release cannot store items without firing triggers; update it, or \
+                 choose an updated board with --node",
             );
         }
         // These errors would affect every other item too.

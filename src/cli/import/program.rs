@@ -52,7 +52,7 @@ pub(super) async fn restore(
         (restored.defined, restored.refused) = (restored.defined - 1, restored.refused + 1);
         let members: Value = serde_json::from_str(device.get()).unwrap_or_default();
         let name = escaped(members["name"].as_str().unwrap_or_default());
-        note(&format!("device {name} is left out: {why}"));
+        note(&format!("skipped device {name}: {why}"));
     }
     define(client, &automatic).await?;
     Ok(restored)

@@ -203,6 +203,14 @@ pub fn shortened(text: &str, width: usize) -> String {
         .collect()
 }
 
+/// Formats a count with a noun whose plural ends in `s`: `1 key`, `2 keys`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    match count {
+        1 => format!("1 {noun}"),
+        _ => format!("{count} {noun}s"),
+    }
+}
+
 /// Formats milliseconds as a readable duration, such as `3 h 12 min`.
 pub fn format_ms(ms: u64) -> String {
     let seconds = ms / 1_000;

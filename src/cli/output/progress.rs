@@ -90,6 +90,7 @@ impl Progress {
                 let elapsed = format_ms(elapsed.as_secs() * 1_000);
                 format!("{label}, {elapsed}")
             }
+            None if *done == 1 => format!("{label}, 1 {}", unit.trim_end_matches('s')),
             None => format!("{label}, {done} {unit}"),
         }
     }
@@ -121,6 +122,7 @@ mod tests {
         };
         assert_eq!(line("", None, 0), "reading, 1 min 2 s");
         assert_eq!(line("keys", None, 7), "reading, 7 keys");
+        assert_eq!(line("keys", None, 1), "reading, 1 key");
         let half = format!("reading {}{} 5/10 keys", "#".repeat(15), "-".repeat(15));
         assert_eq!(line("keys", Some(10), 5), half);
         // More units were completed than expected.

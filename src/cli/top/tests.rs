@@ -90,11 +90,11 @@ fn voters_are_shown_and_each_change_is_logged_once() {
     model.on_poll(second(2), voting(&["1", "5"], true));
     model.on_poll(second(3), voting(&["1", "7"], false));
     let view = model.view(second(3));
-    let few = "strong keys: decided by attic, 77777777: too few of them are there";
+    let few = "strong keys: voters are attic, 77777777 (no quorum: too few are online)";
     let line = view.health.last().unwrap();
     assert_eq!((line.tone, line.text.as_str()), (Tone::Bad, few));
     let log: Vec<_> = view.log.iter().map(|(_, span)| &span.text).collect();
-    let both = "strong keys: decided by attic, cellar";
+    let both = "strong keys: voters are attic, cellar";
     assert_eq!(log, [few, both, "began to watch"]);
 }
 
@@ -184,7 +184,12 @@ fn problems_are_shown_on_the_smallest_screen() {
     let low = render(&model, 1, (40, 12));
     assert_shows(
         &low,
-        &["NAME", "STATE", "x  cellar  absent", "?  roof    suspected"],
+        &[
+            "NAME",
+            "STATE",
+            "x  cellar  offline",
+            "?  roof    suspected",
+        ],
     );
 }
 

@@ -62,7 +62,7 @@ impl std::fmt::Display for Answer {
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     /// The connection failed. Nothing was sent.
-    #[error("no board answers at {address}: {source}")]
+    #[error("cannot connect to a board at {address}: {source}")]
     Connect {
         /// The board's address.
         address: SocketAddr,
@@ -71,9 +71,9 @@ pub enum RpcError {
     },
     /// The board's id is not the pinned one, or none was pinned. Nothing was sent.
     #[error("the board at {address} has the id {found}, {}", if *.pinned {
-        "which is not the one that --tls names"
+        "which does not match the id given with --tls"
     } else {
-        "and --tls names none"
+        "but no id was given with --tls"
     })]
     OtherBoard {
         /// The board's address.
@@ -84,7 +84,7 @@ pub enum RpcError {
         pinned: bool,
     },
     /// The server does not support TLS 1.3. Nothing was sent.
-    #[error("{address} does not speak TLS 1.3: {source}")]
+    #[error("the TLS 1.3 handshake with {address} failed: {source}")]
     NoTls {
         /// The board's address.
         address: SocketAddr,
@@ -92,7 +92,7 @@ pub enum RpcError {
         source: ConnectError,
     },
     /// No session could be started with the cluster key. Only a challenge was requested.
-    #[error("the board at {address} cannot be asked with a key: {source}")]
+    #[error("cannot authenticate to the board at {address}: {source}")]
     Challenge {
         /// The board's address.
         address: SocketAddr,
@@ -100,14 +100,14 @@ pub enum RpcError {
         source: ChallengeError,
     },
     /// The response is not signed with the cluster key. The call may or may not have been executed.
-    #[error("the answer of {address} is not proved with the cluster's key")]
+    #[error("the reply from {address} is not signed with the cluster key")]
     Unproved {
         /// The board's address.
         address: SocketAddr,
     },
     /// Timeout: the request was sent and no response arrived. The call may or may not have been
     /// executed.
-    #[error("{address} has not answered within {seconds} s")]
+    #[error("{address} did not reply within {seconds} s")]
     Silent {
         /// The board's address.
         address: SocketAddr,
@@ -116,7 +116,7 @@ pub enum RpcError {
     },
     /// The connection broke between request and response. The call may or may not have been
     /// executed.
-    #[error("the connection to {address} broke: {source}")]
+    #[error("the connection to {address} was lost: {source}")]
     Broken {
         /// The board's address.
         address: SocketAddr,
@@ -124,7 +124,7 @@ pub enum RpcError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The response is not the expected JSON-RPC.
-    #[error("what answers at {address} is not a board (HTTP {status}: {excerpt:?})")]
+    #[error("the server at {address} is not a board (HTTP {status}: {excerpt:?})")]
     Foreign {
         /// The board's address.
         address: SocketAddr,
@@ -145,43 +145,46 @@ impl From<RpcError> for Failure {
             RpcError::Connect { .. } => Failure::new(
                 Kind::Unavailable,
                 what,
-                "start one there with `roundel run`, or name another board: --node HOST:PORT",
+                "check that the board is on, start it with `roundel run`, or choose another with \
+                 --node HOST:PORT",
             ),
             RpcError::OtherBoard { found, .. } => Failure::new(
                 Kind::Unauthorised,
                 what,
                 format!(
-                    "nothing was sent to it. `roundel status` on that board shows its id; if it \
-                     is this one: --tls {found}, or ROUNDEL_TLS={found}"
+                    "no request was sent. Check the id with `roundel status` on that board. If \
+                     it matches, use --tls {found} or set ROUNDEL_TLS={found}"
                 ),
             ),
             RpcError::NoTls { .. } => Failure::new(
                 Kind::Unavailable,
                 what,
-                "nothing was sent; another program may have that port, or the board be older: \
-                 update it, or leave --tls out",
+                "no request was sent. Check the port; if the board runs an older release, update \
+                 it or omit --tls",
             ),
             RpcError::Challenge { .. } => Failure::new(
                 Kind::Unauthorised,
                 what,
-                "leave --key (ROUNDEL_KEY_FILE) out, or name another board: --node HOST:PORT",
+                "omit --key and unset ROUNDEL_KEY_FILE, or choose another board with --node \
+                 HOST:PORT",
             ),
             RpcError::Unproved { .. } => Failure::new(
                 Kind::Unauthorised,
                 what,
-                "do not believe it: something between here and the board answers in its place; \
-                 ask on the board itself",
+                "another device may be impersonating the board; run the command on the board \
+                 itself",
             ),
             RpcError::Silent { .. } | RpcError::Broken { .. } => Failure::new(
                 Kind::Unavailable,
                 what,
-                "a write may or may not have been done; a plain put or remove can be done again",
+                "a write may or may not have been applied; it is safe to repeat a put or remove \
+                 that has no condition",
             ),
             RpcError::Foreign { .. } => Failure::new(
                 Kind::Failed,
                 what,
-                "another program may have that port; name a board with --node HOST:PORT \
-                 (`roundel search` lists them)",
+                "another program may be using that port; find boards with `roundel search` and \
+                 choose one with --node HOST:PORT",
             ),
             RpcError::Answer(answer) => {
                 let (kind, next) = remedy_for(answer.code, &answer.data);
@@ -198,60 +201,61 @@ fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
     let (kind, next) = match code {
         CODE_SCRIPT_CODE => (
             Kind::Failed,
-            "mend the code there; what was defined before stays as it is",
+            "fix the error in the code; the existing definitions are unchanged",
         ),
         CODE_SCRIPT_FAILED => (
             Kind::Failed,
-            "`roundel script log` shows what it printed; what it had changed before stands",
+            "see the script's output with `roundel script log`; changes that it made before the \
+             error remain",
         ),
         CODE_UNMET if data["key"].is_null() => (
             Kind::Unmet,
-            "ask again once the condition holds, or leave it out",
+            "try again when the condition is true, or omit the condition",
         ),
         CODE_UNMET => (
             Kind::Unmet,
-            "read what stands there with `roundel get --json`, and try again with its version",
+            "get the current version with `roundel get --json KEY`, and try again with it",
         ),
-        CODE_NOT_FOUND => (Kind::NotFound, "`roundel scan` lists the keys"),
+        CODE_NOT_FOUND => (Kind::NotFound, "list the keys with `roundel scan`"),
         CODE_UNAVAILABLE => {
             let next = match data["outcome"].as_str() {
                 Some("unknown") => {
-                    "the write may or may not have been done: look with `roundel get`; a plain \
-                     put or remove can be done again"
+                    "the write may or may not have been applied: check with `roundel get`. It is \
+                     safe to repeat a put or remove that has no condition"
                 }
                 _ if data["absent"].as_array().is_some_and(|ids| !ids.is_empty()) => {
-                    "`roundel nodes` shows who is absent: bring it back and try again, or strike \
-                     it off with `roundel nodes --forget`; reads and ordinary keys can ask for \
-                     less with --consistency one"
+                    "find the offline board with `roundel nodes`, then bring it back or remove \
+                     it with `roundel nodes --forget`. For reads and ordinary keys, \
+                     --consistency one needs only one replica"
                 }
-                _ => "`roundel status` says how the board is and what to do",
+                _ => "run `roundel status` to see the problem and how to fix it",
             };
             (Kind::Unavailable, next)
         }
         CODE_UNAUTHORIZED => (
             Kind::Unauthorised,
-            "use --key FILE with the cluster's key, --token with one of `roundel key token`, or \
-             ask on the board itself",
+            "authenticate with --key FILE (the cluster key) or --token TOKEN (from `roundel key \
+             token`), or run the command on the board itself",
         ),
         CODE_METHOD_NOT_FOUND => (
             Kind::Failed,
-            "check the spelling (docs/json-rpc.md); the board may be older than this program",
+            "check the method name in docs/json-rpc.md; the board may run an older release",
         ),
         CODE_INVALID_PARAMS | CODE_INVALID_REQUEST | CODE_BAD_DESTINATION => (
             Kind::Failed,
-            "correct it and try again; docs/json-rpc.md shows every method with an example",
+            "correct the request; docs/json-rpc.md has an example for every method",
         ),
         CODE_MOVED => (
             Kind::Failed,
-            "let the board pass the call on with --forward, or ask that board with --node",
+            "add --forward to have the call forwarded, or connect to that board with --node",
         ),
         CODE_TOO_LARGE => (
             Kind::Failed,
-            "stay within that limit; docs/guarantees.md lists them",
+            "reduce the size; docs/guarantees.md lists the limits",
         ),
         _ => (
             Kind::Failed,
-            "`roundel status` says how the board is; its log has the details",
+            "run `roundel status`, and see the board's log for details",
         ),
     };
     (kind, next.to_owned())
@@ -290,8 +294,8 @@ mod tests {
     #[test]
     fn offline_boards_are_mentioned_only_if_there_are_some() {
         let of = |absent: Value| remedy_for(-32_003, &json!({"absent": absent})).1;
-        assert!(of(json!(["aa"])).contains("who is absent"));
-        assert!(!of(json!([])).contains("absent"));
+        assert!(of(json!(["aa"])).contains("the offline board"));
+        assert!(!of(json!([])).contains("offline"));
     }
 
     #[test]
