@@ -30,9 +30,9 @@ const RANDOM_LENGTH: std::ops::RangeInclusive<usize> = 32..=60;
 /// Arguments of `roundel relay`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The log is kept where `on = true` stands in [relay] of a board's configuration. Every device of \
-the LAN can write to it: a line of text to port 55552 of any board, as in \
-`echo hello | nc BOARD 55552`.")]
+To enable the message log, set `on = true` in the [relay] section of each board's configuration. \
+Any device on the LAN can then add a message by sending a line of text to TCP port 55552 of a \
+board, for example with `echo hello | nc BOARD 55552`.")]
 pub struct Args {
     #[command(subcommand)]
     what: Action,
@@ -42,39 +42,39 @@ pub struct Args {
 enum Action {
     /// Print the messages that a board has logged.
     Log {
-        /// Go on with those that come.
+        /// Keep printing new messages as they arrive.
         #[arg(short, long)]
         follow: bool,
-        /// So many of the latest.
+        /// The number of recent messages to print.
         #[arg(short = 'n', long, default_value_t = 100, value_name = "COUNT")]
         lines: usize,
-        /// Only messages of clients, audit lines, or refused administrative calls.
+        /// Show only client messages, audit entries, or refused administrative calls.
         #[arg(long, value_parser = ["message", "audit", "refusal"])]
         kind: Option<String>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Send messages to boards, by default one of random letters every ten seconds.
+    /// Send a message, or without TEXT a random test message every ten seconds.
     Send(Send),
 }
 
 #[derive(Debug, clap::Args)]
 struct Send {
-    /// What to send, once.
+    /// The message. It is sent once, unless --count is given.
     text: Option<String>,
-    /// Seconds between two messages.
+    /// Seconds between messages.
     #[arg(short, long, default_value_t = 10.0, value_name = "SECONDS")]
     interval: f64,
-    /// To one board after the other, in place of any.
+    /// Send to each board in turn, instead of to a random one.
     #[arg(short, long, alias = "roundRobin")]
     round_robin: bool,
-    /// To this host alone.
+    /// Send only to this host.
     #[arg(short, long, alias = "specificHost", value_name = "HOST")]
     specific_host: Option<String>,
-    /// To this machine, 127.0.0.1.
+    /// Send to this machine (127.0.0.1).
     #[arg(long, conflicts_with = "specific_host")]
     testing: bool,
-    /// So many messages.
+    /// The number of messages to send.
     #[arg(short = 'n', long, value_name = "COUNT")]
     count: Option<usize>,
     #[command(flatten)]
@@ -190,15 +190,20 @@ async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {
         (None, false) => online_hosts(target::connect(&args.client).await?).await?,
     };
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed).map_err(|_| Failure::failed("the system gives no random bytes"))?;
+    getrandom::fill(&mut seed)
+        .map_err(|_| Failure::failed("cannot get random numbers from the system"))?;
     let mut rng = seeded(seed, 0);
     let count = args.count.unwrap_or(match args.text {
         Some(_) => 1,
         None => usize::MAX,
     });
     let pause = Duration::try_from_secs_f64(args.interval);
-    let pause =
-        pause.map_err(|_| Failure::usage("--interval takes seconds", "write --interval 2.5"))?;
+    let pause = pause.map_err(|_| {
+        Failure::usage(
+            "--interval must be zero or more seconds",
+            "use a value such as --interval 2.5",
+        )
+    })?;
     for number in 0..count {
         if number > 0 {
             sleep(pause).await;
@@ -214,14 +219,28 @@ async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {
         let host = &hosts[index];
         let reply = timeout(ACK_TIMEOUT, send_line(host, &text)).await;
         match reply.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())) {
-            Ok(()) => writeln!(out, "{}: {}", escaped(host), escaped(&text))?,
             Err(error) if count == 1 => return Err(unreachable_failure(host, &error)),
-            // Carry on: the next message goes to another board, or is sent later.
-            Err(error) => writeln!(out, "{}: not sent: {error}", escaped(host))?,
+            // Carry on after an error: the next message goes to another board, or is sent later.
+            sent => writeln!(
+                out,
+                "{}",
+                describe_delivery(host, &text, sent, args.client.json)
+            )?,
         }
         out.flush()?;
     }
     Ok(())
+}
+
+/// Formats the outcome of sending one message, as text or as JSON.
+fn describe_delivery(host: &str, text: &str, sent: std::io::Result<()>, json: bool) -> String {
+    match (sent.err().map(|error| error.to_string()), json) {
+        (error, true) => {
+            json!({"host": host, "text": text, "sent": error.is_none(), "error": error}).to_string()
+        }
+        (None, false) => format!("{}: {}", escaped(host), escaped(text)),
+        (Some(error), false) => format!("{}: not sent: {error}", escaped(host)),
+    }
 }
 
 /// Returns the addresses of the online boards.
@@ -249,8 +268,8 @@ async fn send_line(host: &str, text: &str) -> std::io::Result<()> {
 fn unreachable_failure(host: &str, error: &std::io::Error) -> Failure {
     Failure::new(
         Kind::Unavailable,
-        format!("{} takes no messages: {error}", escaped(host)),
-        "write `on = true` into [relay] of its configuration and restart it",
+        format!("cannot send a message to {}: {error}", escaped(host)),
+        "set `on = true` in the [relay] section of the board's configuration, and restart it",
     )
 }
 
@@ -259,4 +278,20 @@ fn random_message(rng: &mut Rng) -> String {
     let length = rng.random_range(RANDOM_LENGTH);
     let letters = (0..length).map(|_| char::from(rng.random_range(b'a'..=b'z')));
     letters.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delivery_is_reported_as_a_json_line() {
+        let of = |sent| -> serde_json::Value {
+            serde_json::from_str(&describe_delivery("attic", "hi", sent, true)).unwrap()
+        };
+        let sent = json!({"host": "attic", "text": "hi", "sent": true, "error": null});
+        assert_eq!(of(Ok(())), sent);
+        let failed = json!({"host": "attic", "text": "hi", "sent": false, "error": "refused"});
+        assert_eq!(of(Err(std::io::Error::other("refused"))), failed);
+    }
 }

@@ -11,6 +11,7 @@ use super::client::target;
 use super::failure::Failure;
 use super::key::ring::JoinCodeState;
 use super::output::out::{Out, Paint, escaped, format_ms};
+use roundel_base::text::counted;
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -43,7 +44,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let malformed = |_| super::client::rpc::RpcError::Foreign {
         address: client.address(),
         status: 200,
-        excerpt: "a state of another shape".to_owned(),
+        excerpt: "a status in an unexpected format".to_owned(),
     };
     let node: NodeState = serde_json::from_str(results[0].get()).map_err(malformed)?;
     let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
@@ -90,20 +91,20 @@ fn status_lines(
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
     lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
-    lines.push(format!("{:<15} {} (its id)", "Fingerprint", node.hash));
+    lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
     lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
     lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
     lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
     if node.clock_set == Some(false) {
-        let text = "not set since the power came: tokens that expire are refused";
+        let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
     let mut problems = stats.problems.iter();
     match problems.next() {
-        None => lines.push(format!("{:<15} {}", "Wrong", paint.good("nothing"))),
+        None => lines.push(format!("{:<15} {}", "Problems", paint.good("none"))),
         Some(first) => {
-            lines.push(format!("{:<15} {}", "Wrong", paint.bad(&escaped(first))));
+            lines.push(format!("{:<15} {}", "Problems", paint.bad(&escaped(first))));
             lines.extend(problems.map(|p| format!("{:<15} {}", "", paint.bad(&escaped(p)))));
         }
     }
@@ -152,13 +153,11 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
         let version = escaped(&last.version);
         let reason = last.reason.as_deref().map(escaped).unwrap_or_default();
         let text = match last.outcome.as_str() {
-            "good" => paint.good(&format!("{version} was found good")),
-            "back" => paint.bad(&format!(
-                "{version} was tried, and the board fell back: {reason}"
-            )),
-            "refused" => paint.bad(&format!("{version} was refused: {reason}")),
-            "waiting" => format!("{version} is about to be tried"),
-            _ => format!("{version} is being tried"),
+            "good" => paint.good(&format!("{version} was installed successfully")),
+            "back" => paint.bad(&format!("{version} failed and was rolled back: {reason}")),
+            "refused" => paint.bad(&format!("{version} was rejected: {reason}")),
+            "waiting" => format!("{version} is waiting to be installed"),
+            _ => format!("{version} is being tested"),
         };
         ("Last update", text)
     });
@@ -169,26 +168,22 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
 fn access(state: &ClusterState, paint: Paint) -> Option<String> {
     Some(match state.cluster.access.as_deref()? {
         _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
-        "keyed" => paint.good("keyed: strangers may read, and nothing else"),
+        "keyed" => paint.good("keyed: unauthenticated clients can only read"),
         "provisional" => paint.warn(
-            "provisional: whoever is on this LAN may read and write until you confirm it: `roundel \
-             key confirm`",
+            "provisional: anyone on this LAN can read and write until you run `roundel \
+                key confirm`",
         ),
-        "open" => paint.bad("open: whoever is on this LAN may join, read and write"),
+        "open" => paint.bad("open: anyone on this LAN can join, read and write"),
         other => escaped(other),
     })
 }
 
 /// Describes the fingerprint that all paired boards show, and how to confirm it.
 fn pairing(node: &NodeState, paint: Paint) -> Option<String> {
-    let boards = match node.members {
-        Some(1) => "1 board".to_owned(),
-        Some(count) => format!("{count} boards"),
-        None => return None,
-    };
+    let boards = counted(node.members?, "board");
     match (&node.fingerprint, &node.fingerprint_note) {
         (Some(digits), _) => Some(format!(
-            "fingerprint {}, {boards}; compare both on every board, then `roundel key confirm`",
+            "fingerprint {}, {boards}; if every board shows the same, run `roundel key confirm`",
             paint.strong(&escaped(digits))
         )),
         (None, Some(note)) => Some(format!("fingerprint {}, {boards}", escaped(note))),
@@ -201,7 +196,7 @@ fn describe_state(state: &str) -> String {
     let text = match state {
         "activating" => "not in a ring yet",
         "terminating" => "leaving its ring",
-        "stop" => "out of its ring",
+        "stop" => "not in a ring (it has left)",
         other => return escaped(other),
     };
     text.to_owned()
@@ -211,12 +206,12 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     // A board that was out of its ring while the cluster key was replaced finds no neighbours, so
     // add a hint about the key.
     let key = match state.cluster.access.as_deref() {
-        Some("keyed") => "; if its ring has another key by now, `roundel key show` says what to do",
+        Some("keyed") => "; if the cluster key has changed, see `roundel key show`",
         _ => "",
     };
     if node.state == "stop" {
         return paint.warn(&format!(
-            "none; its cluster is {}, `roundel join HOST:PORT` takes it back there{key}",
+            "none; run `roundel join HOST:PORT` to rejoin cluster {}{key}",
             escaped(&node.cluster)
         ));
     }
@@ -234,14 +229,14 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
         .collect();
     if nodes.is_empty() {
         let text = format!(
-            "none yet; it looks for one of cluster {}",
+            "none yet; searching for boards of cluster {}",
             escaped(&node.cluster)
         );
         return paint.warn(&text);
     }
     let boards = if nodes.len() == 1 { "board" } else { "boards" };
     let near = match state.cluster.caveat() {
-        Some(_) => " (this one and its neighbours: ring mode partial)",
+        Some(_) => " (ring mode partial: only this board and its neighbours are counted)",
         None => "",
     };
     let all = format!(
@@ -252,14 +247,14 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     match (offline.is_empty(), state.cluster.settled) {
         (false, _) => format!(
             "{all}; {}",
-            paint.warn(&format!("absent: {}", offline.join(", ")))
+            paint.warn(&format!("offline: {}", offline.join(", ")))
         ),
         (true, false) => format!("{all}, all present; boards are joining or leaving"),
         (true, true) if nodes.len() == 1 => {
             format!(
                 "{all}; {}",
                 paint.warn(&format!(
-                    "no neighbour found, `roundel doctor` says why{key}"
+                    "no other board found, run `roundel doctor` to see why{key}"
                 ))
             )
         }
@@ -277,38 +272,38 @@ fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
         .min(storage_members)
         .max(1);
     if stats.store == "diskless" && storage_members == 0 {
-        return paint.warn("nothing is kept: no board with a medium is there");
+        return paint.warn("no: nothing can be stored, because no board in the ring has storage");
     }
     if stats.store == "diskless" {
-        let text = format!("not here: each key is on {copies} of the other boards");
+        let text = format!(
+            "not here: this board has no storage; each key is on {}",
+            counted(copies, "other board")
+        );
         return paint.warn(&text);
     }
     let pending = match stats.handover_pending {
         0 => String::new(),
-        n => format!("; {n} wait to be handed to other boards"),
+        n => format!("; {} waiting to move to other boards", counted(n, "key")),
     };
+    let keys = counted(stats.items, "key");
     if stats.under_replicated > 0 {
         let text = format!(
-            "no: {} of {} keys here lack a copy{pending}",
-            stats.under_replicated, stats.items
+            "no: replicas are missing for {} of {keys} on this board{pending}",
+            stats.under_replicated
         );
         return paint.warn(&text);
     }
     if !stats.filling.is_empty() {
         let names: Vec<String> = stats.filling.iter().map(|name| escaped(name)).collect();
         let text = format!(
-            "not yet: copies are being made on {}{pending}",
+            "not yet: replicas are being copied to {}{pending}",
             names.join(", ")
         );
         return paint.warn(&text);
     }
     let text = match copies {
-        1 if stats.items == 1 => "no: 1 key, on this board only; add a board".to_owned(),
-        1 => format!("no: {} keys, on this board only; add a board", stats.items),
-        _ => format!(
-            "yes: {} keys here, each on {copies} boards{pending}",
-            stats.items
-        ),
+        1 => format!("no: {keys}, stored on this board only; add a second board"),
+        _ => format!("yes: {keys} here, each on {copies} boards{pending}"),
     };
     if copies == 1 {
         paint.warn(&text)
@@ -370,13 +365,13 @@ mod tests {
             cluster["cluster"]["access"] = json!(access);
             super::access(&serde_json::from_value(cluster).unwrap(), Paint::PLAIN)
         };
-        assert!(of(Some("keyed")).unwrap().contains("strangers may read"));
+        assert!(of(Some("keyed")).unwrap().contains("can only read"));
         assert!(
             of(Some("provisional"))
                 .unwrap()
-                .contains("may read and write until you confirm")
+                .contains("can read and write until you run")
         );
-        assert!(of(Some("open")).unwrap().contains("may join"));
+        assert!(of(Some("open")).unwrap().contains("can join"));
         assert_eq!(of(None), None, "an older board says nothing");
     }
 
@@ -395,7 +390,7 @@ mod tests {
             )
         };
         for state in ["stop", "active"] {
-            assert!(of(state, "keyed").contains("`roundel key show` says what to do"));
+            assert!(of(state, "keyed").contains("see `roundel key show`"));
             assert!(!of(state, "provisional").contains("key show"));
         }
         assert!(of("stop", "keyed").contains("`roundel join HOST:PORT`"));
@@ -446,7 +441,7 @@ mod tests {
         let text = of(image)[1].clone();
         assert_eq!(
             text,
-            "Last update: 0.3.0 was tried, and the board fell back: a panic"
+            "Last update: 0.3.0 failed and was rolled back: a panic"
         );
         assert_eq!(of(json!(null)).len(), 0, "it was not started from one");
     }
@@ -463,8 +458,8 @@ mod tests {
         assert_eq!(
             of(json!({"members": 3, "fingerprint": "012 345"})).as_deref(),
             Some(
-                "fingerprint 012 345, 3 boards; compare both on every board, then `roundel key \
-                 confirm`"
+                "fingerprint 012 345, 3 boards; if every board shows the same, run `roundel \
+                 key confirm`"
             )
         );
         assert_eq!(
@@ -491,7 +486,15 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("Safe to unplug  yes"), "{text}");
-        assert!(text.contains("Wrong           nothing"), "{text}");
+        assert!(text.contains("Problems        none"), "{text}");
+    }
+
+    #[test]
+    fn single_key_is_counted_in_the_singular() {
+        let nodes = json!([node("a", true), node("b", true)]);
+        let text = render(nodes, json!({"items": 1, "handover_pending": 1}));
+        assert!(text.contains("yes: 1 key here"), "{text}");
+        assert!(text.contains("; 1 key waiting"), "{text}");
     }
 
     #[test]
@@ -507,7 +510,7 @@ mod tests {
             json!([node("a", true), node("b", true)]),
             json!({}),
         );
-        let near = "2 boards of cluster home (this one and its neighbours: ring mode partial)";
+        let near = "2 boards of cluster home (ring mode partial: only this board and its";
         assert!(text.contains(near), "{text}");
     }
 
@@ -518,8 +521,11 @@ mod tests {
             json!({"under_replicated": 3, "safe_to_unplug": false, "unplug_reason": "b is absent",
                 "problems": ["b is absent; bring it back", "disk full"], "store": "read-only"}),
         );
-        assert!(text.contains("absent: b for 3 s"), "{text}");
-        assert!(text.contains("no: 3 of 7 keys here lack a copy"), "{text}");
+        assert!(text.contains("offline: b for 3 s"), "{text}");
+        assert!(
+            text.contains("no: replicas are missing for 3 of 7 keys"),
+            "{text}"
+        );
         assert!(text.contains("no: b is absent"), "{text}");
         assert!(
             text.contains("disk full") && text.contains("read-only"),
@@ -537,7 +543,7 @@ mod tests {
             json!({"store": "diskless", "problems": ["No data partition."]}),
         );
         assert!(
-            own.contains("not here: each key is on 2 of the other boards"),
+            own.contains("no storage; each key is on 2 other boards"),
             "{own}"
         );
         assert!(own.contains("Store           diskless"), "{own}");

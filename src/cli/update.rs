@@ -21,6 +21,7 @@ use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note};
 use super::output::progress::Progress;
 use roundel_base::limit;
+use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 use roundel_runtime::update;
 use roundel_wire::update::{HEAD_BYTES, ROOT_BYTES_MAX, Signed};
@@ -38,21 +39,21 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Arguments of `roundel update`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The file is the one that `image/build.sh --sign` makes beside an image. The board checks its \
-signature, writes it beside what runs, restarts from it and keeps it once it has been in its ring \
-for a minute; else it falls back by itself. Nothing it stores is lost by either. Run it on \
-another machine than the board, which restarts.")]
+FILE is a signed update, as built by `image/build.sh --sign`. The board checks the signature, \
+writes the update to its spare slot and restarts from it. It keeps the update once it has been \
+back in its ring for a minute, and otherwise rolls back automatically. Stored data is kept either \
+way. Run this command on another machine, because the board restarts.")]
 pub struct Args {
-    /// The update: roundel-BOARD-VERSION.update.
+    /// The update file, named roundel-BOARD-VERSION.update.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Update every board of the ring, one after the other; stop at the first that falls back.
+    /// Update all boards of the ring one at a time, and stop if one is rolled back.
     #[arg(long, conflicts_with = "check")]
     rolling: bool,
-    /// Take the update although it is older than what runs.
+    /// Allow an update that is older than the running version.
     #[arg(long)]
     downgrade: bool,
-    /// Send nothing: check the file, or the slot of this board, with the key of this board's image.
+    /// Only verify FILE (an update file or a slot's partition) against this board's update key.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -68,10 +69,16 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.check {
         let update = update::check(Path::new("/"), &args.file);
         let update = update.map_err(|error| {
-            let next = "do not start it; copy the file anew";
+            let next = "do not install this update; copy or download the file again";
             Failure::new(Kind::Failed, error.to_string(), next)
         })?;
-        return Ok(writeln!(out, "{}", update.version)?);
+        let version = update.version.to_string();
+        let line = match args.client.json {
+            true => json!({"version": version, "model": update.board, "commit": update.commit})
+                .to_string(),
+            false => version,
+        };
+        return Ok(writeln!(out, "{line}")?);
     }
     let file = UpdateFile::read(&args.file)?;
     let mut client = target::connect(&args.client).await?;
@@ -88,15 +95,22 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     for node in update_order(state.cluster.nodes, &this.hash) {
         if let Err(why) = update_or_skip(&file, &node, &args, out).await? {
             skipped += 1;
-            note(&format!("{} is left out: {why}", escaped(&node.label())));
+            match args.client.json {
+                true => writeln!(
+                    out,
+                    "{}",
+                    json!({"board": node.address(), "id": node.hash, "skipped": why})
+                )?,
+                false => note(&format!("skipped {}: {why}", escaped(&node.label()))),
+            }
         }
     }
     match skipped {
         0 => Ok(()),
         count => Err(Failure::new(
             Kind::Failed,
-            format!("{count} boards were left out"),
-            "see the notes above; update those by themselves",
+            format!("skipped {}", counted(count, "board")),
+            "see the reasons above, and update each skipped board separately",
         )),
     }
 }
@@ -117,7 +131,7 @@ async fn update_or_skip(
 ) -> Result<Result<(), String>, Failure> {
     let address = node.address().filter(|_| node.alive);
     let Some(address) = address else {
-        return Ok(Err("it is absent".to_owned()));
+        return Ok(Err("it is offline".to_owned()));
     };
     let mut node_args = args.client.clone();
     if let (Tls::Pinned(_), Ok(id)) = (node_args.tls, node.hash.parse()) {
@@ -127,22 +141,26 @@ async fn update_or_skip(
     let mut client = target::client(&node_args, address)?;
     let Some(image) = fetch_image(&mut client).await? else {
         return Ok(Err(
-            "it was not started from an image; update its package".to_owned()
+            "it does not run an SD card image; update its package instead".to_owned(),
         ));
     };
     let board = &file.head.update.board;
     if image.board != *board {
         let own = escaped(&image.board);
-        return Ok(Err(format!("it is a {own}, the update is for {board}")));
+        return Ok(Err(format!(
+            "its model is {own}, but the update is for {board}"
+        )));
     }
     if image.commit == file.head.update.commit && !image.trial {
-        let commit = &image.commit;
-        writeln!(
-            out,
-            "{} has {} already",
-            escaped(&node.label()),
-            escaped(commit)
-        )?;
+        let (name, commit) = (escaped(&node.label()), &image.commit);
+        match args.client.json {
+            true => writeln!(
+                out,
+                "{}",
+                json!({"board": address, "id": node.hash, "up_to_date": true})
+            )?,
+            false => writeln!(out, "{name} already runs {}", escaped(commit))?,
+        }
         return Ok(Ok(()));
     }
     let updated = update_board(file, &node_args, address, &image, args, out).await;
@@ -164,11 +182,11 @@ async fn update_board(
         let slot = if before.slot == "a" { "b" } else { "a" };
         writeln!(
             out,
-            "{address} has the update; it restarts from slot {slot}"
+            "{address} received the update and is restarting from slot {slot}"
         )?;
         out.flush()?;
     }
-    let what = Progress::new("waiting until it is in its ring again", "", None);
+    let what = Progress::new("waiting for the board to rejoin its ring", "", None);
     let mut client = target::client(board_args, address)?.with_answer_time_max(POLL_TIMEOUT);
     let last = what.during(wait_for_outcome(&mut client)).await?;
     let text = |it: &Option<String>| it.as_deref().map(escaped).unwrap_or_default();
@@ -176,19 +194,19 @@ async fn update_board(
         let version = escaped(&last.version);
         match args.client.json {
             true => writeln!(out, "{}", json!({"board": address, "last_update": last}))?,
-            false => writeln!(out, "{address} runs {version}, which was found good")?,
+            false => writeln!(out, "{address} was updated to {version}")?,
         }
         return Ok(());
     }
     let what = match last.outcome.as_str() {
-        "back" => "fell back to what it ran before",
-        _ => "has not tried the update",
+        "back" => "was rolled back to its previous version",
+        _ => "rejected the update",
     };
     Err(Failure::new(
         Kind::Failed,
         format!("{address} {what}: {}", text(&last.reason)),
-        "it runs as before, and nothing is lost; `roundel status` there and the end of its log \
-         (/data/crash on its card) tell more. No other board was touched after it",
+        "the board runs its previous version and no data was lost; no further boards were updated. \
+         For details, see `roundel status` on it and /data/crash on its SD card",
     ))
 }
 
@@ -219,7 +237,7 @@ async fn call(
     match client.call(method, params).await.map_err(Failure::from) {
         Ok(_) => Ok(()),
         Err(refused) if refused.kind() == Kind::Failed => {
-            Err(refused.with_next("nothing has changed: the board runs as before"))
+            Err(refused.with_next("the board is unchanged and still runs its current version"))
         }
         Err(failed) => Err(failed),
     }
@@ -248,9 +266,8 @@ async fn wait_for_outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
     }
     Err(Failure::new(
         Kind::Unavailable,
-        format!("{} has not come back", client.address()),
-        "look at it: its console and its LED tell more; switching it off and on makes it run \
-         what it ran before",
+        format!("{} did not come back after the update", client.address()),
+        "check the board's console and LED; power-cycle it to return to the previous version",
     ))
 }
 
@@ -262,8 +279,8 @@ async fn fetch_image(client: &mut Client) -> Result<Option<ImageState>, Failure>
 fn no_image() -> Failure {
     Failure::new(
         Kind::Failed,
-        "this board was not started from an image",
-        "update its package; `image/build.sh` makes images for cards",
+        "this board does not run an SD card image",
+        "update its package instead; `roundel update` works only on boards started from an image",
     )
 }
 
@@ -281,12 +298,13 @@ impl UpdateFile {
         File::open(path)
             .and_then(|file| file.take(max).read_to_end(&mut bytes))
             .map_err(|error| {
-                let next = "check the name; `image/build.sh --sign` writes such a file";
-                Failure::usage(format!("{name} cannot be read: {error}"), next)
+                let next = "check the file name; update files are built by `image/build.sh --sign`";
+                Failure::usage(format!("cannot read {name}: {error}"), next)
             })?;
         UpdateFile::from_bytes(bytes).map_err(|why| {
-            let next = "take a whole file of `image/build.sh --sign`; nothing was sent";
-            Failure::usage(format!("{name} is no update: {why}"), next)
+            let next = "nothing was sent; use a complete update file, as built by `image/build.sh \
+                --sign`";
+            Failure::usage(format!("{name} is not a valid update file: {why}"), next)
         })
     }
 
@@ -295,7 +313,9 @@ impl UpdateFile {
         let (length, got) = (head.update.length, (bytes.len() - HEAD_BYTES) as u64);
         match length == got {
             true => Ok(UpdateFile { head, bytes }),
-            false => Err(format!("its root has {length} bytes; got {got}")),
+            false => Err(format!(
+                "expected a root image of {length} bytes, found {got}"
+            )),
         }
     }
 }
@@ -324,7 +344,10 @@ mod tests {
         let whole = [head.emit(), b"root".to_vec()].concat();
         assert!(UpdateFile::from_bytes(whole.clone()).is_ok());
         let error = UpdateFile::from_bytes(whole[..whole.len() - 1].to_vec()).err();
-        assert_eq!(error.as_deref(), Some("its root has 4 bytes; got 3"));
+        assert_eq!(
+            error.as_deref(),
+            Some("expected a root image of 4 bytes, found 3")
+        );
         assert!(UpdateFile::from_bytes(b"PK".to_vec()).is_err());
     }
 

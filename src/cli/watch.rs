@@ -19,27 +19,29 @@ use super::failure::Failure;
 use super::output::out::{Out, escaped, note};
 use super::supervisor::{Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
+use roundel_base::text::counted;
 use roundel_base::version::Version;
 
 /// Arguments of `roundel watch`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-First it says what is there, then what has changed, until it is ended. Of a key that changes \
-several times in quick succession it may say only the newest value. It waits for a board that is \
-not up yet, and moves to another when its board fails.
+Prints the current values, then each change, until interrupted. If a key changes several times in \
+quick succession, only its latest value may be reported. The command waits for a board to start, \
+and switches to another board if that one fails.
 
-COMMAND is run for each of these, one after the other. It has the value on its standard input, \
-ROUNDEL_KEY and ROUNDEL_VERSION in its environment, and ROUNDEL_REMOVED=1 where the key is gone:
+If COMMAND is given, it runs once for each reported key, one run at a time. It receives the value \
+on standard input, and ROUNDEL_KEY and ROUNDEL_VERSION in its environment. ROUNDEL_REMOVED=1 is \
+set if the key was removed. With --json, each change is also printed before COMMAND runs.
 
   roundel watch strong/heating/
   roundel watch --exact strong/heating/target -- ./set-valve.sh")]
 pub struct Args {
-    /// What the names begin with: strong/, or more of them.
+    /// The key prefix to watch. It must start with strong/.
     prefix: String,
-    /// Watch only the key of exactly this name.
+    /// Treat PREFIX as a complete key, and watch only that key.
     #[arg(long)]
     exact: bool,
-    /// Run this for each key that has changed.
+    /// A command to run for each change.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
     #[command(flatten)]
@@ -178,6 +180,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             items = feed.next() => items?,
         };
         for item in items {
+            if args.client.json {
+                print(&args, &item, out)?;
+                out.flush()?;
+            }
             run_for(&item, &args.command, &mut signals).await?;
         }
     }
@@ -195,7 +201,7 @@ fn print(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
             let value = value.get().replace(['\n', '\r'], " ");
             writeln!(out, "{key} {}", escaped(&value))?;
         }
-        (None, Some(_)) => writeln!(out, "{key} {} bytes", value_bytes(item).len())?,
+        (None, Some(_)) => writeln!(out, "{key} {}", counted(value_bytes(item).len(), "byte"))?,
         (None, None) => writeln!(out, "{key} removed")?,
     }
     Ok(())
@@ -207,7 +213,7 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
     if item.key.contains('\0') {
         let key = escaped(&item.key);
         note(&format!(
-            "{key} is passed over: ROUNDEL_KEY cannot hold its zero byte"
+            "skipped {key}: ROUNDEL_KEY cannot contain a NUL byte"
         ));
         return Ok(());
     }
@@ -250,7 +256,7 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
     };
     if !status.success() {
         let (program, key) = (&command[0], escaped(&item.key));
-        note(&format!("{program} ended with {status} for {key}"));
+        note(&format!("{program} failed for {key} ({status})"));
     }
     Ok(())
 }

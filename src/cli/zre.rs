@@ -10,12 +10,13 @@ use super::client::args::ClientArgs;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, escaped, table};
+use roundel_base::text::counted;
 
 /// Arguments of `roundel zre`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Zyre programs (zyre, pyre, jyre) find each other on a LAN without a server. A board is one of them \
-once its configuration has `on = true` in [zre].")]
+ZRE is the protocol that Zyre programs (zyre, pyre, jyre) use to find each other on a LAN without \
+a server. To make a board a ZRE peer, set `on = true` in the [zre] section of its configuration.")]
 pub struct Args {
     #[command(subcommand)]
     what: Action,
@@ -23,25 +24,25 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List the peers.
+    /// List the ZRE peers that the board has discovered.
     List {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Say something to one peer.
+    /// Send a message to one peer.
     Whisper {
-        /// Its name, its id, or the start of that.
+        /// The peer's name, id or id prefix.
         peer: String,
-        /// What is said.
+        /// The message.
         text: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Say something to all peers of a group.
+    /// Send a message to all peers in a group.
     Shout {
-        /// Its name.
+        /// The group's name.
         group: String,
-        /// What is said.
+        /// The message.
         text: String,
         #[command(flatten)]
         client: ClientArgs,
@@ -107,19 +108,15 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         Action::Shout { group, .. } => {
             let delivery: Delivery = client.call_as(method, &params).await?;
-            let heard = match delivery.heard {
-                0 => "nobody hears it".to_owned(),
-                1 => "1 peer hears it".to_owned(),
-                heard => format!("{heard} peers hear it"),
-            };
-            Ok(writeln!(out, "shouted in {}: {heard}", escaped(group))?)
+            let peers = counted(delivery.heard, "peer");
+            Ok(writeln!(out, "shouted to {peers} in {}", escaped(group))?)
         }
     }
 }
 
 fn list(peers: &[Peer], out: &mut Out) -> Result<(), Failure> {
     if peers.is_empty() {
-        return Ok(writeln!(out, "no peer is there")?);
+        return Ok(writeln!(out, "no peers found")?);
     }
     let mut rows = vec![
         ["NAME", "ID", "ADDRESS", "GROUPS"]

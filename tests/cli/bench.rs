@@ -85,7 +85,7 @@ fn bench_reports_failed_requests_in_output_and_exit_code() {
     let output = fake.run(&["bench", "--seconds", "1", "--operation", "put"]);
     assert_eq!(output.status.code(), Some(4), "{output:?}");
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains("requests failed"), "{printed}");
+    assert!(printed.contains("failed; first error: "), "{printed}");
     // A failed put may still have taken effect.
     assert_eq!(keys(&fake, "put"), keys(&fake, "remove"));
 }

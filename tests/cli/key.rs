@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{FakeBoard, cluster_state, code, error, result, text};
+use crate::{FakeBoard, cluster_state, code, error, result, roundel, text};
 
 fn ring() -> FakeBoard {
     let asking = json!({"id": "c".repeat(64), "name": "roof", "addr": "10.0.0.3", "port": 38400});
@@ -46,4 +46,25 @@ fn unknown_board_name_is_rejected() {
         assert!(stderr.contains(lists), "{stderr}");
         assert_eq!(fake.requests().len(), 1, "nothing was changed");
     }
+}
+
+#[test]
+fn key_file_commands_print_json() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let run = |args: &[&str]| -> Value {
+        let output = roundel(&[&["key"], args, &["--json"]].concat(), b"");
+        let printed = [output.stdout, output.stderr].concat();
+        serde_json::from_slice(&printed).unwrap()
+    };
+    let (file, data) = (path("new.key"), path("data"));
+    let new = run(&["new", &file]);
+    assert!(new["kid"].is_string(), "{new}");
+    assert_eq!(new, json!({"file": file, "kid": new["kid"], "epoch": 0}));
+    assert_eq!(run(&["new", &file])["error"]["exit"], 2);
+    let imported = run(&["import", &file, "--data", &data]);
+    assert_eq!(imported["kid"], new["kid"]);
+    assert_eq!(imported["file"], path("data/cluster.key"));
+    // The keyring does not exist until the board has started.
+    assert_eq!(run(&["export", "--data", &data])["error"]["exit"], 2);
 }

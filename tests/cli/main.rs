@@ -447,7 +447,7 @@ fn home() -> FakeBoard {
 fn status_shows_replication_and_unplug_safety() {
     let printed = text(&home().run(&["status"]).stdout);
     assert!(
-        printed.contains("no: 4 of 9 keys here lack a copy"),
+        printed.contains("no: replicas are missing for 4 of 9 keys"),
         "{printed}"
     );
     assert!(
@@ -534,7 +534,7 @@ fn top_needs_terminal_or_json() {
     let printed = text(&output.stderr);
     assert_eq!(code(&output), 2);
     assert!(
-        printed.contains("this is none") && printed.contains("next: add --json"),
+        printed.contains("needs a terminal") && printed.contains("next: add --json"),
         "{printed}"
     );
     let fake = home();

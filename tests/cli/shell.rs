@@ -43,18 +43,18 @@ fn script_stops_at_first_error_with_its_exit_code() {
 fn shell_reports_position_of_syntax_errors() {
     let fake = FakeBoard::new(|_, params| result(params.clone()));
     for (script, expected) in [
-        ("help; echo(., lamp)", "line 1, column 15: this is not JSON"),
+        ("help; echo(., lamp)", "line 1, column 15: invalid JSON"),
         (
             "# a\n\n  echo({},\n1)",
-            "line 3, column 10: a ',' or the ')'",
+            "line 3, column 10: expected ',' or ')'",
         ),
-        ("echo(.,\n  1 2)", "line 2, column 5: a ',' or the ')'"),
+        ("echo(.,\n  1 2)", "line 2, column 5: expected ',' or ')'"),
         ("status extra", "unexpected argument 'extra'"),
-        ("put k -", "no value is read from the input"),
+        ("put k -", "cannot read a value from standard input"),
         ("use", "`use` needs a board"),
         ("list all", "`list` does not take 'all'"),
         ("serch", "did you mean 'search'"),
-        ("echo {}", "write echo()"),
+        ("echo {}", "type echo()"),
     ] {
         let output = fake.run(&["shell", "-c", script]);
         let printed = text(&output.stderr);
@@ -62,7 +62,7 @@ fn shell_reports_position_of_syntax_errors() {
         assert!(printed.contains(expected), "{script}: {printed}");
     }
     let output = fake.run(&["shell", "-c", "echo()\n("]);
-    assert!(text(&output.stderr).contains("line 2, column 1: what is opened"));
+    assert!(text(&output.stderr).contains("line 2, column 1: unclosed bracket"));
     let output = fake.run_with(&["shell"], b"echo()\n\xff\n");
     assert!(text(&output.stderr).contains("not UTF-8"));
     assert_eq!(
@@ -114,6 +114,13 @@ fn shell_call_can_name_destination_board() {
     );
     let output = fake.run(&["shell", "--json", "-c", "echo({\"a\":\n1})"]);
     assert_eq!(text(&output.stdout), "{\"a\":1}\n");
+    let script = format!("use {}; help; help methods; help put", fake.address);
+    let printed = text(&fake.run(&["shell", "--json", "-c", &script]).stdout);
+    let lines = printed.lines().map(|it| serde_json::from_str(it).unwrap());
+    let lines: Vec<Value> = lines.collect();
+    assert_eq!(lines.len(), 4, "{printed}");
+    assert_eq!(lines[0]["name"], "attic");
+    assert!(lines[1..].iter().all(|line| line["help"].is_string()));
 }
 
 #[test]

@@ -129,13 +129,29 @@ fn contended_lock_is_requested_once() {
         "get_cluster_state" => cluster(None),
         _ => {
             thread::sleep(Duration::from_secs(params["wait_s"].as_u64().unwrap()));
-            error(-32_010, json!({"reason": "another holds the lock"}))
+            error(-32_010, json!({"reason": "is held by another client"}))
         }
     });
     let at = board.address.to_string();
     let mut lock = command(&["lock", "a", "--wait", "1s", "--node", &at, "--", "true"]);
     assert_eq!(code(&lock.output().unwrap()), 6);
     assert_eq!(board.requests().len(), 2, "{:?}", board.requests());
+}
+
+#[test]
+fn skipped_run_is_reported_as_json() {
+    let board = FakeBoard::new(|method, _| match method {
+        "get_cluster_state" => cluster(None),
+        _ => result(json!({"value": {"holder": "attic:7", "ttl_s": 60,
+            "clocks": {"wall_ms": 0, "uptime_ms": 0}}})),
+    });
+    let at = board.address.to_string();
+    let mut lock = command(&["lock", "a", "--once-per", "1d", "--json", "--node", &at]);
+    let output = lock.args(["--", "false"]).output().unwrap();
+    assert_eq!(code(&output), 0, "{}", text(&output.stderr));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["lock"], "a");
+    assert!(report["skipped"].as_str().unwrap().contains("attic:7"));
 }
 
 /// Returns the output of a watch that receives these replies and then an error.
@@ -159,7 +175,7 @@ fn watch_distinguishes_null_bytes_and_removal() {
         {"key": "b", "value_base64": "eA==", "version": "1"},
         {"key": "c", "removed": true, "version": "1"},
     ]})];
-    assert_eq!(watch_output(&pages, &[]), "a null\nb 1 bytes\nc removed\n");
+    assert_eq!(watch_output(&pages, &[]), "a null\nb 1 byte\nc removed\n");
     let run = [
         "--",
         "sh",
@@ -173,6 +189,7 @@ fn watch_distinguishes_null_bytes_and_removal() {
         lines.lines().map(read).collect::<Value>(),
         pages[0]["items"]
     );
+    assert_eq!(watch_output(&pages, &["--json", "--", "true"]), lines);
 }
 
 #[test]

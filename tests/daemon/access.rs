@@ -93,7 +93,7 @@ fn cli_authenticates_with_cluster_key_or_token() {
             "{printed}"
         );
         let status = text(&roundel(&["status", "--node", &node], &[]).stdout);
-        assert!(status.contains("keyed: strangers may read"), "{status}");
+        assert!(status.contains("keyed: unauthenticated"), "{status}");
 
         let key_file = fixture.key_file();
         assert_eq!(

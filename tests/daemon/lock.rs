@@ -42,7 +42,7 @@ fn has_run(lock: Child) -> bool {
     assert!(status.success(), "{errors}");
     assert_eq!(
         stdout.is_empty(),
-        errors.contains("has run it in this period")
+        errors.contains("already ran the command in this period")
     );
     !stdout.is_empty()
 }

@@ -41,7 +41,7 @@ fn route_order_survives_pause_pull_and_push() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         script(board, &["pull", path]);
-        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        assert_eq!(script(board, &["push", path]), "no changes\n");
         for name in ["b", "a"] {
             define(board, name, &format!("return '{name}'"));
             board
@@ -55,7 +55,7 @@ fn route_order_survives_pause_pull_and_push() {
             assert_eq!(last(), "a", "{which}");
         }
         script(board, &["pull", path]);
-        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        assert_eq!(script(board, &["push", path]), "no changes\n");
         board.call("set_program", json!({"replace": true})).unwrap();
         script(board, &["push", path]);
         assert_eq!(last(), "a");
@@ -79,7 +79,7 @@ fn device_secret_survives_pull_and_push_and_is_bound_to_url() {
         script(board, &["pull", path]);
         let pulled = std::fs::read_to_string(directory.path().join("program.json"));
         assert!(!pulled.unwrap().contains("sesame"));
-        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        assert_eq!(script(board, &["push", path]), "no changes\n");
         let error = board
             .call("set_device", device("http://127.0.0.1:9/", "…"))
             .unwrap_err();

@@ -14,7 +14,7 @@ pub fn assert_demo_works(program: &Path) {
     let text = lab
         .board(0)
         .output(&program.display().to_string(), &["demo", "--once"]);
-    assert!(text.contains("nothing with it"), "{text}");
+    assert!(text.contains("no data is lost"), "{text}");
 }
 
 /// Runs `cargo install` on this repository, with `home` as the installation root.

@@ -43,7 +43,7 @@ enabled=$top/root/etc/systemd/system/multi-user.target.wants/roundel.service
 [ -L "$enabled" ] || fail "the unit is not enabled"
 [ -s "$top/root/usr/share/man/man1/roundel.1.gz" ] || fail "the manual page is missing"
 inside systemd-analyze --man=no verify /lib/systemd/system/roundel.service
-inside roundel demo --once | grep -q "nothing with it" || fail "the installed program tells no story"
+inside roundel demo --once | grep -q "no data is lost" || fail "the installed program tells no story"
 
 # As the unit starts it: a user of its own, and the state directory that systemd makes.
 unit=$top/root/lib/systemd/system/roundel.service

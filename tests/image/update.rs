@@ -307,7 +307,7 @@ fn good_update_is_committed_and_bad_updates_change_nothing() {
     assert_slot(&trial, "b", true);
     let (code, said) = updater.recv().expect("it ends");
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("found good"), "{said}");
+    assert!(said.contains("was updated to"), "{said}");
     let after = image(&guest);
     assert_slot(&after, "b", false);
     assert_eq!(guest.get("kept").expect("it is there"), "here");
@@ -324,7 +324,7 @@ fn good_update_is_committed_and_bad_updates_change_nothing() {
     let guest = bench.start();
     let (code, text) = updater.recv().expect("it ends");
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("fell back"), "{text}");
+    assert!(text.contains("was rolled back"), "{text}");
     let after = image(&guest);
     assert_slot(&after, "b", false);
     assert_eq!(guest.get("kept").expect("it is there"), "here");
@@ -371,7 +371,7 @@ fn update_that_hangs_at_boot_is_rolled_back() {
     let guest = bench.start();
     let (code, text) = updater.recv().expect("it ends");
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("fell back"), "{text}");
+    assert!(text.contains("was rolled back"), "{text}");
     assert_eq!(image(&guest)["slot"], "a");
 }
 

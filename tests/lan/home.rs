@@ -76,7 +76,7 @@ fn assert_reported(lab: &Lab, board: usize, node: &Node, words: &str) {
 fn assert_healthy(lab: &Lab, board: usize, node: &Node) {
     let [(_, status), (_, doctor), (_, page)] = read_reports(lab, board, node);
     assert!(status.contains(", all present") && page.contains(", all present"));
-    assert!(doctor.contains("it reaches ") && !doctor.contains("bad "));
+    assert!(doctor.contains(" reachable") && !doctor.contains("fail "));
 }
 
 /// Asserts that the boards form one ring, accept writes, and stay together.

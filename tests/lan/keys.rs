@@ -162,7 +162,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
     let confirmed = run_cli(&nodes[2], &["key", "confirm"]);
     assert!(
         confirmed.starts_with(&format!(
-            "confirmed: fingerprint {third}, 4 boards\nkeyed: key "
+            "confirmed: fingerprint {third}, 4 boards\nkeyed: cluster key "
         )),
         "{confirmed}"
     );

@@ -128,5 +128,5 @@ fn the_demo_runs_to_its_end() {
     let output = demo.args(["demo", "--once"]).output().unwrap();
     let [printed, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success(), "{printed}{errors}");
-    assert!(printed.contains("nothing with it"), "{printed}");
+    assert!(printed.contains("no data is lost"), "{printed}");
 }

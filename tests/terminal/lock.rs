@@ -32,7 +32,7 @@ fn answer_prompt(shell: &mut Pty) {
 
 fn suspend(shell: &mut Pty) {
     shell.type_text("\x1a");
-    shell.wait_for_output(&["is not suspended"]);
+    shell.wait_for_output(&["cannot be suspended"]);
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn shell_restores_terminal_after_signal() {
         let path = state.path().to_str().expect("a plain path");
         for signal in [Signal::SIGTERM, Signal::SIGHUP] {
             let mut shell = Pty::start(&["shell"], (100, 30), &[("XDG_STATE_HOME", path)]);
-            shell.wait_for_output(&["Ctrl-D ends", "attic> "]);
+            shell.wait_for_output(&["Ctrl-D to exit", "attic> "]);
             shell.type_text("put half a li");
             shell.wait_for_output(&["half a li"]);
             shell.signal(signal);
@@ -86,7 +86,7 @@ fn check_prompt() {
     let state = tempfile::tempdir().expect("there is room");
     let path = state.path().to_str().expect("a plain path");
     let mut shell = Pty::start(&["shell"], (100, 30), &[("XDG_STATE_HOME", path)]);
-    shell.wait_for_output(&["Ctrl-D ends", "attic> "]);
+    shell.wait_for_output(&["Ctrl-D to exit", "attic> "]);
     shell.type_text("put tree 5\r");
     shell.wait_for_output(&["stored tree on "]);
     // An open bracket continues the command on the next line.

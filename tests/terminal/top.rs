@@ -29,26 +29,26 @@ fn top_shows_ring_live_and_restores_terminal() {
         let mut top = Pty::start(&["top"], (110, 36), &[]);
         top.wait_for_screen(&[
             "roundel  cluster terminal  seen from attic at 127.0.0.1:38400",
-            "3 of 3 boards present",
+            "3 of 3 boards online",
             "@  attic",
             "o  cellar",
             "o  roof",
             "127.0.0.1:38402",
             "q quit",
-            "began to watch",
+            "started monitoring",
         ]);
         top.type_text("h");
         top.wait_for_screen(&["PgUp, PgDn       scroll them by a page"]);
         top.type_text("h");
         boards[1].kill();
-        top.wait_for_screen(&["cellar is absent", "2 of 3 boards present", "x  cellar"]);
+        top.wait_for_screen(&["cellar is offline", "2 of 3 boards online", "x  cellar"]);
         boards[2].kill();
-        top.wait_for_screen(&["roof is absent", "1 of 3 boards present"]);
+        top.wait_for_screen(&["roof is offline", "1 of 3 boards online"]);
         // Kill the last board too, so that there is none to fail over to.
         boards[0].kill();
         top.wait_for_screen(&["NO ANSWER for", "trying again"]);
         boards[0].restart();
-        top.wait_for_screen(&["the board answers again"]);
+        top.wait_for_screen(&["the board is responding again"]);
         top.type_text("q");
         let (status, shown) = top.wait_for_exit();
         assert!(status.success(), "{status}");
@@ -94,16 +94,13 @@ fn top_fails_over_to_another_board() {
     isolated(|| {
         let mut boards = ring();
         let mut top = Pty::start(&["top"], (110, 36), &[]);
-        top.wait_for_screen(&[
-            "seen from attic at 127.0.0.1:38400",
-            "3 of 3 boards present",
-        ]);
+        top.wait_for_screen(&["seen from attic at 127.0.0.1:38400", "3 of 3 boards online"]);
         boards[0].kill();
         top.wait_for_screen(&[
             "no answer: ",
-            "asking ",
-            "attic is absent",
-            "2 of 3 boards present",
+            "switched to ",
+            "attic is offline",
+            "2 of 3 boards online",
         ]);
         // Whichever of the two took over, top fails over from it to the last board.
         let cellar = top.screen().contains("seen from cellar at 127.0.0.1:38401");
@@ -112,7 +109,7 @@ fn top_fails_over_to_another_board() {
             false => (2, "seen from cellar at 127.0.0.1:38401"),
         };
         boards[victim].kill();
-        top.wait_for_screen(&[last, "1 of 3 boards present"]);
+        top.wait_for_screen(&[last, "1 of 3 boards online"]);
         top.type_text("q");
         assert!(top.wait_for_exit().0.success());
     });

@@ -100,7 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
             self.read_some().await?;
         }
         if self.received.len() > end {
-            return Err(invalid_data("more than one answer to one request"));
+            return Err(invalid_data("more than one response to a request"));
         }
         let (head, body) = self.received.split_at(head_end);
         Ok(HttpResponse { status, body, head })
@@ -111,7 +111,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
         match self.stream.read_buf(&mut self.received).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ if self.received.len() > RESPONSE_BYTES_MAX => {
-                Err(invalid_data("an answer without an end"))
+                Err(invalid_data("an incomplete response"))
             }
             _ => Ok(()),
         }
@@ -140,7 +140,7 @@ fn parse(received: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
     let mut response = Response::new(&mut fields);
     let parsed = response
         .parse(received)
-        .map_err(|_| invalid_data("what answers speaks no HTTP"))?;
+        .map_err(|_| invalid_data("the response is not HTTP"))?;
     let httparse::Status::Complete(head_end) = parsed else {
         return Ok(None);
     };
@@ -150,10 +150,10 @@ fn parse(received: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
         .iter()
         .find(|field| field.name.eq_ignore_ascii_case("content-length"));
     let length = length.and_then(|field| std::str::from_utf8(field.value).ok()?.parse().ok());
-    let length: usize = length.ok_or_else(|| invalid_data("an answer without a Content-Length"))?;
+    let length: usize = length.ok_or_else(|| invalid_data("a response without Content-Length"))?;
     match length <= RESPONSE_BYTES_MAX {
         true => Ok(Some((status, head_end, head_end + length))),
-        false => Err(invalid_data("an answer too large")),
+        false => Err(invalid_data("the response is too large")),
     }
 }
 

@@ -18,6 +18,7 @@ use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::Out;
 use super::output::progress::Progress;
+use roundel_base::text::counted;
 
 pub mod connection;
 pub mod exchange;
@@ -38,42 +39,42 @@ const SWEEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Arguments of `roundel bench`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --rate each client sends its next request once the last is answered: how much can be \
-done. With --rate requests are due at that rate, and latencies count from when they were due: how \
-long it takes while others work.
+Without --rate, each client sends its next request as soon as the previous one is answered, which \
+measures throughput. With --rate, requests are scheduled at a fixed rate and latency is measured \
+from the scheduled time, which measures latency under that load.
 
-Keys are written under bench/, in a place of this run alone, and removed at the end; removals \
-leave marks on the storage for a while, as they always do. Ctrl-C ends the load early, with a \
-report of what was measured; a second one leaves the keys.
+The benchmark writes keys under a unique prefix in bench/ and removes them at the end. Like any \
+removal, this leaves tombstones in storage for a while. Ctrl-C stops the load early and prints the \
+results so far; a second Ctrl-C skips the cleanup.
 
   roundel bench
   roundel bench --operation put --clients 64 --seconds 30
   roundel bench --rate 100 --node 192.168.1.20 --key cluster.key")]
 pub struct Args {
-    /// Requests under way at once, at most, each on a connection of its own.
+    /// The number of concurrent clients, each with its own connection.
     #[arg(long, value_name = "N", default_value_t = 16,
           value_parser = clap::value_parser!(u16).range(1..=512))]
     clients: u16,
-    /// How long the load lasts.
+    /// The duration of the load, in seconds.
     #[arg(long, value_name = "S", default_value_t = 10,
           value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Requests a second; without it as many as can be.
+    /// Requests per second [default: as many as possible].
     #[arg(long, value_name = "R",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// What the requests are.
+    /// The kind of requests to send.
     #[arg(long, value_enum, default_value = "mixed")]
     operation: Mix,
-    /// Bytes of a value, a text.
+    /// The size of each value, in bytes.
     #[arg(long, value_name = "N", default_value_t = 100,
           value_parser = clap::value_parser!(u32).range(1..=500_000))]
     value_bytes: u32,
-    /// Different keys.
+    /// The number of distinct keys.
     #[arg(long, value_name = "N", default_value_t = 1_000,
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
     keys: u32,
-    /// How many copies must answer [default: quorum].
+    /// How many replicas must respond [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
     #[command(flatten)]
@@ -204,8 +205,8 @@ fn outcome(
     if measured.failed > 0 {
         return Err(Failure::new(
             Kind::Unavailable,
-            format!("{} requests had no answer", measured.failed),
-            "`roundel status` says how the board is and what to do",
+            format!("no response to {}", counted(measured.failed, "request")),
+            "check the board with `roundel status`",
         ));
     }
     removed?;
@@ -213,8 +214,11 @@ fn outcome(
         0 => Ok(()),
         left => Err(Failure::new(
             Kind::Failed,
-            format!("{left} keys were not removed"),
-            format!("`roundel scan --prefix {}` lists them", plan.prefix()),
+            format!("the cleanup left {} behind", counted(left, "key")),
+            format!(
+                "delete the rest with `roundel remove --prefix {}`",
+                plan.prefix()
+            ),
         )),
     }
 }
@@ -241,14 +245,17 @@ async fn stop_on_signals(stop: Stop, stop_cleanup: Stop) {
 /// Returns the CPU time that this process has used.
 fn cpu_time() -> Result<Duration, Failure> {
     let usage = getrusage(UsageWho::RUSAGE_SELF)
-        .map_err(|error| Failure::failed(format!("the processor time cannot be read: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot read the CPU time: {error}")))?;
     let us = usage.user_time().num_microseconds() + usage.system_time().num_microseconds();
     Ok(Duration::from_micros(u64::try_from(us).unwrap_or(0)))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Failure> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::failed(format!("the system has no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Failure::failed(format!(
+            "cannot get random numbers from the system: {error}"
+        ))
+    })?;
     Ok(bytes)
 }

@@ -10,6 +10,7 @@ use super::load::{Measured, Tally};
 use super::{Args, Mix};
 use crate::client::rpc::RpcError;
 use crate::output::out::{Out, escaped, table};
+use roundel_base::text::counted;
 
 /// The reported percentiles, with their JSON member names.
 const PERCENTILES: [(f64, &str); 4] = [
@@ -100,20 +101,20 @@ impl Report<'_> {
         let (args, measured) = (self.args, self.measured);
         let pace = match args.rate {
             None => "one request after the other".to_owned(),
-            Some(rate) => format!("{rate} requests a second"),
+            Some(rate) => format!("{} per second", counted(rate, "request")),
         };
         writeln!(
             out,
-            "{} clients at {}, {pace}, {:.1} s{}; {} keys, values of {} bytes\n",
-            args.clients,
+            "{} at {}, {pace}, {:.1} s{}; {}, values of {}\n",
+            counted(args.clients, "client"),
             self.address,
             measured.elapsed.as_secs_f64(),
             match self.interrupted {
                 true => " (interrupted)",
                 false => "",
             },
-            args.keys,
-            args.value_bytes,
+            counted(args.keys, "key"),
+            counted(args.value_bytes, "byte"),
         )?;
         let header = ["", "COUNT", "/S", "P50", "P90", "P99", "P99.9", "MAX"];
         let mut rows = vec![header.map(str::to_owned).to_vec()];
@@ -128,25 +129,25 @@ impl Report<'_> {
         write!(out, "{}", table(&rows, out.paint))?;
         writeln!(
             out,
-            "\nThis program took {:.3} ms of processor time for each.",
+            "\nThe load generator used {:.3} ms of processor time for each request.",
             self.cpu_ms_per_operation()
         )?;
         if measured.unserved > 0 {
-            let unserved = measured.unserved;
+            let unserved = counted(measured.unserved, "scheduled request");
             writeln!(
                 out,
                 "{}",
                 out.paint.warn(&format!(
-                    "{unserved} requests were due and not sent: no client was free. The board is \
-                     not that fast, or more --clients are needed."
+                    "{unserved} could not be sent because every client was busy. Lower --rate, or \
+                     raise --clients."
                 ))
             )?;
         }
         if measured.failed > 0 {
             let why = measured.first_error.as_ref().map(ToString::to_string);
             let message = format!(
-                "{} requests failed, the first with: {}",
-                measured.failed,
+                "{} failed; first error: {}",
+                counted(measured.failed, "request"),
                 escaped(&why.unwrap_or_else(|| "no answer".to_owned()))
             );
             writeln!(out, "{}", out.paint.bad(&message))?;

@@ -23,11 +23,11 @@ const CODE_NOT_FOUND: i64 = -32_004;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mix {
-    /// Puts.
+    /// Only puts.
     Put,
-    /// Gets.
+    /// Only gets.
     Get,
-    /// As many puts as gets, in no order.
+    /// Puts and gets in equal parts, in random order.
     Mixed,
 }
 

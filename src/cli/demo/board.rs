@@ -79,8 +79,8 @@ impl LocalRing {
         prepared.map_err(|error| {
             Failure::new(
                 Kind::Failed,
-                format!("{} cannot be made: {error}", dir.display()),
-                "make room, or name another place with TMPDIR",
+                format!("cannot create {}: {error}", dir.display()),
+                "free some disk space, or set TMPDIR to another directory",
             )
         })?;
         Ok(LocalRing {
@@ -154,11 +154,11 @@ impl LocalRing {
             Ok(Ok(Some(line))) => Ok(line),
             Ok(Ok(None)) => Err(log_tail(&board.log)),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("it did not say it was ready".to_owned()),
+            Err(_) => Err("timed out waiting for it to become ready".to_owned()),
         };
         let line = line.map_err(|why| not_started(&board.name, &why))?;
         let (id, url, address) = parse_ready(&line)
-            .ok_or_else(|| not_started(&board.name, &format!("it said {line:?}")))?;
+            .ok_or_else(|| not_started(&board.name, &format!("unexpected output {line:?}")))?;
         let Starting {
             index,
             name,
@@ -233,14 +233,17 @@ impl Board {
         self.process
             .kill()
             .await
-            .map_err(|error| Failure::failed(format!("{} cannot be killed: {error}", self.name)))
+            .map_err(|error| Failure::failed(format!("cannot kill {}: {error}", self.name)))
     }
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Failure> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::failed(format!("the system has no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Failure::failed(format!(
+            "cannot get random numbers from the system: {error}"
+        ))
+    })?;
     Ok(bytes)
 }
 
@@ -272,7 +275,7 @@ fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     match lines[lines.len().saturating_sub(3)..].join(" / ") {
-        words if words.is_empty() => "it ended without a word".to_owned(),
+        words if words.is_empty() => "it exited without any output".to_owned(),
         words => words,
     }
 }

@@ -23,17 +23,17 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `roundel demo`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Everything happens on the loopback interface and in a temporary directory; nothing is left \
-behind. Ends on Ctrl-C.")]
+The demo uses only the loopback interface and a temporary directory, which it removes afterwards. \
+Press Ctrl-C to stop it.")]
 pub struct Args {
-    /// How many boards, 3 to 30.
+    /// The number of boards, from 3 to 30.
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(3..=30))]
     nodes: u16,
-    /// End when the story has been told, with exit code 0 if all went as promised.
+    /// Exit after the last step, with exit code 0 if every check passed.
     #[arg(long)]
     once: bool,
-    /// Tell the story as JSON lines.
+    /// Print each step as a line of JSON.
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -76,7 +76,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 /// Waits for Ctrl-C or SIGTERM.
 async fn interrupt() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
-    let failed = |error| Failure::failed(format!("signals cannot be received: {error}"));
+    let failed = |error| Failure::failed(format!("cannot install signal handlers: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
     tokio::select! {
         pressed = tokio::signal::ctrl_c() => pressed.map_err(failed),

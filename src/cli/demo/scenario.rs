@@ -33,12 +33,12 @@ pub async fn run(
     once: bool,
 ) -> Result<(), Failure> {
     form_ring(ring, boards, narrator).await?;
-    narrator.heading("What is put at one board can be got at every other")?;
+    narrator.heading("Write to one board, read from another")?;
     put(ring, 0, "key", KEYS, narrator).await?;
     get(ring, boards - 1, &[("key", KEYS)], narrator).await?;
     kill_board(ring, boards, narrator).await?;
     restart_board(ring, boards, narrator).await?;
-    narrator.heading("All went as promised")?;
+    narrator.heading("All checks passed")?;
     for board in ring.running() {
         let text = format!("{}: {}", board.name, board.url);
         let fields = json!({"name": board.name, "id": board.id, "url": board.url});
@@ -46,10 +46,11 @@ pub async fn run(
     }
     let node = ring.board(0).client.address();
     if once {
-        return narrator.event("done", "the end", json!({}));
+        return narrator.event("done", "demo finished", json!({}));
     }
     let text = format!(
-        "try it yourself: `roundel ring --node {node}`, or put, get, status, nodes; Ctrl-C ends"
+        "try `roundel ring --node {node}`, or put, get, status and nodes; press \
+        Ctrl-C to stop"
     );
     narrator.event("waiting", &text, json!({"node": node.to_string()}))?;
     std::future::pending().await
@@ -83,12 +84,12 @@ async fn form_ring(
         narrator.event("sees", &text, fields)?;
     }
     let ms = millis(started.elapsed());
-    let text = format!("the ring has formed: {ms} ms after the boards were started");
+    let text = format!("the ring formed {ms} ms after the boards were started");
     narrator.event("formed", &text, json!({"ms": ms}))
 }
 
 fn report_ready(board: &Board, narrator: &mut Narrator<'_>) -> Result<(), Failure> {
-    let text = format!("{} serves at {}", board.name, board.url);
+    let text = format!("{} is listening at {}", board.name, board.url);
     let fields = json!({"name": board.name, "id": board.id, "url": board.url});
     narrator.event("serves", &text, fields)
 }
@@ -112,8 +113,8 @@ async fn put(
     times.sort();
     let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
     let text = format!(
-        "put {count} keys at {}: each is on the storage of most of its boards \
-         (median {:.1} ms, longest {:.1} ms)",
+        "wrote {count} keys through {}, each stored on a majority of its replicas (median {:.1} \
+         ms, slowest {:.1} ms)",
         board.name,
         median.as_secs_f64() * 1e3,
         worst.as_secs_f64() * 1e3,
@@ -138,7 +139,7 @@ async fn get(
             let got: Value = board.client.call_as("get", &json!({"key": key})).await?;
             if got["value"] != value(prefix, number) {
                 return Err(unmet(format!(
-                    "{} has {} under {key}, not what was put",
+                    "{} returned {} for {key}, which is not the value that was written",
                     board.name, got["value"]
                 )));
             }
@@ -146,7 +147,7 @@ async fn get(
         }
     }
     let text = format!(
-        "got all {count} keys at {}: every value is right",
+        "read all {count} keys through {}: every value is correct",
         board.name
     );
     let fields = json!({"name": board.name, "count": count});
@@ -159,7 +160,7 @@ async fn kill_board(
     boards: usize,
     narrator: &mut Narrator<'_>,
 ) -> Result<(), Failure> {
-    narrator.heading("A board is lost, and nothing with it")?;
+    narrator.heading("One board fails, and no data is lost")?;
     let lost = ring.boards[1].take().expect("the second board runs");
     let name = lost.name.clone();
     lost.kill().await?;
@@ -179,7 +180,7 @@ async fn kill_board(
         wait_for_ring(ring, index, boards - 1, remaining).await?;
     }
     let ms = millis(killed.elapsed());
-    let text = format!("every other board knows that {name} is gone, {ms} ms after its end");
+    let text = format!("all other boards detected that {name} is offline after {ms} ms");
     narrator.event("noticed", &text, json!({"name": name, "ms": ms}))?;
     get(
         ring,
@@ -205,7 +206,7 @@ async fn restart_board(
         wait_for_ring(ring, index, boards, remaining).await?;
     }
     let ms = millis(started.elapsed());
-    let text = format!("all {boards} boards are in the ring again, {ms} ms after its start");
+    let text = format!("all {boards} boards are in the ring again, {ms} ms after the restart");
     narrator.event("back", &text, json!({"ms": ms}))?;
     get(
         ring,
@@ -219,7 +220,7 @@ async fn restart_board(
         wait_for_repair(ring.board(index), remaining).await?;
     }
     let ms = millis(started.elapsed());
-    let text = format!("every key has all its copies again, {ms} ms after its start");
+    let text = format!("every key is fully replicated again, {ms} ms after the restart");
     narrator.event("replicated", &text, json!({"ms": ms}))
 }
 
@@ -243,7 +244,7 @@ async fn wait_for_ring(
         }
         if Instant::now() >= deadline {
             return Err(unmet(format!(
-                "{} sees {alive} boards, not {count}{}",
+                "{} sees {alive} of {count} boards{}",
                 board.name,
                 if state.cluster.settled {
                     ""
@@ -266,7 +267,7 @@ async fn wait_for_repair(board: &mut Board, timeout: Duration) -> Result<(), Fai
         }
         if Instant::now() >= deadline {
             return Err(unmet(format!(
-                "{} still has {} keys that lack a copy and {} to hand over",
+                "{} has not finished replicating (under-replicated keys: {}, waiting to move: {})",
                 board.name, stats.under_replicated, stats.handover_pending
             )));
         }

@@ -18,6 +18,7 @@ use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, Paint, escaped};
 use super::output::progress::Progress;
+use roundel_base::text::counted;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::probe::probe;
 
@@ -29,7 +30,8 @@ const LISTEN_TIME: Duration = Duration::from_secs(4);
 /// Arguments of `roundel doctor`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the board that sees no neighbours. Ends with exit code 1 when something is wrong.")]
+Run this on the board that cannot find the others. It checks the board and the network, and \
+changes nothing. The exit code is 1 if any check fails.")]
 pub struct Args {
     #[command(flatten)]
     pub(super) client: ClientArgs,
@@ -87,8 +89,8 @@ impl Finding {
     fn line(&self, paint: Paint) -> String {
         let sign = match self.level {
             Level::Good => paint.good("ok  "),
-            Level::Odd => paint.warn("odd "),
-            Level::Bad => paint.bad("bad "),
+            Level::Odd => paint.warn("warn"),
+            Level::Bad => paint.bad("fail"),
         };
         match &self.next {
             None => format!("{sign} {}", escaped(&self.found)),
@@ -127,11 +129,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         0 => Ok(()),
         bad => Err(Failure::new(
             Kind::Failed,
-            format!(
-                "{bad} of {} things are not as they should be",
-                findings.len()
-            ),
-            "do what stands below each of them, then ask again",
+            format!("{bad} of {} failed", counted(findings.len(), "check")),
+            "follow the advice under each failed check, then run `roundel doctor` again",
         )),
     }
 }
@@ -167,14 +166,14 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
     if let Ok(network) = client.call_as("get_network_state", &json!({})).await {
         let isolation_remedy = is_alone.then_some(match problems.is_empty() {
             true => {
-                "they may have another key: `roundel key code` on one of them makes a code, with \
-                 which `roundel key enter` brings this board in"
+                "they may have a different cluster key: run `roundel key code` on one of them, \
+                 then `roundel key enter CODE` on this board"
             }
-            false => "what keeps them apart stands next",
+            false => "see the problems listed below for the cause",
         });
         findings.push(check_discovery(&node, &network, isolation_remedy));
     }
-    let odd = |problem| Finding::odd(problem, "`roundel status` tells more");
+    let odd = |problem| Finding::odd(problem, "run `roundel status` for details");
     findings.extend(problems.into_iter().map(odd));
     findings
 }
@@ -182,19 +181,20 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
 fn unreachable_finding(error: &RpcError) -> Finding {
     let next = match error {
         RpcError::Connect { .. } => {
-            "start one with `roundel run`; if one runs on another port, name it with --node"
+            "start a board with `roundel run`, or pass --node HOST:PORT if it uses another port"
         }
         RpcError::Silent { .. } | RpcError::Broken { .. } => {
-            "its log says what it is doing; a full or failing card is the usual cause"
+            "check the board's log; a full or failing SD card is the usual cause"
         }
         RpcError::OtherBoard { .. } => {
-            "`roundel status` on the board shows its id; name that one with --tls ID"
+            "run `roundel status` on the board to see its id, and pass that id to --tls"
         }
         RpcError::Challenge { .. } | RpcError::Unproved { .. } => {
-            "ask without --key, on the board itself; its log says more"
+            "run this on the board itself without --key, and check the board's log"
         }
         RpcError::Foreign { .. } | RpcError::NoTls { .. } | RpcError::Answer(_) => {
-            "another program has the port; name the board with --node 127.0.0.1:PORT"
+            "another program may be using this port; pass the board's port with --node \
+             127.0.0.1:PORT"
         }
     };
     Finding::bad(error.to_string(), next)
@@ -203,7 +203,7 @@ fn unreachable_finding(error: &RpcError) -> Finding {
 fn check_state(node: &NodeState, client: &Client) -> Finding {
     let name = node.name.as_deref().unwrap_or("a board");
     let found = format!(
-        "{name} of cluster {} answers at {}, {}",
+        "{name} of cluster {} responds at {} (state: {})",
         node.cluster,
         client.address(),
         node.state
@@ -212,22 +212,22 @@ fn check_state(node: &NodeState, client: &Client) -> Finding {
         "active" => Finding::good(found),
         "stop" => Finding::odd(
             found,
-            "it is out of its ring: `roundel join HOST:PORT` brings it back, so does a new start",
+            "the board has left its ring; run `roundel join HOST:PORT` or restart it to rejoin",
         ),
         _ => Finding::odd(
             found,
-            "wait until it is active; its log says what it waits for",
+            "wait until the board is active; its log shows what it is waiting for",
         ),
     }
 }
 
 fn check_store(medium: &MediumState) -> Finding {
-    let found = format!("its store is {}", medium.describe());
+    let found = format!("data is stored {}", medium.describe());
     match medium.is_memory() {
         true => Finding::odd(
             found,
-            "what it keeps is gone when the power is: `roundel status` says why, or name a \
-             directory on a disk with --data",
+            "this data is lost when the power goes off; run `roundel status` to see why, or start \
+             the board with --data DIR on a disk",
         ),
         false => Finding::good(found),
     }
@@ -239,19 +239,21 @@ fn check_neighbours(state: &ClusterState) -> Finding {
     let online = online.saturating_sub(1);
     match (others, online) {
         (0, _) => Finding::bad(
-            "its ring has no other board",
-            "see below for what it hears; where multicast does not reach, `roundel join HOST:PORT`",
+            "this board is alone in its ring",
+            "see the checks below; if multicast is blocked, run `roundel join HOST:PORT`",
         ),
         (_, 0) => Finding::bad(
-            format!("none of the {others} other boards of its ring is reachable"),
-            "check the cable or the radio of this board, then the others",
+            format!("cannot reach any other board in the ring ({others} offline)"),
+            "check this board's cable or Wi-Fi connection, then the other boards",
         ),
         (_, online) if online < others => Finding::odd(
-            format!("it reaches {online} of the {others} other boards of its ring"),
-            "`roundel nodes` shows who is absent",
+            format!("can reach only {online} of the {others} other boards in the ring"),
+            "run `roundel nodes` to see which boards are offline",
         ),
-        (1, _) => Finding::good("it reaches the other board of its ring"),
-        _ => Finding::good(format!("it reaches all {others} other boards of its ring")),
+        (1, _) => Finding::good("the other board in the ring is reachable"),
+        _ => Finding::good(format!(
+            "all {others} other boards in the ring are reachable"
+        )),
     }
 }
 
@@ -300,22 +302,27 @@ fn check_discovery(
     let foreign = foreign.into_iter().collect::<Vec<_>>().join(", ");
     match (ours, foreign.is_empty()) {
         (0, true) => Finding::bad(
-            "it knows no other board on the LAN, of any cluster",
-            "is another one running? Then multicast does not come through: see what follows",
+            "no other board was discovered on the LAN",
+            "if another board is running, multicast is probably blocked; see the checks below",
         ),
         (0, false) => Finding::bad(
             format!(
-                "it hears boards of other clusters only: {foreign} (its own is {})",
+                "discovered only boards of other clusters: {foreign} (this board's cluster is {})",
                 node.cluster
             ),
-            "give both the same name: `roundel run --cluster NAME`",
+            "use the same cluster name on all boards: `roundel run --cluster NAME`",
         ),
         (ours, _) if isolation_remedy.is_some() => Finding::bad(
-            format!("{ours} more of its cluster are on the LAN, and it is in no ring with them"),
+            format!(
+                "discovered {} of this cluster, but this board has not joined their ring",
+                counted(ours, "other board")
+            ),
             isolation_remedy.unwrap_or_default(),
         ),
-        (1, _) => Finding::good("it knows 1 other board of its cluster on the LAN"),
-        (ours, _) => Finding::good(format!("it knows {ours} other boards of its cluster")),
+        (ours, _) => Finding::good(format!(
+            "discovered {} of this cluster on the LAN",
+            counted(ours, "other board")
+        )),
     }
 }
 
@@ -377,7 +384,10 @@ mod tests {
         };
         let disk = of("/dev/sda1", "ext4");
         assert_eq!(disk.level, Level::Good);
-        assert_eq!(disk.found, "its store is on /dev/sda1 (ext4), /data/store");
+        assert_eq!(
+            disk.found,
+            "data is stored on /dev/sda1 (ext4), /data/store"
+        );
         let memory = of("none", "tmpfs");
         assert_eq!(memory.level, Level::Odd);
         assert!(memory.next.unwrap().contains("--data"));
@@ -386,7 +396,7 @@ mod tests {
     #[test]
     fn findings_other_than_good_have_a_remedy() {
         let line = Finding::odd("a\u{1b}b", "do it").line(Paint::PLAIN);
-        assert_eq!(line, "odd  a\\u{1b}b\n       next: do it");
+        assert_eq!(line, "warn a\\u{1b}b\n       next: do it");
         assert_eq!(
             check_state(&node("active"), &Client::new(([127, 0, 0, 1], 1).into())).next,
             None

@@ -4,6 +4,7 @@
 //! The functions do no I/O. Anything that the probe could not observe is left out.
 
 use super::Finding;
+use roundel_base::text::counted;
 use roundel_runtime::probe::{DiscoveryReport, Firewall, InterfaceReport, LinkReport, PortHolder};
 
 /// The maximum number of names listed in one finding.
@@ -38,11 +39,11 @@ fn check_named(report: &DiscoveryReport, named: &[String]) -> Vec<Finding> {
     let finding = |name: &String| match of(name) {
         None => Some(Finding::bad(
             format!("there is no interface {name}"),
-            "`ip link` lists them",
+            "run `ip link` to list the interfaces",
         )),
         Some(one) if !one.chosen => Some(Finding::bad(
             format!("{name} is down"),
-            format!("switch it on: ip link set {name} up"),
+            format!("bring it up with `ip link set {name} up`"),
         )),
         Some(_) => None,
     };
@@ -56,10 +57,10 @@ fn nothing_chosen(report: &DiscoveryReport) -> Finding {
         .map(|one| one.interface.name.clone());
     Finding::bad(
         format!(
-            "no interface is up and looks like a LAN (there are: {})",
+            "no LAN interface is up (interfaces found: {})",
             format_list(names.collect())
         ),
-        "plug in the cable or join the radio network, or name one with --interface",
+        "plug in the cable, connect to Wi-Fi, or choose an interface with --interface",
     )
 }
 
@@ -69,19 +70,19 @@ fn check_interface(report: &InterfaceReport) -> Vec<Finding> {
     if !interface.running {
         return vec![Finding::bad(
             format!("{name} has no link"),
-            "plug in the cable, or join the radio network",
+            "plug in the cable or connect to Wi-Fi",
         )];
     }
     if !interface.multicast && !interface.loopback {
         return vec![Finding::bad(
-            format!("{name} carries no multicast"),
-            format!("switch it on: ip link set {name} multicast on"),
+            format!("multicast is disabled on {name}"),
+            format!("enable it with `ip link set {name} multicast on`"),
         )];
     }
     if report.links.is_empty() {
         return vec![Finding::bad(
             format!("{name} is up but has no address"),
-            "wait for the router to give one, or see to DHCP on this board",
+            "wait for the router to assign one, or check this board's DHCP client",
         )];
     }
     report.links.iter().map(|at| check_link(name, at)).collect()
@@ -92,35 +93,34 @@ fn check_link(name: &str, link: &LinkReport) -> Finding {
     if let Some(error) = &link.error {
         return Finding::bad(
             format!("SSDP cannot be used on {at}: {error}"),
-            "another program may keep port 1900 to itself: see below, and stop it or let it share",
+            "another program may have exclusive use of UDP port 1900; stop it or configure it to \
+             share the port",
         );
     }
     if !link.loops_back {
         return Finding::bad(
-            format!("multicast sent on {at} does not come back to this board"),
-            "a firewall on this board drops it: let UDP port 1900 in and out",
+            format!("this board does not receive its own multicast on {at}"),
+            "a firewall on this board is probably dropping it; allow UDP port 1900 in and out",
         );
     }
     match (link.heard.len(), link.answered.len()) {
         (0, 0) => Finding::odd(
-            format!("nobody else was heard on {at}, and nobody answered a search"),
-            "if others are there, a switch or an access point between does not pass multicast on: \
-             look for IGMP snooping, client or AP isolation, a guest network",
+            format!("no other device announced itself or answered a search on {at}"),
+            "if other boards are running, a switch or access point is blocking multicast; check \
+             its settings for IGMP snooping, client (AP) isolation and guest networks",
         ),
         // Announcements are minutes apart, so receiving none proves nothing.
         (0, answered) => Finding::good(format!("{} on {at}", describe_replies(answered))),
         (heard, answered) => Finding::good(format!(
-            "multicast comes through on {at}: heard {heard}, {}",
+            "multicast works on {at}: {} announced, {}",
+            counted(heard, "device"),
             describe_replies(answered)
         )),
     }
 }
 
 fn describe_replies(count: usize) -> String {
-    match count {
-        1 => "1 device answers".to_owned(),
-        count => format!("{count} devices answer"),
-    }
+    format!("{} answered a search", counted(count, "device"))
 }
 
 /// Reports the interface that multicast is routed through, if none was named. A missing route is
@@ -138,16 +138,16 @@ fn check_route(report: &DiscoveryReport, named: &[String]) -> Option<Finding> {
     match by {
         Some(one) if !one.chosen => Some(Finding::odd(
             format!(
-                "multicast is routed by {}, where no LAN is expected",
+                "multicast is routed through {}, which does not look like a LAN interface",
                 one.interface.name
             ),
             format!(
-                "if it is one, name it: roundel run --interface {}",
+                "if it is your LAN, select it with `roundel run --interface {}`",
                 one.interface.name
             ),
         )),
         Some(one) => Some(Finding::good(format!(
-            "multicast is routed by {}",
+            "multicast is routed through {}",
             one.interface.name
         ))),
         None => None,
@@ -172,13 +172,14 @@ fn check_port(holders: &[PortHolder]) -> Option<Finding> {
     }
     Some(Finding::odd(
         format!("port 1900 is shared with {}", format_list(names)),
-        "this works as long as each of them shares it; if boards do not answer, stop them and \
-         ask again",
+        "this is normally harmless; if boards cannot find each other, stop these programs and try \
+         again",
     ))
 }
 
 fn check_firewall(firewall: &Firewall) -> Vec<Finding> {
-    let next = "see that UDP port 1900, and the board's port by TCP and UDP, are let in";
+    let next = "make sure that the firewall allows UDP port 1900, and the board's port (38400 by \
+        default) for both TCP and UDP";
     let mut findings = Vec::new();
     if !firewall.iptables.is_empty() {
         let tables = format_list(firewall.iptables.clone());
@@ -186,7 +187,10 @@ fn check_firewall(firewall: &Firewall) -> Vec<Finding> {
     }
     match &firewall.nft_drops {
         Some(rules) if !rules.is_empty() => {
-            let found = format!("the firewall drops packets: {}", format_list(rules.clone()));
+            let found = format!(
+                "the firewall has rules that drop packets: {}",
+                format_list(rules.clone())
+            );
             findings.push(Finding::odd(found, next));
         }
         Some(_) if firewall.iptables.is_empty() => {
@@ -212,8 +216,8 @@ fn format_list(mut names: Vec<String>) -> String {
 /// Returns the finding for a probe that failed altogether.
 pub(super) fn probe_failed(error: &std::io::Error) -> Finding {
     Finding::bad(
-        format!("the interfaces cannot be read: {error}"),
-        "ask again as root",
+        format!("cannot list the network interfaces: {error}"),
+        "run the command again as root",
     )
 }
 
@@ -294,7 +298,7 @@ mod tests {
             "{all:?}"
         );
         assert!(
-            all[0].found.contains("comes through on eth0 (10.0.0.1)"),
+            all[0].found.contains("multicast works on eth0 (10.0.0.1)"),
             "{all:?}"
         );
     }
@@ -306,7 +310,7 @@ mod tests {
         let (level, found) = first_with(|one| one.interface.multicast = false);
         assert_eq!(
             (level, found.as_str()),
-            (Level::Bad, "eth0 carries no multicast")
+            (Level::Bad, "multicast is disabled on eth0")
         );
         let (level, found) = first_with(|one| one.links.clear());
         assert_eq!(
@@ -317,7 +321,7 @@ mod tests {
         assert!(level == Level::Bad && found.contains("in use"), "{found}");
         let (level, found) = first_with(|one| one.links[0].loops_back = false);
         assert!(
-            level == Level::Bad && found.contains("does not come back"),
+            level == Level::Bad && found.contains("does not receive its own"),
             "{found}"
         );
     }
@@ -325,14 +329,14 @@ mod tests {
     #[test]
     fn missing_announcements_are_fine_if_devices_reply() {
         let (level, found) = first_with(|one| one.links[0].heard.clear());
-        let all_well = level == Level::Good && found.contains("1 device answers");
+        let all_well = level == Level::Good && found.contains("1 device answered");
         assert!(all_well, "{found}");
         let (level, found) = first_with(|one| {
             one.links[0].heard.clear();
             one.links[0].answered.clear();
         });
         assert!(
-            level == Level::Odd && found.contains("nobody else"),
+            level == Level::Odd && found.contains("no other device"),
             "{found}"
         );
     }
@@ -350,7 +354,7 @@ mod tests {
         assert_eq!((level, found.as_str()), (Level::Bad, "eth0 is down"));
         let (level, found) = first(&report(vec![down]), &[]);
         assert!(
-            level == Level::Bad && found.contains("there are: eth0"),
+            level == Level::Bad && found.contains("interfaces found: eth0"),
             "{found}"
         );
     }

@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use serde_json::json;
+
 use crate::client::credential::key;
 use crate::failure::Failure;
 use crate::output::out::Out;
@@ -19,45 +21,68 @@ use roundel_security::key::ClusterKey;
 /// Arguments of `roundel key new`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Put a copy into the data directory of each board as cluster.key (`roundel key import`), or on the \
-card's image, before it starts for the first time: the boards then form a ring that nobody without \
-the key joins or writes to. Whoever reads the file is a member.")]
+Install the file on each board with `roundel key import` before the board first starts, or copy it \
+to the boot partition of its SD card as cluster.key. Only boards and clients with the cluster key \
+can then join the ring or write to it. Keep the file secret: it gives full access.")]
 pub struct NewArgs {
-    /// Where to; an existing file is never replaced.
+    /// The file to create. An existing file is never overwritten.
     #[arg(value_name = "FILE", default_value = "cluster.key")]
     file: PathBuf,
+    /// Print the result as JSON: file, kid (the id of the cluster key) and epoch.
+    #[arg(long)]
+    pub(super) json: bool,
 }
 
 /// Arguments of `roundel key import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The board takes the key at its next start, and then belongs to the cluster of that key alone. \
-If the key is new to the board, the board forgets the password of its web page.")]
+The board uses the cluster key from its next start, and then joins only boards that have the same \
+one. Importing a different cluster key also deletes the password of the board's web page.")]
 pub struct ImportArgs {
-    /// The file with the key.
+    /// The file that contains the cluster key.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The board's data directory [default: as `roundel run`].
+    /// The board's data directory [default: the same as for `roundel run`].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Print the result as JSON: file, kid (the id of the cluster key) and epoch.
+    #[arg(long)]
+    pub(super) json: bool,
 }
 
 /// Arguments of `roundel key export`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Reads the current key from the board's data directory, as only its user may. Whoever reads the \
-file is a member.")]
+Reads the cluster key from the board's data directory, so run this as root or as the user that the \
+board runs as. Keep the file secret: it gives full access to the ring.")]
 pub struct ExportArgs {
-    /// Where to; an existing file is never replaced [default: standard output].
+    /// The file to create. An existing file is never overwritten [default: standard output].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The board's data directory [default: as `roundel run`].
+    /// The board's data directory [default: the same as for `roundel run`].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Print the result as JSON: file, kid (the id of the cluster key) and epoch. Without FILE,
+    /// the member key holds the cluster key itself.
+    #[arg(long)]
+    pub(super) json: bool,
 }
 
 fn directory(given: &Option<PathBuf>) -> PathBuf {
     given.clone().or_else(default_data_dir).unwrap_or_default()
+}
+
+/// Reports that a cluster key was written to `path`. The secret itself is not printed.
+fn report(path: &Path, key: &ClusterKey, json: bool, out: &mut Out) -> io::Result<()> {
+    let (file, kid) = (path.display().to_string(), key.kid().to_string());
+    match json {
+        true => writeln!(
+            out,
+            "{}",
+            json!({"file": file, "kid": kid, "epoch": key.epoch()})
+        ),
+        false => writeln!(out, "wrote cluster key {kid} to {file}"),
+    }
 }
 
 fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
@@ -69,10 +94,10 @@ fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
     });
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => Failure::usage(
-            format!("{} exists", path.display()),
-            "name another file, or remove it if no board needs its key",
+            format!("{} already exists", path.display()),
+            "choose another file name, or delete the file if no board needs that cluster key",
         ),
-        _ => Failure::failed(format!("{} cannot be written: {error}", path.display())),
+        _ => Failure::failed(format!("cannot write {}: {error}", path.display())),
     })
 }
 
@@ -82,7 +107,7 @@ fn write(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, Failure>
     let written = make(directory).and_then(|()| write_atomically(&path, bytes));
     written.map_err(|error| {
         Failure::failed(format!(
-            "{} cannot be written: {error}; say where the board's data is with --data DIR",
+            "cannot write {}: {error}; pass the board's data directory with --data DIR",
             path.display()
         ))
     })?;
@@ -95,12 +120,14 @@ fn write(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, Failure>
 /// A usage error if the file exists.
 pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
     let mut secret = [0; 32];
-    getrandom::fill(&mut secret)
-        .map_err(|error| Failure::failed(format!("the system has no random numbers: {error}")))?;
+    getrandom::fill(&mut secret).map_err(|error| {
+        Failure::failed(format!(
+            "cannot get random numbers from the system: {error}"
+        ))
+    })?;
     let key = ClusterKey::new(0, secret);
     create(&args.file, &key)?;
-    writeln!(out, "{}: key {}", args.file.display(), key.kid())?;
-    Ok(())
+    Ok(report(&args.file, &key, args.json, out)?)
 }
 
 /// Installs a cluster key in a board's data directory.
@@ -117,19 +144,18 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     if let Some(stored) = stored.filter(|stored| stored.keyring.current != key) {
         remove_password(&data).map_err(|error| {
             Failure::failed(format!(
-                "the old password in {} cannot be deleted: {error}; run this as the board's user",
+                "cannot delete the old password in {}: {error}; run this as the user that the \
+                 board runs as",
                 data.display()
             ))
         })?;
         let imported = stored.imported(key.clone());
         write(&data, "keyring", imported.to_text().as_bytes())?;
     }
-    let kid = key.kid();
-    writeln!(
-        out,
-        "{}: key {kid}; start the board (again)",
-        path.display()
-    )?;
+    report(&path, &key, args.json, out)?;
+    if !args.json {
+        writeln!(out, "start or restart the board to use it")?;
+    }
     Ok(())
 }
 
@@ -141,8 +167,8 @@ pub fn export(args: &ExportArgs, out: &mut Out) -> Result<(), Failure> {
     let path = directory(&args.data).join("keyring");
     let no_keyring = || {
         Failure::usage(
-            format!("{}: there is no keyring", path.display()),
-            "say where the board's data is with --data DIR; open clusters have no key",
+            format!("no cluster key found: {} does not exist", path.display()),
+            "pass the board's data directory with --data DIR; an open ring has no cluster key",
         )
     };
     let text = read_text(&path).map_err(|error| Failure::failed(error.to_string()))?;
@@ -152,7 +178,15 @@ pub fn export(args: &ExportArgs, out: &mut Out) -> Result<(), Failure> {
     match &args.file {
         Some(file) => {
             create(file, key)?;
-            writeln!(out, "{}: key {}", file.display(), key.kid())?;
+            report(file, key, args.json, out)?;
+        }
+        None if args.json => {
+            let (kid, text) = (key.kid().to_string(), key.to_text());
+            writeln!(
+                out,
+                "{}",
+                json!({"key": text.trim_end(), "kid": kid, "epoch": key.epoch()})
+            )?;
         }
         None => write!(out, "{}", key.to_text())?,
     }

@@ -19,6 +19,7 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_ms, note};
 use roundel_base::code::JoinCode;
 use roundel_base::limit;
+use roundel_base::text::counted;
 
 /// Timeout for a board to report whether the code was accepted.
 const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));
@@ -26,9 +27,9 @@ const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Durati
 /// Arguments of `roundel key code`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The code holds for ten minutes, for five attempts and for one board; another replaces it, and so \
-does a restart. `roundel key show` says how many attempts are left. Run it on a board of the ring, \
-then `roundel key enter CODE` on the new board.")]
+Run this on a board that is already in the ring, then run `roundel key enter CODE` on the new \
+board. The code admits one board and is valid for ten minutes or five attempts. Creating another \
+code or restarting the board cancels it. `roundel key show` shows how many attempts are left.")]
 pub struct CodeArgs {
     #[command(flatten)]
     pub(super) client: ClientArgs,
@@ -37,10 +38,10 @@ pub struct CodeArgs {
 /// Arguments of `roundel key enter`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the new board, which runs already (`roundel run`) and is alone. It answers once the \
-board is in, or after half a minute with what was wrong.")]
+Run this on the new board, which must be running and not yet in a ring with other boards. The \
+command returns when the board has joined, or reports why it could not after about 30 seconds.")]
 pub struct EnterArgs {
-    /// The code, as `roundel key code` printed it.
+    /// The join code that `roundel key code` printed.
     #[arg(value_name = "CODE")]
     code: JoinCode,
     #[command(flatten)]
@@ -65,9 +66,10 @@ pub async fn make(args: &CodeArgs, out: &mut Out) -> Result<(), Failure> {
         Ok(issued) if !args.client.json => {
             writeln!(out, "{}", escaped(&issued.code))?;
             note(&format!(
-                "it holds for {}, {} attempts, one board; on the new board: roundel key enter {}",
+                "the code admits one board and is valid for {} or {}; on the new board, run \
+                 `roundel key enter {}`",
                 format_ms(issued.left_s * 1_000),
-                issued.attempts,
+                counted(issued.attempts, "attempt"),
                 escaped(&issued.code)
             ));
         }
@@ -94,9 +96,9 @@ async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     if args.tls == Tls::Off && !address.ip().to_canonical().is_loopback() {
         return Err(Failure::new(
             Kind::Usage,
-            format!("a code is not sent in the clear, and {address} is another machine"),
+            format!("cannot send a join code unencrypted to another machine ({address})"),
             "run this on the board itself (--node 127.0.0.1), or add --tls ID (`roundel nodes` \
-             shows ids)",
+             shows the ids)",
         ));
     }
     Ok(board.with_answer_time_max(REPLY_TIMEOUT))

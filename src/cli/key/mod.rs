@@ -23,32 +23,32 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Print the code with which the owner claims the page of the board on this machine.
+    /// Print the owner code, which sets or resets the password of this board's web page.
     OwnerCode(owner_code::Args),
-    /// Make a key, in a file for every board of a cluster.
+    /// Generate a cluster key and write it to a file.
     New(file::NewArgs),
-    /// Show which key a board signs with, by name, and which boards ask to come in.
+    /// Show the state of the cluster key, and the boards that are waiting to join.
     Show(ring::PlainArgs),
-    /// Replace the key, while everybody goes on.
+    /// Replace the cluster key without interrupting the ring.
     Rotate(ring::PlainArgs),
-    /// Replace the key without a board, which is struck off and cannot come back.
+    /// Remove a board permanently, and replace the cluster key so that it cannot rejoin.
     Revoke(ring::BoardArgs),
-    /// Let a board in that holds no key of the cluster.
+    /// Admit a board that does not have the cluster key.
     Accept(ring::BoardArgs),
-    /// Make a code with which one new board comes in, within ten minutes.
+    /// Create a join code that admits one new board within ten minutes.
     Code(join_code::CodeArgs),
-    /// Have a new board come in by the code that a board of the ring made.
+    /// Join a ring with a code from `roundel key code`.
     Enter(join_code::EnterArgs),
-    /// End pairing, once every board shows the same fingerprint: the boards of the ring get a key
-    /// that nobody else has seen, and strangers only read from then on.
+    /// Finish pairing, after checking that every board shows the same fingerprint. The boards get a
+    /// new cluster key, and unauthenticated clients can then only read.
     Confirm(ring::PlainArgs),
     /// Show or change whether the ring serves only authenticated clients, over TLS.
     Private(private::Args),
-    /// Put a key where a board takes it at its next start.
+    /// Install a cluster key for the board to use from its next start.
     Import(file::ImportArgs),
-    /// Write the current key of a board to a file.
+    /// Write this board's current cluster key to a file.
     Export(file::ExportArgs),
-    /// Make a token: what a script shows in place of the key.
+    /// Create an access token, for clients that should not have the cluster key.
     Token(token::Args),
 }
 
@@ -63,7 +63,9 @@ impl Args {
             Verb::Private(args) => args.client.json,
             Verb::Code(args) => args.client.json,
             Verb::Enter(args) => args.client.json,
-            Verb::New(_) | Verb::Import(_) | Verb::Export(_) => false,
+            Verb::New(args) => args.json,
+            Verb::Import(args) => args.json,
+            Verb::Export(args) => args.json,
         }
     }
 }

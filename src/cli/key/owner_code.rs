@@ -26,18 +26,19 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `roundel key owner-code`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Enter the code at the board's page, over https or on this machine, with the password you choose. \
-While nobody owns the board the code holds until it is used; afterwards a new one is drawn, which \
-holds for ten minutes and sets a password in place of a forgotten one.")]
+Open the board's web page over HTTPS or on this machine, and enter the code together with a new \
+password. On a board without an owner, the code is valid until it is used. On a board with an \
+owner, this command creates a new code that is valid for ten minutes and resets a forgotten \
+password.")]
 pub struct Args {
     /// The port of the board on this machine.
     #[arg(long, value_name = "PORT", default_value_t = PORT_DEFAULT)]
     port: u16,
-    /// Prove the cluster's key in this file: where `loopback` is not "admin", the code is for its
-    /// holders alone.
+    /// Authenticate with the cluster key in this file. Required if the `loopback` setting is not
+    /// "admin".
     #[arg(long = "key", value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Print an object: code.
+    /// Print the result as JSON: code.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -56,7 +57,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let board = ([127, 0, 0, 1], args.port).into();
     let path = format!("{PRESENTATION_PATH}/owner-code");
     let key = args.key_file.as_deref().map(credential::key).transpose()?;
-    let next = "start one here with `roundel run`, or say on which port it is with --port";
+    let next = "start a board on this machine with `roundel run`, or pass its port with --port";
     let reply = request_code(board, &path, key)
         .await
         .map_err(|error| Failure::new(Kind::Unavailable, error.to_string(), next))?;
@@ -75,12 +76,12 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }) => Err(Failure::new(
             Kind::Failed,
             error.to_string(),
-            "its log has the details",
+            "see the board's log for details",
         )),
         _ => Err(Failure::new(
             Kind::Failed,
-            format!("what answers at {board} is no board that has an owner"),
-            "another program may have that port, or the board be older",
+            format!("the server at {board} did not return an owner code"),
+            "check whether another program is using that port, or update the board",
         )),
     }
 }

@@ -15,12 +15,13 @@ use crate::client::target;
 use crate::failure::Failure;
 use crate::nodes;
 use crate::output::out::{Out, escaped, format_ms};
+use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 
 const KEY_STATE: &str = "get_key_state";
 const CONFIRM: &str = "confirm_cluster";
 const JOIN_REQUEST_REMEDY: &str =
-    "`roundel key show` lists those that ask; give the whole id of one that will";
+    "`roundel key show` lists the boards waiting to join; for any other board, give its full id";
 /// The reply timeout. It is long enough for a key rotation, which waits for all online boards.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -34,8 +35,8 @@ pub struct PlainArgs {
 /// Arguments of the verbs that name a board.
 #[derive(Debug, clap::Args)]
 pub struct BoardArgs {
-    /// The board, by id, start of the id, or name, as `roundel nodes` and `roundel key show` print
-    /// them; one that neither lists by its whole id (64 hex digits).
+    /// The board's name, id or id prefix, as shown by `roundel nodes` or `roundel key show`. For a
+    /// board that neither lists, give the full id (64 hex digits).
     #[arg(value_name = "ID|NAME")]
     called: String,
     #[command(flatten)]
@@ -67,10 +68,11 @@ impl JoinCodeState {
     /// Describes the remaining time and attempts.
     pub(crate) fn describe(&self) -> String {
         match self.attempts {
-            0 => "used up by wrong attempts; `roundel key code` makes another".to_owned(),
+            0 => "cancelled after too many wrong attempts; run `roundel key code` for a new one"
+                .to_owned(),
             left => {
                 let time = format_ms(self.left_s * 1_000);
-                format!("holds for {time}, attempts left: {left}")
+                format!("valid for {time}, attempts left: {left}")
             }
         }
     }
@@ -170,8 +172,11 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     if let Some(previous_state) = previous_state
         .filter(|previous_state| previous_state.access == "provisional" && !client.json)
     {
-        let digits = previous_state.fingerprint.as_deref().unwrap_or("not drawn");
-        let boards = board_count(previous_state.members);
+        let digits = previous_state
+            .fingerprint
+            .as_deref()
+            .unwrap_or("unavailable");
+        let boards = counted(previous_state.members, "board");
         writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
@@ -186,13 +191,6 @@ pub(super) fn show_result(result: &RawValue, json: bool, out: &mut Out) -> std::
     }
 }
 
-fn board_count(members: usize) -> String {
-    match members {
-        1 => "1 board".to_owned(),
-        count => format!("{count} boards"),
-    }
-}
-
 /// Lists the definitions made under an earlier cluster key, which any holder of that key could have
 /// written.
 fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
@@ -202,17 +200,17 @@ fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
     let names: Vec<_> = names.iter().map(|name| escaped(name)).collect();
     writeln!(
         out,
-        "defined under an earlier key, and still there: {}. Look whether it is yours: roundel \
-         script show NAME",
+        "defined under an earlier cluster key: {}. Check that these are yours with `roundel script \
+         show NAME`",
         names.join(", ")
     )
 }
 
 fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
-    let boards = board_count(state.members);
+    let boards = counted(state.members, "board");
     writeln!(
         out,
-        "{}: key {}, epoch {}, {boards}",
+        "{}: cluster key {}, epoch {}, {boards}",
         escaped(&state.access),
         escaped(&state.kid),
         state.epoch
@@ -220,23 +218,24 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     if state.access == "provisional" {
         writeln!(
             out,
-            "nobody has confirmed it: whoever is on the LAN reads and writes. Compare the \
-             fingerprint and the number of boards on every board, then: roundel key confirm"
+            "The cluster key is not confirmed, so anyone on the LAN can read and write. Check that \
+             every board shows the same fingerprint and number of boards, then run `roundel key \
+             confirm`."
         )?;
     }
     if state.access == "keyed" && state.members <= 1 {
         writeln!(
             out,
-            "no other board is with it. If its ring has replaced the key meanwhile, fetch that \
-             one: roundel key export FILE on a board there, roundel key import FILE here, and \
-             start this board anew"
+            "This board is alone. If its ring has changed the cluster key, run `roundel key export \
+             FILE` on a board of that ring and `roundel key import FILE` here, then restart this \
+             board."
         )?;
     }
     show_details(state, out)
 }
 
 fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
-    let boards = board_count(state.members);
+    let boards = counted(state.members, "board");
     if state.private {
         writeln!(out, "{}", super::private::PRIVATE)?;
     }
@@ -248,7 +247,7 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     if state.window_s > 0 {
         writeln!(
             out,
-            "boards without a key come in for {} s more",
+            "pairing: boards without the cluster key can join for another {} s",
             state.window_s
         )?;
     }
@@ -256,7 +255,7 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
         let kid = escaped(&previous.kid);
         writeln!(
             out,
-            "replaced: key {kid}, epoch {}, accepted still",
+            "previous cluster key: {kid}, epoch {}, still accepted",
             previous.epoch
         )?;
     }
@@ -265,7 +264,7 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
         let at = format!("{}:{}", escaped(&asking.addr), asking.port);
         writeln!(
             out,
-            "asks to come in: {name} at {at}: roundel key accept {id}"
+            "waiting to join: {name} at {at}; to admit it: roundel key accept {id}"
         )?;
     }
     if let Some(code) = &state.code {

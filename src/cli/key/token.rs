@@ -21,24 +21,24 @@ use roundel_security::token::Token;
 /// Arguments of `roundel key token`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Every board of the cluster takes the token until it expires, or until the key has been rotated \
-and the overlap is over. Show it as `--token`, ROUNDEL_TOKEN or `Authorization: Bearer TOKEN`, \
-over TLS or on the board itself: elsewhere it is refused. It is a secret; anybody who has it is \
-let in.")]
+Every board of the ring accepts the token until it expires, or until the cluster key it was made \
+with is no longer accepted. Pass it with --token, in ROUNDEL_TOKEN, or as `Authorization: Bearer \
+TOKEN`. Boards accept tokens only over TLS or from their own machine. Keep the token secret: \
+anyone who has it can use it.")]
 pub struct Args {
-    /// What it allows: look, change items as well, or change the ring as well.
+    /// The token's permissions: read values, also write them, or also administer the ring.
     #[arg(long, value_name = "SCOPE", value_parser = ["read", "write", "admin"])]
     scope: String,
-    /// For how long: 45m, 12h, 30d or never.
+    /// How long the token is valid, such as 45m, 12h, 30d or never.
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_expiry)]
     expires: Expiry,
-    /// The file with the cluster's key [default: the one the board of the data directory has].
+    /// The file with the cluster key [default: the cluster key in the data directory].
     #[arg(long = "key", value_name = "FILE", env = "ROUNDEL_KEY_FILE")]
     key_file: Option<PathBuf>,
-    /// The data directory of a board with the key [default: as `roundel run`].
+    /// The data directory to read the cluster key from [default: the same as for `roundel run`].
     #[arg(long, value_name = "DIR", conflicts_with = "key_file")]
     data: Option<PathBuf>,
-    /// Print an object: token, scope, expires (seconds since 1970, or null).
+    /// Print the result as JSON: token, scope and expires (Unix time in seconds, or null).
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -80,8 +80,11 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Expiry::After(time) => Some((now()? + time).as_secs()),
     };
     let mut id = [0; 8];
-    getrandom::fill(&mut id)
-        .map_err(|error| Failure::failed(format!("the system has no random numbers: {error}")))?;
+    getrandom::fill(&mut id).map_err(|error| {
+        Failure::failed(format!(
+            "cannot get random numbers from the system: {error}"
+        ))
+    })?;
     let token = Token::new(&key, id, scope, expires).to_text();
     match args.json {
         true => {
@@ -96,7 +99,8 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
 /// Reads the cluster key that the board in `data` signs with, or the one that it will import.
 fn key_from_data_dir(data: &Path) -> Result<ClusterKey, Failure> {
     let path = data.join("keyring");
-    let next = "make tokens where the cluster's key is: --key FILE, or --data DIR as its owner";
+    let next = "pass the cluster key with --key FILE, or run this as the board's user with --data \
+        DIR";
     let text =
         keyring::read_text(&path).map_err(|error| Failure::usage(error.to_string(), next))?;
     let Some(text) = text else {
@@ -116,8 +120,8 @@ fn now() -> Result<Duration, Failure> {
     match now.as_millis() < u128::from(UNSET_BELOW_MS) {
         false => Ok(now),
         true => Err(Failure::usage(
-            "this machine's clock is not set, so a token that expires cannot be made",
-            "set the clock, make it on another machine, or use --expires never",
+            "cannot create a token with an expiry date: this machine's clock is not set",
+            "set the clock, create the token on another machine, or use --expires never",
         )),
     }
 }

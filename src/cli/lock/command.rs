@@ -64,12 +64,12 @@ impl Running {
         };
         let Some((status, is_interrupted)) = exited else {
             control.end(Some(Signal::SIGTERM), grace);
-            note("the lock could not be renewed: the command is ended before another takes it");
+            note("cannot renew the lock; terminating the command before anyone else acquires it");
             self.supervisor.end(None, grace).await;
             return Err(Failure::new(
                 Kind::Unmet,
-                "the lock was lost, and the command was ended",
-                "`roundel status` says who decides on locks; run it again",
+                "the lock was lost, so the command was terminated",
+                "check the voters with `roundel status`, then run the command again",
             ));
         };
         if !is_interrupted && self.forwarded.is_none() {

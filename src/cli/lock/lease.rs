@@ -212,15 +212,18 @@ fn holder() -> String {
 fn unconfirmed() -> Failure {
     Failure::new(
         Kind::Unavailable,
-        "the lock was granted, and no board confirmed it in time; nothing was run",
-        "`roundel status` says who decides on locks; run it again, with a longer --ttl",
+        "the lock was granted but not confirmed in time, so the command was not run",
+        "check the voters with `roundel status`, then try again with a longer --ttl",
     )
 }
 
 fn held_by_other(name: &str) -> Failure {
     Failure::new(
         Kind::Unmet,
-        format!("another holds the lock '{name}'"),
-        format!("`roundel get strong/lock/{name}` says who; --wait 5m waits for it"),
+        format!("the lock '{name}' is held by another client"),
+        format!(
+            "add --wait 5m to wait for it, or run `roundel get strong/lock/{name}` to see the \
+            holder"
+        ),
     )
 }

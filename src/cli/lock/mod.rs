@@ -5,26 +5,32 @@ mod lease;
 mod period;
 mod terminal;
 
+use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
+
+use serde_json::json;
 
 use self::command::Running;
 use self::lease::{Acquisition, Lease};
 use super::client::args::ClientArgs;
 use super::failure::{Failure, Kind};
-use super::output::out::note;
+use super::output::out::{Out, note};
 use super::span;
 
 /// Arguments of `roundel lock`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-COMMAND runs while the lock is held, and this ends as it does. The lock is renewed meanwhile. If \
-that cannot be done, COMMAND and all that it has started are ended before another can take the \
-lock, with exit code 6. After a signal they are all ended too, before the lock is released.
+Acquires the lock, runs COMMAND, and exits with COMMAND's exit code. The lock is renewed while \
+COMMAND runs. If renewal fails, COMMAND and all its child processes are terminated before anyone \
+else can acquire the lock, and the exit code is 6. They are also terminated on a signal, before \
+the lock is released.
 
-COMMAND has the number of its lease in ROUNDEL_LEASE. A later holder has a higher one, and \
-`roundel put --held $ROUNDEL_LEASE` writes nothing once it is over:
+COMMAND receives its lease number in ROUNDEL_LEASE. Each later holder gets a higher number, and \
+`roundel put --held $ROUNDEL_LEASE` fails once the lease has ended.
+
+--json applies to errors and to the report of a skipped run, not to COMMAND's output.
 
   roundel lock backup -- ./backup.sh
   roundel lock backup --once-per 1d -- ./backup.sh
@@ -32,16 +38,16 @@ COMMAND has the number of its lease in ROUNDEL_LEASE. A later holder has a highe
 pub struct Args {
     /// The name of the lock.
     name: String,
-    /// Without a word of this program the lock is free again after this (5s to 1h).
+    /// Release the lock after this long without a renewal, as after a crash (5s to 1h).
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = span::parse)]
     ttl: Duration,
-    /// While another holds it, or no board answers, wait so long.
+    /// Wait up to this long if the lock is taken or no board responds.
     #[arg(long, value_name = "TIME", value_parser = span::parse)]
     wait: Option<Duration>,
     /// Skip COMMAND, with exit code 0, if any device has run it in this period (2s to 30d).
     #[arg(long, value_name = "PERIOD", value_parser = period::parse)]
     once_per: Option<Duration>,
-    /// What to run.
+    /// The command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
     #[command(flatten)]
@@ -56,6 +62,11 @@ pub struct Args {
 pub async fn run(args: Args) -> Result<(), Failure> {
     let mut lease = match Lease::acquire(&args).await? {
         Acquisition::Held(lease) => lease,
+        Acquisition::Skipped(reason) if args.client.json => {
+            let mut out = Out::stdout();
+            writeln!(out, "{}", json!({"lock": args.name, "skipped": reason}))?;
+            return Ok(out.flush()?);
+        }
         Acquisition::Skipped(reason) => {
             note(&reason);
             return Ok(());

@@ -58,7 +58,7 @@ struct Clocks {
 /// Parses the argument of `--once-per`.
 pub(super) fn parse(text: &str) -> Result<Duration, String> {
     let length = Some(span::parse(text)?).filter(|it| (PERIOD_MIN..=PERIOD_MAX).contains(it));
-    length.ok_or_else(|| "a period lasts from 2s to 30d".to_owned())
+    length.ok_or_else(|| "the period must be between 2s and 30d".to_owned())
 }
 
 impl Period {
@@ -82,14 +82,15 @@ impl Period {
         let run = RunRecord::deserialize(&reply["value"]).map_err(|_| {
             Failure::new(
                 Kind::Failed,
-                format!("{key} holds something other than the record of a run"),
-                format!("`roundel remove {key}` removes it; or give the lock another name"),
+                format!("{key} does not contain a valid --once-per record"),
+                format!("remove it with `roundel remove {key}`, or use another lock name"),
             )
         })?;
         let is_own = run.invocation.is_some() && run.invocation == self.invocation;
         Ok((!is_own && !run.has_expired(&Clocks::read())).then(|| {
             format!(
-                "not run: {} has run it in this period (`roundel remove {key}` ends the period)",
+                "skipped: {} already ran the command in this period (`roundel remove {key}` resets \
+                 the period)",
                 escaped(&run.holder)
             )
         }))

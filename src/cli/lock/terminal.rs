@@ -84,7 +84,10 @@ impl Terminal {
             Signal::SIGTTIN | Signal::SIGTTOU => {
                 self.is_wanted = true;
                 if !self.is_foreground(getpgrp()) {
-                    note("the command waits for the terminal and keeps the lock; type `fg`");
+                    note(
+                        "the command is waiting for the terminal and still holds the lock; type \
+                         `fg`",
+                    );
                 }
                 self.pass_to_command();
             }
@@ -115,7 +118,7 @@ impl Drop for Terminal {
 }
 
 fn resume(group: Pid) {
-    note("a command under a lock is not suspended; Ctrl-C ends it");
+    note("a command that holds a lock cannot be suspended; press Ctrl-C to stop it");
     // An error means that the group has exited.
     let _ = killpg(group, Signal::SIGCONT);
 }

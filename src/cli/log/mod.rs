@@ -39,8 +39,8 @@ pub fn start(config: &LogConfig) -> Result<(), Failure> {
                 .map_err(|error| {
                     Failure::new(
                         Kind::Failed,
-                        format!("the log file {} cannot be opened: {error}", path.display()),
-                        "set log.file to a path this user may write, or leave it out",
+                        format!("cannot open the log file {}: {error}", path.display()),
+                        "set log.file to a path that this user can write to, or remove the setting",
                     )
                 })?;
             (BoxMakeWriter::new(Mutex::new(file)), false)
@@ -66,15 +66,16 @@ pub fn start(config: &LogConfig) -> Result<(), Failure> {
             registry.with(lines).try_init()
         }
     };
-    started.map_err(|error| Failure::failed(format!("the log cannot start: {error}")))
+    started.map_err(|error| Failure::failed(format!("cannot start logging: {error}")))
 }
 
 fn filter(rust_log: Option<&str>, level: &str) -> Result<Targets, Failure> {
     let text = rust_log.filter(|text| !text.is_empty()).unwrap_or(level);
     let filter = text.parse().map_err(|error| {
         Failure::usage(
-            format!("RUST_LOG={text} cannot be read: {error}"),
-            "write a level (error, warn, info, debug, trace, off) or target=level, with commas",
+            format!("invalid RUST_LOG={text}: {error}"),
+            "use a level (error, warn, info, debug, trace, off) or a comma-separated list of \
+             target=level",
         )
     })?;
     Ok(target::to_crate_targets(&filter))

@@ -14,12 +14,17 @@ use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, note};
+use roundel_base::text::counted;
 
 const PROGRAM: &str = "program.json";
 
 fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
-    let what = format!("{} cannot be written: {error}", path.display());
-    Failure::new(Kind::Failed, what, "name a directory that you may write to")
+    let what = format!("cannot write {}: {error}", path.display());
+    Failure::new(
+        Kind::Failed,
+        what,
+        "choose a directory that you can write to",
+    )
 }
 
 /// Writes the program into a directory. Unrelated files are left alone.
@@ -56,7 +61,7 @@ pub(super) async fn pull(
         if !program.rows().any(|row| row.name == name) {
             let file = escaped(&file.display().to_string());
             note(&format!(
-                "{file} is no method of the ring; a push would define it"
+                "{file} is not a method of the ring; `roundel script push` would define it"
             ));
         }
     }
@@ -66,7 +71,9 @@ pub(super) async fn pull(
         true => writeln!(out, "{}", json!({"methods": count, "others": others}))?,
         false => writeln!(
             out,
-            "wrote {count} methods and {others} other definitions to {location}"
+            "wrote {} and {} to {location}",
+            counted(count, "method"),
+            counted(others, "other definition")
         )?,
     }
     Ok(())
@@ -102,7 +109,7 @@ pub(super) async fn push(
         }
     }
     if is_same {
-        writeln!(out, "nothing differs")?;
+        writeln!(out, "no changes")?;
     }
     Ok(())
 }
@@ -129,8 +136,11 @@ fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
             let text = parse_json(&path.display().to_string(), &read(&path)?)?;
             let program: Value = serde_json::from_str(text.get()).unwrap_or_default();
             let Value::Object(program) = program else {
-                let what = format!("{} is no object", path.display());
-                return Err(Failure::usage(what, "see `roundel script pull`"));
+                let what = format!("{} must contain a JSON object", path.display());
+                return Err(Failure::usage(
+                    what,
+                    "run `roundel script pull` to see the expected format",
+                ));
             };
             program
         }
@@ -138,8 +148,11 @@ fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
     };
     let methods = program.entry("methods").or_insert_with(|| json!([]));
     let Value::Array(methods) = methods else {
-        let what = format!("'methods' in {} is no list", path.display());
-        return Err(Failure::usage(what, "see `roundel script pull`"));
+        let what = format!("'methods' in {} must be an array", path.display());
+        return Err(Failure::usage(
+            what,
+            "run `roundel script pull` to see the expected format",
+        ));
     };
     for (name, file) in method_files(directory)? {
         let code = read(&file)?;
@@ -153,7 +166,7 @@ fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
         let what = format!("method {name} has no file {name}.js");
         return Err(Failure::usage(
             what,
-            "write the file, or take it out of program.json",
+            "create the file, or remove the method from program.json",
         ));
     }
     Ok(program)

@@ -80,7 +80,7 @@ impl Records {
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
         let reply = client.call_routed("get_script_log", params, &route).await?;
         let entries: Vec<Entry> = serde_json::from_str(reply.get()).map_err(|error| {
-            Failure::failed(format!("the boards' records cannot be read: {error}"))
+            Failure::failed(format!("cannot parse the boards' script logs: {error}"))
         })?;
         let (mut all, mut missing) = (Vec::new(), Vec::new());
         for entry in entries {
@@ -88,7 +88,9 @@ impl Records {
             let board_name = escaped(&node.map_or_else(|| short(&entry.dest), Node::label));
             let Some(log) = entry.result else {
                 let reason = escaped(entry.error["data"]["reason"].as_str().unwrap_or_default());
-                missing.push(format!("the runs of {board_name} are missing: {reason}"));
+                missing.push(format!(
+                    "cannot get the script log of {board_name}: {reason}"
+                ));
                 continue;
             };
             for run in log.runs {

@@ -22,18 +22,19 @@ use super::output::out::{Out, escaped, note, table};
 use crate::path::read_at_most;
 pub(crate) use program::{MASK, METADATA};
 use program::{Program, Row};
+use roundel_base::text::counted;
 use roundel_base::{limit, text};
 
 /// Arguments of `roundel script`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A method is a file that defines a function of its name. For example:
+To define a method, write a JavaScript file with a function of the same name:
 
   echo 'function sum(p) { return p[0] + p[1] }' > sum.js
   roundel script set sum sum.js
   roundel call sum '[1, 2]'
 
-Defining needs the cluster's key: --key FILE, or a board that is asked by a program on it.")]
+Changing definitions requires admin access: pass --key FILE, or run the command on a board.")]
 pub struct Args {
     #[command(subcommand)]
     what: Action,
@@ -41,69 +42,68 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List all that is defined, with its last run and the board of that.
+    /// List all definitions, with the result of each one's last run.
     List {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Print the code of a method, or the members of another definition.
+    /// Print a method's code, or the settings of any other definition.
     Show {
-        /// Its name.
+        /// The name of the definition.
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Define a method by a file that defines a function of that name. An existing method
-    /// keeps its other settings.
+    /// Define a method from a JavaScript file. An existing method keeps its other settings.
     Set(set::Args),
-    /// Show or set the time zone that `Date` follows on every board.
+    /// Show or set the time zone that `Date` uses on every board.
     Zone(zone::Args),
-    /// Remove a definition, of whatever kind it is.
+    /// Remove a method, timer, trigger, route, alias or device.
     Remove {
-        /// Its name.
+        /// The name of the definition.
         name: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Keep a definition and do not run it.
+    /// Stop a definition from running, without removing it.
     Pause(Pause),
-    /// Run it again.
+    /// Resume a paused definition.
     Resume(Pause),
-    /// Print which scripts have run on the boards, and what they printed.
+    /// Print the recent script runs on all boards, with their output.
     Log {
-        /// Only of this definition.
+        /// Show only the runs of this definition.
         name: Option<String>,
-        /// Go on with those that come.
+        /// Keep printing new runs as they finish.
         #[arg(short, long)]
         follow: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Run a file without changing anything, and say what it would change.
+    /// Dry-run a file, and print the changes that it would make.
     Test {
-        /// It defines a function of its own name, or ends with a value.
+        /// A JavaScript file that defines a function named after the file, or ends with a value.
         file: PathBuf,
-        /// What the function is called with, as JSON.
+        /// The function's parameters, as JSON.
         #[arg(long, value_name = "JSON", default_value = "null")]
         params: String,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Write the program into a directory: a file for each method, program.json for the rest.
+    /// Save all definitions to a directory: NAME.js for each method, program.json for the rest.
     Pull {
-        /// The directory.
+        /// The directory with the definitions.
         directory: PathBuf,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Define what a directory says, all of it or nothing.
+    /// Load the definitions in a directory into the ring, either all of them or none.
     Push {
-        /// The directory.
+        /// The directory with the definitions.
         directory: PathBuf,
-        /// Remove what the directory does not have.
+        /// Also remove the definitions that are not in the directory.
         #[arg(long)]
         replace: bool,
-        /// Only say what would change.
+        /// Print what would change, without changing anything.
         #[arg(long)]
         dry: bool,
         #[command(flatten)]
@@ -113,10 +113,10 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct Pause {
-    /// Its name.
+    /// The name of the definition.
     #[arg(required_unless_present = "all")]
     name: Option<String>,
-    /// All definitions of the ring.
+    /// Apply to all definitions.
     #[arg(long, conflicts_with = "name")]
     all: bool,
     #[command(flatten)]
@@ -130,15 +130,15 @@ struct Pause {
   roundel job '6 * 7'
   roundel job 'ring.list(\"lamp/\").items.map(item => item.key)'")]
 pub struct JobArgs {
-    /// JavaScript. The value of its last statement is printed.
+    /// The JavaScript to run. The value of its last statement is printed.
     code: String,
-    /// What the code sees as `params`, as JSON.
+    /// The value of `params` in the code, as JSON.
     #[arg(long, value_name = "JSON", default_value = "null")]
     params: String,
-    /// Milliseconds that it has.
+    /// The time limit, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 1_000)]
     timeout: u64,
-    /// Change nothing, and say what would change.
+    /// Print what would change, without changing anything.
     #[arg(long)]
     dry: bool,
     #[command(flatten)]
@@ -209,10 +209,7 @@ pub async fn job(args: JobArgs, out: &mut Out) -> Result<(), Failure> {
 fn parse_json(what: &str, text: &str) -> Result<Box<RawValue>, Failure> {
     serde_json::from_str(text).map_err(|error| {
         let what = format!("{what} is not JSON: {error}");
-        Failure::usage(
-            what,
-            "put it into single quotes for the shell: '{\"a\": 1}'",
-        )
+        Failure::usage(what, "quote it for the shell, as in '{\"a\": 1}'")
     })
 }
 
@@ -254,18 +251,18 @@ fn read(path: &std::path::Path) -> Result<String, Failure> {
     }
     .map_err(|error| unreadable(path, &error))?;
     let text = text::read(&bytes).map_err(|error| {
-        let next = "nothing was sent; save the file anew, and try again";
+        let next = "nothing was sent; save the file as UTF-8 and try again";
         Failure::new(Kind::Failed, format!("{name}: {error}"), next)
     })?;
     Ok(text.to_owned())
 }
 
 fn unreadable(path: &std::path::Path, error: &std::io::Error) -> Failure {
-    let what = format!("{} cannot be read: {error}", path.display());
+    let what = format!("cannot read {}: {error}", path.display());
     Failure::new(
         Kind::Failed,
         what,
-        "check its name, its size, and who may read it",
+        "check the file's name, size and permissions",
     )
 }
 
@@ -353,7 +350,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
     match rows.len() {
         1 => writeln!(
             out,
-            "nothing is defined; begin with `roundel script set NAME FILE`"
+            "nothing is defined yet; add a method with `roundel script set NAME FILE`"
         )?,
         _ => write!(out, "{}", table(&rows, out.paint))?,
     }
@@ -382,7 +379,7 @@ async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure>
     let count = changed["changed"].as_array().map_or(0, Vec::len);
     let words = match &args.name {
         Some(name) => format!("{done} {}", escaped(name)),
-        None => format!("{done} {count} definitions"),
+        None => format!("{done} {}", counted(count, "definition")),
     };
     print_result(args.client.json, &result, &words, out)
 }

@@ -95,20 +95,20 @@ impl Program {
     pub(super) fn remarks(&self) -> Vec<String> {
         let zone = self
             .zone()
-            .map(|zone| format!("Date follows {}", escaped(zone)));
+            .map(|zone| format!("time zone for Date: {}", escaped(zone)));
         let mut remarks: Vec<String> = zone.into_iter().collect();
         let count = self.0["unreadable"].as_u64().unwrap_or_default();
         if count > 0 {
             remarks.push(match count {
-                1 => "1 definition is of a later release; update this board".into(),
-                _ => format!("{count} definitions are of a later release; update this board"),
+                1 => "1 definition needs a newer release; update this board".into(),
+                _ => format!("{count} definitions need a newer release; update this board"),
             });
         }
         let older = self.0["older"].as_array().map_or(0, Vec::len);
         if older > 0 {
             remarks.push(match older {
-                1 => "1 board is of a release that runs no scripts; update it".into(),
-                _ => format!("{older} boards are of a release that runs no scripts; update them"),
+                1 => "1 board has a release that cannot run scripts; update it".into(),
+                _ => format!("{older} boards have a release that cannot run scripts; update them"),
             });
         }
         remarks
@@ -173,7 +173,7 @@ impl Row<'_> {
     /// Describes the outcome of the last run.
     pub(super) fn last_run(&self, records: &Records) -> String {
         if self.json["duty"]["lacks_clock"] == true {
-            return "waits for the board's clock to be set".into();
+            return "waiting for the board's clock to be set".into();
         }
         let last = records.last(self.name).filter(|_| self.kind.is_runnable());
         last.unwrap_or_else(|| "–".into())

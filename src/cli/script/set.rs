@@ -14,23 +14,23 @@ use crate::output::out::{Out, escaped};
 /// Arguments of `roundel script set`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Its name.
+    /// The method's name. The file must define a function with this name.
     name: String,
-    /// JavaScript; `-` is standard input.
+    /// The JavaScript file, or `-` for standard input.
     file: PathBuf,
-    /// Milliseconds that a run has.
+    /// The time limit for each run, in milliseconds.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
-    /// Let several calls run at once on a board.
+    /// Allow several calls to run at the same time on a board.
     #[arg(long)]
     parallel: bool,
-    /// What a caller needs: read or write.
+    /// The access that a caller needs: read or write.
     #[arg(long, value_name = "SCOPE")]
     scope: Option<String>,
-    /// What a run may do, whoever calls: read or write.
+    /// The access that the method runs with, regardless of the caller: read or write.
     #[arg(long, value_name = "SCOPE")]
     grant: Option<String>,
-    /// Return the settings that are not given to their defaults, and end a pause.
+    /// Reset all settings that are not given to their defaults, and resume the method if paused.
     #[arg(long)]
     reset: bool,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     if code.trim().is_empty() {
         return Err(Failure::usage(
             format!("{} is empty", args.file.display()),
-            "remove a method with `roundel script remove NAME`",
+            "to remove a method, use `roundel script remove NAME`",
         ));
     }
     let mut client = target::connect(&args.client).await?;

@@ -14,9 +14,9 @@ use crate::output::out::{Out, escaped};
 /// Arguments of `roundel script zone`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// An IANA name like Europe/Berlin, or a POSIX rule [default: show the zone].
+    /// An IANA name such as Europe/Berlin, or a POSIX TZ rule [default: show the current zone].
     zone: Option<String>,
-    /// Let `Date` follow each board's own system again.
+    /// Remove the setting, so that `Date` uses each board's system time zone.
     #[arg(long, conflicts_with = "zone")]
     remove: bool,
     #[command(flatten)]
@@ -35,7 +35,10 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     match zone {
         _ if args.client.json => writeln!(out, "{}", json!({ "zone": zone }))?,
         Some(zone) => writeln!(out, "{}", escaped(&zone))?,
-        None => writeln!(out, "no zone is set: Date follows each board's own system")?,
+        None => writeln!(
+            out,
+            "no time zone is set; Date uses each board's system time zone"
+        )?,
     }
     Ok(())
 }

@@ -106,8 +106,8 @@ impl Boards {
         match (matching.next(), matching.next()) {
             (found, None) => Ok(found.or_else(|| self.0.get(list_index(query)?))),
             _ => Err(Failure::usage(
-                format!("several boards are called '{}'", escaped(query)),
-                "give the address, or more of the id; `list` shows them",
+                format!("more than one board matches '{}'", escaped(query)),
+                "use the address or a longer id prefix; `list` shows both",
             )),
         }
     }
@@ -130,8 +130,8 @@ pub fn list_index(query: &str) -> Option<usize> {
 pub fn no_such_board(query: &str) -> Failure {
     Failure::new(
         Kind::NotFound,
-        format!("no board is called '{}'", escaped(query)),
-        "`list` shows the boards that are known, `search` looks for others on the LAN",
+        format!("no board matches '{}'", escaped(query)),
+        "`list` shows the known boards, and `search` looks for more on the LAN",
     )
 }
 

@@ -13,6 +13,7 @@ use super::failure::{Failure, Kind};
 use super::output::out::Out;
 use super::output::terminal::{Ending, Settings};
 use roundel_base::limit;
+use roundel_base::text::counted;
 use roundel_base::text::{self, TextError};
 
 mod known;
@@ -32,18 +33,18 @@ const COMMAND_BYTES_MAX: usize = 2 * limit::VALUE_BYTES_MAX;
 /// Arguments of `roundel shell`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-`help` in the shell lists its commands. For example:
+Type `help` in the shell to list its commands. Examples:
 
   roundel shell -c 'put lamp {\"on\": true}; get lamp'
   roundel shell -c 'get_node_stats(*)'
   roundel shell --node attic.local < commands
 
-A script ends at its first error, with the exit code of the verb that failed.")]
+A script stops at its first error, and exits with that command's exit code.")]
 pub struct Args {
-    /// Run these commands and end; `;` or a line end separates them.
+    /// Run these commands, separated by `;` or newlines, and exit.
     #[arg(short = 'c', value_name = "COMMANDS")]
     commands: Option<String>,
-    /// In a script go on after an error; end with the first one's exit code.
+    /// Continue a script after errors, and exit with the code of the first one.
     #[arg(long)]
     keep_going: bool,
     #[command(flatten)]
@@ -95,7 +96,7 @@ impl Script {
             let read = input.by_ref().take(remaining).read_until(b'\n', &mut line);
             let read = read.map_err(|error| unreadable(&error.to_string()))?;
             if read == 0 && remaining == 0 {
-                let what = format!("a command has more than {COMMAND_BYTES_MAX} bytes");
+                let what = format!("a command is longer than {COMMAND_BYTES_MAX} bytes");
                 return Err(Failure::usage(
                     what,
                     "close its brackets and quotes, or shorten it",
@@ -119,11 +120,15 @@ impl Script {
             return Ok(());
         }
         out.flush()?;
-        let what = format!("{} of {} commands failed", self.failed, self.executed);
+        let what = format!(
+            "{} of {} failed",
+            self.failed,
+            counted(self.executed, "command")
+        );
         Err(Failure::new(
             Kind::Node(self.exit_code),
             what,
-            "their errors are above",
+            "see the errors above",
         ))
     }
 
@@ -158,7 +163,7 @@ async fn run_command(
     let command = parse::parse(&raw.text).map_err(|error| {
         let Position { line, column } = raw.position(error.column);
         let what = format!("line {line}, column {column}: {}", error.what);
-        Failure::usage(what, "correct it; `help` shows how methods are called")
+        Failure::usage(what, "`help` shows the syntax of method calls")
     })?;
     let Some(command) = command else {
         return Ok(Flow::Continue);
@@ -168,14 +173,14 @@ async fn run_command(
 
 fn unreadable(why: &str) -> Failure {
     Failure::usage(
-        format!("the commands cannot be read: {why}"),
-        "give them with -c, or as UTF-8 text on standard input",
+        format!("cannot read the commands: {why}"),
+        "pass them with -c, or as UTF-8 text on standard input",
     )
 }
 
 fn unclosed(Position { line, column }: Position) -> Failure {
-    let what = format!("line {line}, column {column}: what is opened here is not closed");
-    Failure::usage(what, "close the bracket or the quote")
+    let what = format!("line {line}, column {column}: unclosed bracket or quote");
+    Failure::usage(what, "add the closing bracket or quote")
 }
 
 async fn interact(mut session: Session, json: bool, out: &mut Out) -> Result<(), Failure> {
@@ -185,7 +190,7 @@ async fn interact(mut session: Session, json: bool, out: &mut Out) -> Result<(),
     if let Err(failure) = session.refresh().await {
         failure.coded().report(json);
     }
-    writeln!(out, "`help` lists the commands; Ctrl-D ends.")?;
+    writeln!(out, "Type `help` to list the commands, or Ctrl-D to exit.")?;
     loop {
         out.flush()?;
         let prompt = match session.current() {
@@ -228,6 +233,6 @@ fn interrupted() -> Failure {
     Failure::new(
         Kind::Failed,
         "interrupted",
-        "a write may or may not have been done; a plain put or remove can be done again",
+        "a write may or may not have been applied; a plain put or remove is safe to repeat",
     )
 }

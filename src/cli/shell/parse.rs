@@ -47,19 +47,19 @@ pub struct ParseError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ErrorKind {
     /// The call's parenthesis is not closed.
-    #[error("the call is not closed; a ')' belongs at its end")]
+    #[error("missing ')' at the end of the call")]
     Unclosed,
     /// Text follows the call.
-    #[error("nothing can follow the ')' of a call; separate commands with ';'")]
+    #[error("unexpected text after ')'; separate commands with ';'")]
     Trailing,
     /// The object is neither a word nor a quoted string.
-    #[error("a board's name, id or address, '*', '.' or '?' belongs here, or params as JSON")]
+    #[error("expected a board (name, id, address, '*', '.' or '?') or JSON parameters")]
     Object,
     /// A value is not JSON.
-    #[error("this is not JSON ({0}); texts are written in double quotes")]
+    #[error("invalid JSON ({0}); strings need double quotes")]
     Json(String),
     /// A comma is missing between two values.
-    #[error("a ',' or the ')' of the call belongs here")]
+    #[error("expected ',' or ')'")]
     Comma,
 }
 

@@ -92,7 +92,7 @@ impl Prompt {
     fn check_history(&mut self, result: Result<(), io::Error>) {
         if let (Err(error), Some(path)) = (result, &self.history) {
             note(&format!(
-                "the history is not kept in {}: {error}",
+                "cannot save the history to {}: {error}",
                 path.display()
             ));
             self.history = None;
@@ -159,7 +159,7 @@ impl PromptThread {
     /// # Errors
     /// As [`Prompt::read`].
     pub async fn read(&mut self, label: String, names: Vec<String>) -> Result<Input, io::Error> {
-        let closed = || io::Error::other("the prompt has ended");
+        let closed = || io::Error::other("the prompt closed unexpectedly");
         self.requests.send((label, names)).map_err(|_| closed())?;
         self.typed.recv().await.unwrap_or_else(|| Err(closed()))
     }

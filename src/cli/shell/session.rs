@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Parser;
+use serde_json::json;
 
 use super::known::{Boards, KnownBoard, NetworkState, list_index, no_such_board};
 use super::parse::{Call, Command};
@@ -14,7 +15,7 @@ use crate::client::shape::{NodeState, short};
 use crate::client::tls::Tls;
 use crate::client::{pages, target};
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, escaped, table};
+use crate::output::out::{Out, Paint, escaped, table};
 use crate::{get, list, nodes, put, remove, ring, status};
 use roundel_service::method::{Method, Param, Table, Takes};
 use roundel_wire::jsonrpc::nearest;
@@ -26,20 +27,20 @@ pub const COMMANDS: &[&str] = &[
 ];
 
 const HELP: &str = "\
-search                 look for boards on the LAN
-list                   list the boards that are known
-use NAME|ADDRESS|ID    ask this board from now on
+search                 search the LAN for boards
+list                   list the known boards
+use NAME|ADDRESS|ID    send further commands to this board
 put KEY VALUE, get KEY, remove KEY, scan, status, ring, nodes
-                       as the verbs of `roundel`, with their options
-method(params)         call a method of the board in use:  put({\"key\": \"a\", \"value\": 1})
-method(object, params) call it on a board by name, id or address, on . (the board in use),
-                       0 (the first of the list), ? (any one) or * (every one):  get_node_stats(*)
-                       params are JSON: an object, an array, or values:  put(., \"a\", 1)
+                       the same as the `roundel` commands, with the same options
+method(params)         call a method on the current board:  put({\"key\": \"a\", \"value\": 1})
+method(board, params)  call it on a board given by name, id or address, or on . (the current one),
+                       0 (the first in the list), ? (any one) or * (all):  get_node_stats(*)
+                       params are a JSON object, an array, or a list of values:  put(., \"a\", 1)
 help methods           list the methods
-help NAME              say what a method takes
-exit                   end, as does Ctrl-D
+help NAME              show a method's parameters and result
+exit                   leave the shell (or press Ctrl-D)
 
-Open brackets and quotes go on over several lines; ; separates commands; # begins a comment.
+Brackets and quotes can span several lines. ; separates commands, and # starts a comment.
 ";
 
 /// The verbs that take their words as `roundel` does.
@@ -52,13 +53,13 @@ enum Verb {
     Get(get::Args),
     /// Remove a key.
     Remove(remove::Args),
-    /// List what the whole ring holds.
+    /// List the keys of the whole ring.
     Scan(list::Args),
-    /// Say in words how the board is.
+    /// Show the health of the board and its data.
     Status(status::Args),
     /// Draw the ring.
     Ring(ring::Args),
-    /// List the boards of the cluster.
+    /// List the boards of the ring.
     Nodes(nodes::Args),
 }
 
@@ -149,7 +150,10 @@ impl Session {
             ([one], "use" | "help") => Some(one.text.as_str()),
             (_, name @ ("use" | "help" | "search" | "list" | "exit" | "quit")) => {
                 let what = format!("`{name}` does not take '{}'", escaped(&words[1].text));
-                return Err(Failure::usage(what, "`help` shows what each command takes"));
+                return Err(Failure::usage(
+                    what,
+                    "`help` shows the arguments of each command",
+                ));
             }
             _ => None,
         };
@@ -272,13 +276,18 @@ impl Session {
             .call_as("get_node_state", &serde_json::Map::new())
             .await?;
         let name = current.name.clone().unwrap_or_else(|| short(&current.hash));
-        writeln!(
-            out,
-            "using {} ({}) of cluster {} at http://{at}",
-            escaped(&name),
-            short(&current.hash),
-            escaped(&current.cluster)
-        )?;
+        let line = match self.args.json {
+            true => json!({"name": current.name, "id": current.hash, "cluster": current.cluster,
+                "address": at})
+            .to_string(),
+            false => format!(
+                "using {} ({}) of cluster {} at http://{at}",
+                escaped(&name),
+                short(&current.hash),
+                escaped(&current.cluster)
+            ),
+        };
+        writeln!(out, "{line}")?;
         (self.client, self.current) = (Some(client), Some(current));
         self.refresh().await
     }
@@ -289,8 +298,8 @@ impl Session {
         if found.is_empty() {
             return Err(Failure::new(
                 Kind::Unavailable,
-                "no board answers on the LAN",
-                "start one with `roundel run`, or ask `roundel doctor` why none is seen",
+                "no board found on the LAN",
+                "start one with `roundel run`, or run `roundel doctor` to check the network",
             ));
         }
         for board in &found {
@@ -348,9 +357,10 @@ impl Session {
 
     async fn run_verb(&mut self, words: &[Word], out: &mut Out) -> Result<(), Failure> {
         if words[0].text == "put" && words.iter().any(|word| word.raw == "-") {
-            let next = "write the value, name a file as @FILE, or use `roundel put KEY -`";
+            let next = "type the value, pass a file as @FILE, or run `roundel put KEY -` outside \
+                the shell";
             return Err(Failure::usage(
-                "in a shell no value is read from the input",
+                "the shell cannot read a value from standard input",
                 next,
             ));
         }
@@ -372,7 +382,7 @@ impl Session {
                 let what: Vec<&str> = what.map(str::trim).collect();
                 let what = what.join(" ");
                 let what = what.trim_start_matches("error: ");
-                let next = format!("`{} --help` shows what it takes", words[0].text);
+                let next = format!("`{} --help` shows its arguments", words[0].text);
                 return Err(Failure::usage(what, next));
             }
         };
@@ -402,35 +412,45 @@ impl Session {
 
     fn unknown_command(&self, name: &str) -> Failure {
         if self.methods.find(name).is_some() {
-            let next = format!("write {name}(), with the params between the brackets");
-            return Failure::usage(format!("'{name}' is a method, called with brackets"), next);
+            let next = format!("type {name}(), with any parameters between the parentheses");
+            return Failure::usage(format!("'{name}' is a method and needs parentheses"), next);
         }
         let names = COMMANDS.iter().copied().chain(self.methods());
         let next = match nearest(name, names) {
             Some(near) => format!("did you mean '{near}'? `help` lists the commands"),
             None => "`help` lists the commands, `help methods` the methods".to_owned(),
         };
-        Failure::usage(format!("no command '{}' is known", escaped(name)), next)
+        Failure::usage(format!("unknown command '{}'", escaped(name)), next)
     }
 
     fn help(&self, about: Option<&str>, out: &mut Out) -> Result<(), Failure> {
-        let Some(name) = about else {
-            return Ok(write!(out, "{HELP}")?);
+        let text = match about {
+            None => HELP.to_owned(),
+            Some("methods") => {
+                let rows: Vec<Vec<String>> = std::iter::once(["METHOD", "DESCRIPTION"])
+                    .chain(self.methods.methods().iter().map(|it| [it.name, it.doc]))
+                    .map(|row| row.map(str::to_owned).to_vec())
+                    .collect();
+                table(
+                    &rows,
+                    if self.args.json {
+                        Paint::PLAIN
+                    } else {
+                        out.paint
+                    },
+                )
+            }
+            Some(name) => match self.methods.find(name) {
+                Some(method) => describe_method(method) + "\n",
+                None if COMMANDS.contains(&name) => HELP.to_owned(),
+                None => return Err(self.unknown_command(name)),
+            },
         };
-        if name == "methods" {
-            let rows: Vec<Vec<String>> = std::iter::once(["METHOD", "WHAT IT DOES"])
-                .chain(self.methods.methods().iter().map(|it| [it.name, it.doc]))
-                .map(|row| row.map(str::to_owned).to_vec())
-                .collect();
-            return Ok(write!(out, "{}", table(&rows, out.paint))?);
+        match self.args.json {
+            true => writeln!(out, "{}", json!({ "help": text }))?,
+            false => write!(out, "{text}")?,
         }
-        if let Some(method) = self.methods.find(name) {
-            return Ok(writeln!(out, "{}", describe_method(method))?);
-        }
-        if COMMANDS.contains(&name) {
-            return Ok(write!(out, "{HELP}")?);
-        }
-        Err(self.unknown_command(name))
+        Ok(())
     }
 }
 
@@ -466,13 +486,9 @@ fn describe_method(method: &Method) -> String {
     };
     let mut text = format!("{}({names})\n  {}\n", method.name, method.doc);
     for param in params {
-        let optional = if param.required {
-            ""
-        } else {
-            ", may be left out"
-        };
+        let optional = if param.required { "" } else { " (optional)" };
         text.push_str(&format!("  {}: {}{optional}\n", param.name, param.kind));
     }
-    text.push_str(&format!("  answers {}", method.result));
+    text.push_str(&format!("  returns {}", method.result));
     text
 }

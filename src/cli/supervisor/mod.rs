@@ -153,12 +153,12 @@ impl Supervisor {
                 return Ok(id);
             }
             Some(Report::NotStarted(error)) => error,
-            _ => "its supervisor has ended".to_owned(),
+            _ => "its supervisor process exited".to_owned(),
         };
         Err(Failure::new(
             Kind::Failed,
-            format!("{} cannot be run: {error}", self.start.command[0]),
-            "check its name and whether it may be executed",
+            format!("cannot run {}: {error}", self.start.command[0]),
+            "check that the command exists and is executable",
         ))
     }
 
@@ -182,7 +182,7 @@ impl Supervisor {
             Some(Report::Interrupted(status)) => Event::Interrupted(ExitStatus::from_raw(status)),
             Some(Report::Expired) => Event::Expired,
             _ => {
-                note("the supervisor of the command was killed, so the command is ended");
+                note("the command's supervisor process was killed; terminating the command");
                 Event::Interrupted(ExitStatus::from_raw(Signal::SIGKILL as i32))
             }
         }

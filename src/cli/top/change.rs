@@ -34,12 +34,12 @@ pub fn voters(poll: &Poll) -> Option<Span> {
 fn ring_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
     let (prev, now) = (&before.cluster.id, &after.cluster.id);
     if let (Some(_), Some(_), true) = (prev, now, prev != now) {
-        let text = "the ring has another id: rings met and became one";
+        let text = "the ring id changed: two rings have merged";
         changes.push(Span::new(Tone::Warn, text));
     }
     let same = before.node.hash == after.node.hash;
     if same && before.node.state != after.node.state {
-        let text = format!("the board that is asked is {}", escaped(&after.node.state));
+        let text = format!("the queried board is now {}", escaped(&after.node.state));
         changes.push(Span::new(Tone::Plain, text));
     }
 }
@@ -61,7 +61,7 @@ fn roster_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
         }
     }
     for node in old.values() {
-        let text = format!("{} is out of the ring", escaped(&node.label()));
+        let text = format!("{} is no longer in the ring", escaped(&node.label()));
         changes.push(Span::new(Tone::Warn, text));
     }
 }
@@ -69,7 +69,7 @@ fn roster_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
 fn board_changes(name: &str, prev: &Node, now: &Node, changes: &mut Vec<Span>) {
     let mut push = |tone, text: String| changes.push(Span::new(tone, text));
     match (prev.alive, now.alive) {
-        (true, false) => push(Tone::Bad, format!("{name} is absent")),
+        (true, false) => push(Tone::Bad, format!("{name} is offline")),
         (false, true) => push(Tone::Good, format!("{name} is back")),
         _ => {}
     }
@@ -112,21 +112,21 @@ fn health_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
         new.map(|text| escaped(text)).collect()
     };
     for text in added(&prev.problems, &now.problems) {
-        changes.push(Span::new(Tone::Bad, format!("wrong: {text}")));
+        changes.push(Span::new(Tone::Bad, format!("problem: {text}")));
     }
     for text in added(&now.problems, &prev.problems) {
-        changes.push(Span::new(Tone::Good, format!("no longer wrong: {text}")));
+        changes.push(Span::new(Tone::Good, format!("resolved: {text}")));
     }
     if prev.store != now.store {
-        let text = format!("its store is {}", escaped(&now.store));
+        let text = format!("the store is now {}", escaped(&now.store));
         changes.push(Span::new(Tone::Warn, text));
     }
     match (prev.safe_to_unplug, now.safe_to_unplug) {
-        (false, true) => changes.push(Span::new(Tone::Good, "it is safe to unplug")),
+        (false, true) => changes.push(Span::new(Tone::Good, "the board is safe to unplug")),
         (true, false) => {
             let text = match now.unplug_reason.as_str() {
-                "" => "it is not safe to unplug".to_owned(),
-                reason => format!("it is not safe to unplug: {}", escaped(reason)),
+                "" => "the board is not safe to unplug".to_owned(),
+                reason => format!("the board is not safe to unplug: {}", escaped(reason)),
             };
             changes.push(Span::new(Tone::Warn, text));
         }

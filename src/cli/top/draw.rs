@@ -17,13 +17,13 @@ const HELP: &[&str] = &[
     "q, Esc, Ctrl-C   quit",
     "arrows           scroll the boards",
     "PgUp, PgDn       scroll them by a page",
-    "Home, End        the first, the last",
-    "s                sort by the next thing",
+    "Home, End        jump to the first or last",
+    "s                change the sort order",
     "h, ?             this help",
     "",
-    "@ the board asked   o alive",
-    "? suspected         x absent",
-    "! keeps no copies",
+    "@ queried board     o online",
+    "? suspected         x offline",
+    "! no storage",
 ];
 
 /// The state of scrolling and of the help overlay.
@@ -108,7 +108,7 @@ fn header(view: &View, area: Area) -> Vec<Line> {
     if lines.len() > room {
         let left = lines.len() - room + 1;
         lines.truncate(room - 1);
-        let more = format!("and {left} more lines; a higher window shows them");
+        let more = format!("{left} more not shown; enlarge the window");
         lines.push(vec![Span::new(Tone::Warn, shortened(&more, width))]);
     }
     lines
@@ -210,7 +210,7 @@ fn widths(view: &View, room: usize) -> Vec<usize> {
 fn draw_log(canvas: &mut Canvas, view: &View, region: Area) {
     let mut lines = Vec::new();
     if region.height >= 3 {
-        let header = "CHANGES, the newest first";
+        let header = "CHANGES, newest first";
         lines.push(vec![Span::new(Tone::Faint, header)]);
     }
     let room = region.height.saturating_sub(lines.len());

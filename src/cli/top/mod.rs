@@ -48,11 +48,11 @@ const SIZE_DEFAULT: (usize, usize) = (80, 24);
 /// Arguments of `roundel top`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Keys: q, Esc or Ctrl-C quits, arrows and PgUp/PgDn scroll, s sorts, h or ? helps. Marks as in \
-`roundel ring`. Figures of the other boards are shown in rings of up to 32. With --json one \
-overview is printed and the program ends.")]
+Press q, Esc or Ctrl-C to quit, the arrow keys or PgUp/PgDn to scroll, s to sort, and h or ? for \
+help. The markers are the same as in `roundel ring`. Statistics for each board are shown in rings \
+of up to 32 boards. With --json, prints one snapshot and exits.")]
 pub struct Args {
-    /// Seconds between two looks.
+    /// Seconds between refreshes.
     #[arg(long, value_name = "S", default_value_t = 1,
         value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,
@@ -70,8 +70,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let terminal = out.is_terminal && std::io::stdin().is_terminal();
     if !terminal && !args.client.json {
         return Err(Failure::usage(
-            "`roundel top` draws on a terminal, and this is none",
-            "add --json for one overview as JSON, or use `roundel status` and `roundel nodes`",
+            "`roundel top` needs a terminal",
+            "add --json for a single snapshot, or use `roundel status` and `roundel nodes`",
         ));
     }
     let client = target::connect(&args.client).await?;
@@ -150,7 +150,7 @@ async fn watch(client: Client, interval: Duration) -> Result<(), Failure> {
                     model.on_failover(started.elapsed(), to.to_string(), *poll);
                 }
                 Some(PollOutcome::Failed(why)) => model.on_failure(started.elapsed(), &why),
-                None => return Err(Failure::failed("the board is no longer asked")),
+                None => return Err(Failure::failed("polling stopped unexpectedly")),
             },
             _ = redraw.tick() => {}
             _ = resized.recv() => {}

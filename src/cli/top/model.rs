@@ -14,6 +14,7 @@ use crate::client::shape::{Node, NodeStats};
 use crate::nodes::{describe_state, mark};
 use crate::output::out::{escaped, format_ms};
 use crate::ring::picture_contents;
+use roundel_base::text::counted;
 
 /// The maximum number of entries in the change log.
 const LOG_MAX: usize = 200;
@@ -69,17 +70,17 @@ impl Model {
     pub fn on_poll(&mut self, now: Duration, poll: Poll) {
         match std::mem::replace(&mut self.link, Link::Up) {
             Link::Lost { .. } => {
-                self.add_log_entry(now, Span::new(Tone::Good, "the board answers again"));
+                self.add_log_entry(now, Span::new(Tone::Good, "the board is responding again"));
             }
             Link::Waiting => {
-                self.add_log_entry(now, Span::new(Tone::Plain, "began to watch"));
+                self.add_log_entry(now, Span::new(Tone::Plain, "started monitoring"));
             }
             Link::Up => {}
         }
         let previous = self.poll.as_ref().map(|before| &before.node.hash);
         if previous.is_some_and(|previous| *previous != poll.node.hash) {
             let name = escaped(poll.node.name.as_deref().unwrap_or("another board"));
-            let text = format!("{name} answers at this address");
+            let text = format!("{name} now responds at this address");
             self.add_log_entry(now, Span::new(Tone::Warn, text));
         }
         self.apply(now, poll);
@@ -98,7 +99,7 @@ impl Model {
     /// Records a failover to the board at `address`, with its first poll.
     pub fn on_failover(&mut self, now: Duration, address: String, poll: Poll) {
         let name = poll.node.name.clone().unwrap_or_else(|| address.clone());
-        let text = format!("asking {} from now on", escaped(&name));
+        let text = format!("switched to {}", escaped(&name));
         self.add_log_entry(now, Span::new(Tone::Warn, text));
         self.address = address;
         self.link = Link::Up;
@@ -201,12 +202,12 @@ impl Model {
             }
         }
         let stats = &poll.stats;
-        figures.push(format!("{} keys here", stats.items));
+        figures.push(format!("{} here", counted(stats.items, "key")));
         if stats.under_replicated > 0 {
-            figures.push(format!("{} lack a copy", stats.under_replicated));
+            figures.push(format!("{} under-replicated", stats.under_replicated));
         }
         if stats.handover_pending > 0 {
-            figures.push(format!("{} to hand over", stats.handover_pending));
+            figures.push(format!("{} waiting to move", stats.handover_pending));
         }
         let written = stats.written_bytes.map(format_bytes);
         figures.extend(written.map(|bytes| format!("{bytes} written")));
@@ -291,7 +292,7 @@ impl Model {
 impl Sort {
     fn label(self) -> &'static str {
         match self {
-            Sort::Ring => "place in the ring",
+            Sort::Ring => "ring position",
             Sort::Name => "name",
             Sort::State => "state",
             Sort::Keys => "keys",
@@ -307,12 +308,12 @@ fn health(poll: &Poll) -> Vec<Span> {
         .iter()
         .filter(|node| node.alive && node.suspect)
         .count();
-    let mut text = format!("{online} of {} boards present", nodes.len());
+    let mut text = format!("{online} of {} online", counted(nodes.len(), "board"));
     if suspect > 0 {
         text.push_str(&format!(", {suspect} suspected"));
     }
     if !poll.cluster.settled {
-        text.push_str(", joining or leaving goes on");
+        text.push_str(", boards are joining or leaving");
     }
     let tone = match online == nodes.len() && suspect == 0 {
         true => Tone::Good,
@@ -335,10 +336,13 @@ fn health(poll: &Poll) -> Vec<Span> {
         ),
     });
     for problem in &stats.problems {
-        lines.push(Span::new(Tone::Bad, format!("wrong: {}", escaped(problem))));
+        lines.push(Span::new(
+            Tone::Bad,
+            format!("problem: {}", escaped(problem)),
+        ));
     }
     if stats.problems.is_empty() {
-        lines.push(Span::new(Tone::Good, "wrong: nothing"));
+        lines.push(Span::new(Tone::Good, "problems: none"));
     }
     lines.extend(change::voters(poll));
     lines.extend(

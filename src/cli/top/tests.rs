@@ -95,7 +95,7 @@ fn voters_are_shown_and_each_change_is_logged_once() {
     assert_eq!((line.tone, line.text.as_str()), (Tone::Bad, few));
     let log: Vec<_> = view.log.iter().map(|(_, span)| &span.text).collect();
     let both = "strong keys: voters are attic, cellar";
-    assert_eq!(log, [few, both, "began to watch"]);
+    assert_eq!(log, [few, both, "started monitoring"]);
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn failover_is_logged_and_new_problems_are_not_changes() {
         &screen,
         &[
             "seen from roof at 10.0.0.9:38400",
-            "asking roof from now on",
-            "wrong: the card is worn out",
+            "switched to roof",
+            "problem: the card is worn out",
         ],
     );
     assert_eq!(
@@ -128,7 +128,7 @@ fn failover_is_logged_and_new_problems_are_not_changes() {
     model.on_poll(second(3), of_roof);
     assert_shows(
         &render(&model, 3, (110, 36)),
-        &["cellar answers at this address"],
+        &["cellar now responds at this address"],
     );
 }
 
@@ -141,15 +141,15 @@ fn healthy_ring_is_shown_with_its_picture() {
         &screen,
         &[
             "roundel  cluster home  seen from attic at 10.0.0.1:38400",
-            "3 of 3 boards present",
+            "3 of 3 boards online",
             "safe to unplug: yes",
-            "wrong: nothing",
+            "problems: none",
             "7 keys here",
             "3 of 3 present",
             "@ attic",
             "NAME    STATE   KEYS  SINCE      ADDRESS         UP         MEMORY   VERSION",
             "o  cellar  active  7     1 min 1 s  10.0.0.1:38400  1 h 0 min  9.0 MiB  0.1.0",
-            "2 s  began to watch",
+            "2 s  started monitoring",
             "q quit",
         ],
     );
@@ -173,9 +173,9 @@ fn problems_are_shown_on_the_smallest_screen() {
         assert_shows(
             &screen,
             &[
-                "2 of 3 boards present, 1 suspected",
+                "2 of 3 boards online, 1 suspected",
                 "safe to unplug: NO, cellar is absent",
-                "wrong: cellar is absent; bring it back",
+                "problem: cellar is absent; bring it back",
                 "@  attic",
                 "q quit",
             ],
@@ -219,9 +219,9 @@ fn changes_between_polls_are_logged_newest_first() {
     assert_eq!(
         at("now"),
         [
-            "it is safe to unplug",
-            "no longer wrong: cellar has been away for 4 s",
-            "cellar is out of the ring",
+            "the board is safe to unplug",
+            "resolved: cellar has been away for 4 s",
+            "cellar is no longer in the ring",
             "shed joined",
             "roof restarted",
             "attic restarted",
@@ -231,12 +231,12 @@ fn changes_between_polls_are_logged_newest_first() {
     assert_eq!(
         at("2 s"),
         [
-            "it is not safe to unplug",
-            "wrong: cellar has been away for 3 s",
-            "cellar is absent",
+            "the board is not safe to unplug",
+            "problem: cellar has been away for 3 s",
+            "cellar is offline",
         ]
     );
-    assert_eq!(at("3 s"), ["began to watch"]);
+    assert_eq!(at("3 s"), ["started monitoring"]);
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn lost_connection_is_logged_once_and_last_state_stays() {
     model.on_poll(second(13), poll(&three(), &json!({})));
     let screen = render(&model, 13, (80, 24));
     assert!(!screen.contains("NO ANSWER"), "{screen}");
-    assert_shows(&screen, &["the board answers again"]);
+    assert_shows(&screen, &["the board is responding again"]);
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn credentials_are_redacted_and_survive_pull_and_push() {
             shown += &script(board, args);
         }
         shown += &fs::read_to_string(directory.path().join("program.json")).unwrap();
-        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        assert_eq!(script(board, &["push", path]), "no changes\n");
         script(board, &["pause", "box"]);
         script(board, &["resume", "box"]);
         let basic = get(board, "basic").to_string();
