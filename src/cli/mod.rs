@@ -247,7 +247,8 @@ impl Verb {
             Verb::Zre(args) => args.json(),
             Verb::Relay(args) => args.json(),
             Verb::Key(args) => args.json(),
-            Verb::Run(_) | Verb::Completions(_) | Verb::Man(_) => false,
+            Verb::Run(args) => args.json,
+            Verb::Completions(_) | Verb::Man(_) => false,
         }
     }
 

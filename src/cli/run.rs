@@ -8,7 +8,7 @@ use super::{log, tolerant};
 use roundel_base::endpoint::Name;
 use roundel_base::member::RingMode;
 use roundel_base::text;
-use roundel_config::{Config, File, Overrides};
+use roundel_config::{Config, File, LogFormat, Overrides};
 
 /// Arguments of `roundel run`.
 #[derive(Debug, clap::Args)]
@@ -69,6 +69,9 @@ pub struct Args {
     /// claim it without the code.
     #[arg(long, value_name = "FILE")]
     owner_code: Option<PathBuf>,
+    /// Print the `ready` line, the log and errors as JSON.
+    #[arg(long)]
+    pub(super) json: bool,
     /// Stop when standard input closes, so that the demo's boards exit with the demo.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -80,11 +83,16 @@ pub struct Args {
 /// A usage error if the configuration is invalid; otherwise the node's own errors.
 pub fn run(args: Args) -> Result<(), Failure> {
     let stop_with_stdin = args.stop_with_stdin;
+    let json = args.json;
     let guessed_clock = args.guessed_clock.clone();
     let owner_code = args.owner_code.clone();
     let mut config = configure(args)?;
     config.guessed_clock = guessed_clock;
     config.owner_code = owner_code;
+    config.prints_json = json;
+    if json {
+        config.log.format = LogFormat::Json;
+    }
     match log::start(&config.log) {
         Err(failure) if config.tolerant && config.log.file.is_some() => {
             tolerant::fall_back_to_stderr(&mut config, &failure);

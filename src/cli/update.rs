@@ -39,7 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Arguments of `roundel update`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-FILE is a signed update, as built by `image/build.sh --sign`. The board checks the signature, \
+FILE is a signed update: one from a release that you signed with sign-update.sh, or one built by \
+`image/build.sh --sign`. The board checks the signature, \
 writes the update to its spare slot and restarts from it. It keeps the update once it has been \
 back in its ring for a minute, and otherwise rolls back automatically. Stored data is kept either \
 way. Run this command on another machine, because the board restarts.")]
@@ -298,12 +299,12 @@ impl UpdateFile {
         File::open(path)
             .and_then(|file| file.take(max).read_to_end(&mut bytes))
             .map_err(|error| {
-                let next = "check the file name; update files are built by `image/build.sh --sign`";
+                let next = "check the file name; sign-update.sh writes a file that ends in .update";
                 Failure::usage(format!("cannot read {name}: {error}"), next)
             })?;
         UpdateFile::from_bytes(bytes).map_err(|why| {
-            let next = "nothing was sent; use a complete update file, as built by `image/build.sh \
-                --sign`";
+            let next = "nothing was sent; use a complete .update file, as written by \
+                sign-update.sh or `image/build.sh --sign`";
             Failure::usage(format!("{name} is not a valid update file: {why}"), next)
         })
     }

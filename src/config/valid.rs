@@ -97,6 +97,8 @@ pub struct Config {
     /// While this file exists the wall clock is only a guess, because it stood still while the
     /// power was off.
     pub guessed_clock: Option<PathBuf>,
+    /// Standard output carries JSON lines instead of text.
+    pub prints_json: bool,
     /// The file with the owner code, on the SD card that this board runs from.
     pub owner_code: Option<PathBuf>,
 }
@@ -256,6 +258,7 @@ impl Config {
             pairs: true,
             problems: Vec::new(),
             guessed_clock: None,
+            prints_json: false,
             owner_code: None,
         }
     }

@@ -221,7 +221,7 @@ impl Node {
         config.problems.extend_from_slice(&start.problems);
         start::log_problems(&config.problems);
         if !process.is_ready {
-            start::print_problems(&config.problems);
+            start::print_problems(&config.problems, config.prints_json);
         }
         if let Err(error) = privilege::raise_open_file_limit() {
             tracing::warn!(%error, "cannot raise the limit on open files");

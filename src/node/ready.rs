@@ -19,15 +19,23 @@ impl Node {
         // The write errors below are ignored: a closed standard output is no reason to stop.
         let keys = self.handle.keys().borrow().clone();
         let key = keys.keyring.as_ref().map(|keyring| keyring.current.kid());
-        let key = key.map_or_else(|| "none".to_owned(), |kid| kid.to_string());
-        let _ = writeln!(
-            out,
-            "ready name={} id={} http=http://{} access={} key={key} members={members}{fingerprint}",
-            self.info.name,
-            self.info.id,
-            self.info.endpoint,
-            keys.access.as_str()
-        );
+        let key = key.map(|kid| kid.to_string());
+        let (name, id, access) = (&self.info.name, self.info.id, keys.access.as_str());
+        let http = format!("http://{}", self.info.endpoint);
+        let _ = if self.config.prints_json {
+            let ready = serde_json::json!({"name": name, "id": id, "http": http, "access": access,
+                "key": key, "members": members, "fingerprint": fingerprint});
+            writeln!(out, "{}", serde_json::json!({ "ready": ready }))
+        } else {
+            let key = key.as_deref().unwrap_or("none");
+            let fingerprint = fingerprint.map(|digits| format!(" fingerprint={digits}"));
+            writeln!(
+                out,
+                "ready name={name} id={id} http={http} access={access} key={key} \
+                 members={members}{}",
+                fingerprint.unwrap_or_default()
+            )
+        };
         let _ = out.flush();
     }
 
@@ -65,15 +73,14 @@ impl Node {
         }
     }
 
-    /// Returns the number of boards in the ring, including this one, and the fingerprint part of
-    /// the `ready` line.
-    async fn ring_summary(&self) -> (usize, String) {
+    /// Returns the number of boards in the ring, including this one, and its fingerprint.
+    async fn ring_summary(&self) -> (usize, Option<String>) {
         let Ok(Reply::Overview(overview)) = self.handle.call(Call::Overview).await else {
-            return (1, String::new());
+            return (1, None);
         };
         let digits = overview.fingerprint.digits();
-        let field = digits.map(|digits| format!(" fingerprint={}", digits.plain()));
-        (overview.members.len().max(1), field.unwrap_or_default())
+        let digits = digits.map(|digits| digits.plain());
+        (overview.members.len().max(1), digits)
     }
 
     /// Returns whether the board is in a ring already, from before its last stop.

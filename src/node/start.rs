@@ -143,9 +143,13 @@ pub(super) fn log_problems(problems: &[Problem]) {
 }
 
 /// Prints the problems on the console, before the `ready` line.
-pub(super) fn print_problems(problems: &[Problem]) {
+pub(super) fn print_problems(problems: &[Problem], as_json: bool) {
     for problem in problems {
+        let line = match as_json {
+            true => serde_json::json!({ "problem": problem }).to_string(),
+            false => format!("problem {problem}"),
+        };
         // A closed standard output is not an error.
-        let _ = writeln!(std::io::stdout(), "problem {problem}");
+        let _ = writeln!(std::io::stdout(), "{line}");
     }
 }

@@ -245,7 +245,6 @@ fn describe_recovery(from: RecoverySource, keys: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundel_base::text::counted;
     use roundel_base::time::{Time, WallTime};
 
     fn at(ms: u64) -> Now {

@@ -108,7 +108,7 @@ pub enum Refused {
     #[error("this board has no data partition to store an update on; flash its SD card again")]
     Diskless,
     /// The header is invalid.
-    #[error("this is not an update file: {0}; use a file made by image/build.sh --sign")]
+    #[error("this is not an update file: {0}; use a signed file, which ends in .update")]
     Head(#[from] UpdateError),
     /// The signature is invalid.
     #[error("the update is not signed with this board's update key; nothing was written")]

@@ -136,8 +136,9 @@ pub enum Unfit {
     /// The update is for another kernel. The kernel is outside the slots, so an update cannot
     /// replace it.
     #[error(
-        "this update is for the kernel {update}, but the SD card has {own}; build it with \
-         `--kernel {own}`, or flash the SD card again"
+        "this update is for the kernel {update}, but the SD card has {own}; use the \
+         release's file for that kernel, build one with `--kernel {own}`, or flash the SD card \
+         again"
     )]
     Kernel {
         /// The kernel that the update is for.

@@ -13,8 +13,8 @@ use crate::backup::roundel;
 use crate::keyed::keyed;
 use crate::process::DEADLINE;
 
-/// Verbs without a result: they run a board, or print a file in another format.
-const WITHOUT_JSON: [&str; 3] = ["run", "man", "completions"];
+/// Verbs without a result: they print a file in another format.
+const WITHOUT_JSON: [&str; 2] = ["man", "completions"];
 
 /// What a command does on a single board with the default configuration.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -64,6 +64,10 @@ const COMMANDS: &[(&str, Outcome)] = &[
     ("update missing.update", Outcome::PrintsOrFails),
     ("join 127.0.0.1:9", Outcome::PrintsOrFails),
     ("leave --immediate", Outcome::PrintsOrFails),
+    (
+        "run --interface lo --data second --cluster second",
+        Outcome::Streams,
+    ),
     ("demo --once", Outcome::Streams),
 ];
 

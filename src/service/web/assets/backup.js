@@ -64,9 +64,9 @@ async function programOf(omitted) {
 const objectOf = (members) => `{${members.map(([name, text]) => `${JSON.stringify(name)}:${text}`)}}`;
 
 async function save() {
-  const omitted = ['locks and the keys that end with them',
+  const omitted = ['locks and the keys attached to them',
     "the cluster key, the owner's password and each board's settings",
-    'pending delays, the message log and the record of runs'];
+    'pending delays, the message log and the script log'];
   const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');
   const created = new Date().toISOString();
   const lines = [];
