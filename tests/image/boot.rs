@@ -382,7 +382,7 @@ fn assert_uses_search_domains(guest: &mut Guest<'_>) {
     }
 }
 
-/// Asserts that the daemon's user can verify an update with the adopted key but not replace the key.
+/// Asserts that the daemon's user can verify an update with the adopted key, but not replace it.
 fn assert_uses_update_key(guest: &mut Guest<'_>) {
     let printed = guest.shell(
         "cp /boot/signed.update /tmp; chmod 644 /tmp/signed.update; \
