@@ -122,7 +122,7 @@ impl Dhcp {
             "--dhcp-option=15,domain.example",
             "--dhcp-option=option:domain-search,search.example",
             "--address=/search.example/127.0.0.1",
-            "--local=/#/",
+            "--local=/search.example/",
         ];
         Dhcp::spawn(lab, 200, &options)
     }
@@ -371,7 +371,8 @@ fn image_boots_joins_ring_and_recovers_from_power_cut() {
 
 /// Asserts that roundel resolves names in the search domains, and accepts its own name in them.
 fn assert_uses_search_domains(guest: &mut Guest<'_>) {
-    let printed = guest.shell("roundel status --json --node $(hostname):38400");
+    let printed =
+        guest.shell("cat /etc/resolv.conf; roundel status --json --node $(hostname):38400");
     assert!(printed.contains(guest.id()), "{printed}");
     let url = format!("http://{}/description.xml", guest.endpoint());
     for (domain, is_accepted) in [("domain", true), ("search", true), ("other", false)] {
