@@ -111,8 +111,7 @@ pub enum Refusal {
     Stranger,
     /// The client is unauthenticated, and the call needs more than a ring grants to a trusted LAN.
     #[error(
-        "unauthenticated clients on the LAN may not do this; run the command on the board itself, \
-         or use --key FILE"
+        "this needs credentials, even on the LAN; use --key FILE, or run it on the board itself"
     )]
     Trust,
     /// The client is unauthenticated and outside the LAN that the ring trusts.

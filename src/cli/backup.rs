@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::output::out::{escaped, note};
+
 /// The format version that this release writes and reads.
 pub(crate) const FORMAT: u32 = 1;
 
@@ -32,6 +34,16 @@ pub(crate) struct Header {
     /// Scripts, timers, triggers, routes, aliases, devices and the time zone.
     #[serde(default)]
     pub(crate) program: Program,
+}
+
+impl Header {
+    /// Prints what the backup leaves out, as one note.
+    pub(crate) fn note_omissions(&self) {
+        if !self.omitted.is_empty() {
+            let omitted = escaped(&self.omitted.join("; "));
+            note(&format!("not in the backup: {omitted}"));
+        }
+    }
 }
 
 /// The last line of a backup.

@@ -54,6 +54,7 @@ pub(super) fn reserved(word: &str) -> Option<Failure> {
     let next = match word {
         "ls" => "to list keys, use `roundel scan` or `roundel scan --prefix PREFIX`",
         "rm" => "to remove keys, use `roundel remove KEY` or `roundel remove --prefix PREFIX`",
+        "timer" | "cron" => "to schedule a job, see `roundel script --help`",
         _ => return None,
     };
     Some(Failure::usage(format!("'{word}' is not a command"), next))

@@ -16,6 +16,9 @@ use roundel_base::id::Id;
 /// Arguments of `roundel nodes`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+The second column marks each board: @ the one that answered, o online, ? suspected, ! without \
+storage, x offline.
+
 Use --forget for a board that will not come back. Make sure it is powered off first. The other \
 boards take over its keys and restore the missing replicas. To remove a board that is still \
 running, use `roundel leave` instead.")]

@@ -523,11 +523,9 @@ mod tests {
         for (key, description) in SETTINGS.iter().filter(|(key, _)| !is_section(key)) {
             let (section, name) = (section_of(key), key.rsplit('.').next().unwrap());
             let example = description
-                .rsplit(": ")
+                .rsplit("for example ")
                 .next()
-                .unwrap()
-                .split(';')
-                .next()
+                .and_then(|example| example.split(';').next()?.split(" (").next())
                 .unwrap();
             assert!(example.starts_with(name), "{name}: {description}");
             let head = if section.is_empty() {

@@ -151,7 +151,8 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
         ),
         HealthProblem::Lacking(keys) => {
             format!(
-                "Replicas are missing for {} on this board until the offline boards return.",
+                "Replicas are missing for {} on this board. They are restored when the offline \
+                 boards return or are removed.",
                 counted(*keys, "key")
             )
         }
@@ -184,7 +185,7 @@ fn voters_offline(names: &[String], voters: usize, needed: usize) -> String {
     };
     format!(
         "Strong keys and locks are unavailable: {needed} of {} must be online{tie_breaker}. \
-         Offline: {}. Reconnect a board, or remove it with `roundel nodes --forget ID` if it is \
+         Offline: {}. Reconnect a board, or remove it with `roundel nodes --forget NAME` if it is \
          permanently lost.",
         counted(voters, "voter"),
         names.join(", ")
@@ -205,7 +206,7 @@ fn logs_offline(names: &[String]) -> String {
     format!(
         "Strong keys and locks are unavailable: too few online boards have them, and an offline \
          board may have newer values. Offline: {}. Reconnect it, or remove it with `roundel nodes \
-         --forget ID` if it is permanently lost.",
+         --forget NAME` if it is permanently lost.",
         names.join(", ")
     )
 }
@@ -272,7 +273,7 @@ fn boards_offline(
     };
     format!(
         "Offline: {}. Plug it in again, or remove it permanently with `roundel nodes --forget \
-         ID`.{alone}{removal}",
+         NAME`.{alone}{removal}",
         names.join(", ")
     )
 }

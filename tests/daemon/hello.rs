@@ -251,6 +251,6 @@ fn frames_before_hello_close_stream() {
         let mut peer = Peer::connect(daemon.address);
         peer.send_bytes(&Frame { kind, payload }.encode());
         peer.wait_closed();
-        daemon.wait_for_log("unknown frame type 0x42");
+        daemon.wait_for_log("frame type 0x42 is not known");
     });
 }

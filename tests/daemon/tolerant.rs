@@ -126,10 +126,7 @@ fn invalid_key_file_admits_nobody_and_applies_once_fixed() {
         let key = card.write("cluster.key", "# the kitchen's\nroundel-key-1 4 0123\n");
         card.assert_start_fails(&["--key-file", &key]);
         let daemon = card.start_tolerant(&["--key-file", &key]);
-        assert_reported(
-            &daemon,
-            &format!("{key}, line 2: this is not 'roundel-key-1"),
-        );
+        assert_reported(&daemon, &format!("{key}, line 2: expected 'roundel-key-1"));
         assert_eq!(state(&daemon)["access"], json!("keyed"));
         let placeholder_kid = key_state(&daemon)["kid"].clone();
         // A new board in pairing mode is not admitted.
@@ -182,7 +179,7 @@ fn start_script_problems_and_unopenable_log_are_reported() {
         card.assert_start_fails(&["--config", &config]);
         let mut daemon = card.start_tolerant(&["--config", &config, "--problems", &found]);
         assert_reported(&daemon, "data: it was damaged and is repaired; watch it");
-        assert_reported(&daemon, "/nowhere/log cannot be opened");
+        assert_reported(&daemon, "cannot open the log file /nowhere/log");
         assert_eq!(state(&daemon)["problems"][0]["remedy"], json!("watch it"));
         assert_healthy(&mut daemon);
     });

@@ -58,16 +58,16 @@ const COMMANDS: &[(&str, Outcome)] = &[
     ("key show", Outcome::Prints),
     ("key new new.key", Outcome::Prints),
     ("key import new.key --data other", Outcome::Prints),
-    ("key export copy.key --data other", Outcome::Prints),
+    (
+        "run --interface lo --data second --cluster second",
+        Outcome::Streams,
+    ),
+    ("key export copy.key --data second", Outcome::Prints),
     ("zre list", Outcome::PrintsOrFails),
     ("relay log", Outcome::PrintsOrFails),
     ("update missing.update", Outcome::PrintsOrFails),
     ("join 127.0.0.1:9", Outcome::PrintsOrFails),
     ("leave --immediate", Outcome::PrintsOrFails),
-    (
-        "run --interface lo --data second --cluster second",
-        Outcome::Streams,
-    ),
     ("demo --once", Outcome::Streams),
 ];
 

@@ -43,10 +43,10 @@ fn invalid_zmtp_is_closed_with_reason() {
             zmtp::put(&mut many, b"", true);
         }
         for (bytes, reason) in [
-            (after(&[2, 0, 0, 0, 0, 0, 0x20, 0, 0]), "at most 1052672"),
+            (after(&[2, 0, 0, 0, 0, 0, 0x20, 0, 0]), "limit of 1052672"),
             (
                 after(&[2, 255, 255, 255, 255, 255, 255, 255, 255]),
-                "at most 1052672",
+                "limit of 1052672",
             ),
             (after(&[0x80, 0]), "flags 0x80"),
             (after(&many), "more than 64 frames"),

@@ -15,7 +15,7 @@ use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, counted, escaped, note};
+use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
 use file::{PendingExport, SaveOutcome};
 
@@ -121,7 +121,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         writeln!(out, "{}", export.summary(path, &outcome, has_secrets))?;
     }
     let suffix = match outcome {
-        SaveOutcome::AtDestination => String::new(),
+        SaveOutcome::AtDestination => "; it was written anyway".to_owned(),
         SaveOutcome::Beside(path) => {
             format!(
                 "; the old file was kept, and this export is in {}",
@@ -236,9 +236,7 @@ impl Export {
         if has_secrets {
             note("the backup contains the secrets of devices; keep it private");
         }
-        for omitted in &header.omitted {
-            note(&format!("not in the backup: {}", escaped(omitted)));
-        }
+        header.note_omissions();
     }
 }
 

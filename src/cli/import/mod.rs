@@ -19,7 +19,7 @@ use crate::client::rpc::{Client, RpcError};
 use crate::client::shape::Item;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, counted, escaped, note};
+use crate::output::out::{Out, counted, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
 
@@ -203,9 +203,7 @@ struct Import {
 impl Import {
     /// Restores the program of a backup, and prints what the backup omits.
     async fn restore(&mut self, header: Header) -> Result<program::Restored, Failure> {
-        for omitted in &header.omitted {
-            note(&format!("not in the backup: {}", escaped(omitted)));
-        }
+        header.note_omissions();
         if self.trailer.as_ref().is_some_and(|it| !it.complete) {
             note("a board was offline when the backup was made, so items may be missing");
         }

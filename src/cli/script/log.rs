@@ -18,6 +18,8 @@ use roundel_base::time::WallTime;
 
 /// The polling interval of `--follow`.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(1);
+const NO_RUNS: &str = "no runs have been logged since the boards started; `roundel script list` \
+                       shows the definitions and when they run next";
 
 #[derive(Deserialize)]
 struct Entry {
@@ -155,6 +157,9 @@ pub(super) async fn run(
                 .insert(run_id);
         }
         if !follow {
+            if records.all.is_empty() && !args.json {
+                note(NO_RUNS);
+            }
             return Ok(());
         }
         seen.extend(current);
@@ -177,7 +182,7 @@ fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
     }
     let via = run.via.as_deref().map(|it| format!(", {}", escaped(it)));
     let via = via.unwrap_or_default();
-    let time = run.time_ms.map(|ms| WallTime(ms).to_string());
+    let time = run.time_ms.map(|ms| format!("{} UTC", WallTime(ms)));
     let time = time.as_deref().unwrap_or("no clock");
     let took = run.ms.map_or_else(String::new, |ms| format!(" in {ms} ms"));
     let reason = run.reason.as_deref().map(|it| format!(": {}", escaped(it)));

@@ -34,7 +34,13 @@ To define a method, write a JavaScript file with a function of the same name:
   roundel script set sum sum.js
   roundel call sum '[1, 2]'
 
-Changing definitions requires admin access: pass --key FILE, or run the command on a board.")]
+To run a method every night, on one board of the ring:
+
+  roundel call set_timer '{\"name\": \"nightly\", \"method\": \"sum\", \"params\": [1, 2],
+      \"at\": \"03:00\", \"zone\": \"Europe/Berlin\", \"loop\": true}'
+
+Listing and changing definitions requires admin access: pass --key FILE, or run the command on a \
+board.")]
 pub struct Args {
     #[command(subcommand)]
     what: Action,

@@ -80,7 +80,7 @@ impl Model {
         let previous = self.poll.as_ref().map(|before| &before.node.hash);
         if previous.is_some_and(|previous| *previous != poll.node.hash) {
             let name = escaped(poll.node.name.as_deref().unwrap_or("another board"));
-            let text = format!("{name} now responds at this address");
+            let text = format!("{name} now has this address");
             self.add_log_entry(now, Span::new(Tone::Warn, text));
         }
         self.apply(now, poll);

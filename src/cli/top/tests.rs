@@ -128,7 +128,7 @@ fn failover_is_logged_and_new_problems_are_not_changes() {
     model.on_poll(second(3), of_roof);
     assert_shows(
         &render(&model, 3, (110, 36)),
-        &["cellar now responds at this address"],
+        &["cellar now has this address"],
     );
 }
 

@@ -340,7 +340,7 @@ async fn worker_that_fails_to_start_or_sends_garbage_is_dropped() {
     assert!(on("exit 1").await.contains("restart the board"));
     // The report `Unfit`, with a reason.
     let unfit = r"printf '\0\0\0\4\1\2no'";
-    assert!(on(unfit).await.contains("(no): update it"));
+    assert!(on(unfit).await.contains("(no); use a Linux kernel"));
     let ready = r"printf '\0\0\0\1\0'; ";
     // A malformed frame, an unknown run, a result that is not JSON, an oversized frame.
     for nonsense in [

@@ -138,7 +138,11 @@ async fn bson_is_refused_wherever_json_is() {
         (raw(duplicate), (400, -32600), "'a' occurs twice"),
         (bson_request(&doc! {}), (400, -32600), "jsonrpc"),
         (bson_request(&deep), (400, -32600), "nests more than 64"),
-        (bson_request(&many.collect()), (400, -32600), "at most 64"),
+        (
+            bson_request(&many.collect()),
+            (400, -32600),
+            "limited to 64",
+        ),
         (
             bson_request(&call(1, "put", doc! {"key": "k", "value": now})),
             (400, -32600),

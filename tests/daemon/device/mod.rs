@@ -149,7 +149,7 @@ fn url_secrets_are_redacted_and_survive_pull_and_push() {
         shown += &std::fs::read_to_string(directory.path().join("program.json")).unwrap();
         shown += &board.log();
         assert!(!shown.contains("sesame"), "{shown}");
-        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        assert_eq!(script(board, &["push", path]), "no changes\n");
         script(board, &["pause", "lamp"]);
         script(board, &["resume", "lamp"]);
         let moved = json!({"name": "lamp", "url": "http://127.0.0.1:9/…?…"});

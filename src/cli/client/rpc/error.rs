@@ -36,6 +36,10 @@ const CODE_SCRIPT_FAILED: i64 = -32_023;
 /// A value exceeds a size limit.
 const CODE_TOO_LARGE: i64 = -32_005;
 
+const WRONG_KEY: &str = "the board did not accept the cluster key";
+const NEW_KEY: &str = "check that the file has this ring's current key; `roundel key export` on a \
+                       board saves it";
+
 /// The `error` object of a JSON-RPC response.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
@@ -188,12 +192,27 @@ impl From<RpcError> for Failure {
             ),
             RpcError::Answer(answer) => {
                 let (kind, next) = remedy_for(answer.code, &answer.data);
-                Failure::new(kind, what, next).with_answer(json!({
+                let failure = match answer.data["reason"].as_str() {
+                    Some(reason) if reason.contains("/rnd1") => {
+                        Failure::new(kind, WRONG_KEY, NEW_KEY)
+                    }
+                    // The board's own next step is more specific than the one for the code.
+                    Some(reason) if reason.contains("; ") && is_generic(answer.code) => {
+                        Failure::new(kind, what, "")
+                    }
+                    _ => Failure::new(kind, what, next),
+                };
+                failure.with_answer(json!({
                     "code": answer.code, "message": answer.message, "data": answer.data,
                 }))
             }
         }
     }
+}
+
+/// Returns whether the next step for this code only points to the manual or repeats the board's.
+fn is_generic(code: i64) -> bool {
+    matches!(code, CODE_NOT_FOUND | CODE_INVALID_PARAMS)
 }
 
 /// Returns the failure kind and the next step for a board's error code.
