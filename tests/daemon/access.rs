@@ -255,7 +255,7 @@ fn wrong_or_unneeded_cluster_key_is_rejected() {
         };
         let (code, printed) = put(&fixture.board());
         assert!(
-            code == Some(5) && printed.contains("this cluster's key"),
+            code == Some(5) && printed.contains("did not accept the cluster key"),
             "{printed}"
         );
         fs::write(fixture.config(), "open = true\n").expect("it is ours");
