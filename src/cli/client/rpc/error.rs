@@ -192,13 +192,12 @@ impl From<RpcError> for Failure {
             ),
             RpcError::Answer(answer) => {
                 let (kind, next) = remedy_for(answer.code, &answer.data);
-                let failure = match answer.data["reason"].as_str() {
-                    Some(reason) if reason.contains("/rnd1") => {
-                        Failure::new(kind, WRONG_KEY, NEW_KEY)
-                    }
+                let reason = answer.data["reason"].as_str().unwrap_or_default();
+                let failure = match reason.rsplit_once("; ") {
+                    _ if reason.contains("/rnd1") => Failure::new(kind, WRONG_KEY, NEW_KEY),
                     // The board's own next step is more specific than the one for the code.
-                    Some(reason) if reason.contains("; ") && is_generic(answer.code) => {
-                        Failure::new(kind, what, "")
+                    Some((cause, next)) if is_generic(answer.code) => {
+                        Failure::new(kind, format!("{cause} ({})", answer.message), next)
                     }
                     _ => Failure::new(kind, what, next),
                 };
