@@ -67,12 +67,26 @@ if ! [ -x target/lighttpd/usr/sbin/lighttpd ]; then
     apt-get update -q
     (cd target/lighttpd && apt-get download -q lighttpd && dpkg-deb -x lighttpd_*.deb .)
 fi
+# Debian 12 has promtool only in the package prometheus, which would also start a server.
+if ! [ -x target/promtool/usr/bin/promtool ]; then
+    mkdir -p target/promtool
+    apt-get update -q
+    (
+        cd target/promtool
+        apt-get download -q promtool 2>/dev/null || apt-get download -q prometheus
+        dpkg-deb -x prom*.deb .
+        rm prom*.deb
+    )
+fi
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client
 fi
 if ! target/venv/bin/python -c 'import zmq, pyre' 2>/dev/null; then
     target/venv/bin/pip install --quiet 'pyzmq==27.*' 'zeromq-pyre==0.3.*'
+fi
+if ! target/venv/bin/python -c 'import jinja2, yaml' 2>/dev/null; then
+    target/venv/bin/pip install --quiet jinja2 pyyaml
 fi
 if ! [ -d target/axe/node_modules/axe-core ]; then
     npm install --silent --no-audit --no-fund --prefix target/axe axe-core

@@ -13,6 +13,7 @@ mod library;
 mod light;
 mod mdns;
 mod multicast;
+mod recipe;
 mod search;
 mod timing;
 mod zeromq;
