@@ -65,6 +65,7 @@ mod privacy;
 mod rotation;
 mod routing;
 mod storage;
+mod tag;
 mod walk;
 
 #[cfg(test)]

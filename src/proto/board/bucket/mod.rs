@@ -29,6 +29,7 @@ use self::replica::write_result;
 use super::context::{
     AcceptedWrite, CallPurpose, Context, LoadPurpose, Notice, PeerPage, Phase, StorePurpose, Timer,
 };
+use super::tag::{ATTEMPTS_MAX, tag, untag};
 use crate::placement::CopySets;
 use crate::replication::read::{self, Read};
 use crate::replication::write::{self, Write, WriteTarget};
@@ -559,19 +560,4 @@ impl Bucket {
             }
         }
     }
-}
-
-const TAG_BITS: u32 = 16;
-/// Maximum number of write attempts of one operation. With differing rosters, every exchange may
-/// cause a retry, possibly over a hundred a second. If the number wrapped around, a reply to an old
-/// attempt, whose item may have been overwritten since, would count for the latest.
-const ATTEMPTS_MAX: u32 = (1 << TAG_BITS) - 1;
-
-/// Packs an operation id and an attempt number into the tag that a replica echoes.
-fn tag(operation: u64, attempt: u32) -> u64 {
-    operation << TAG_BITS | u64::from(attempt)
-}
-
-fn untag(tag: u64) -> (u64, u32) {
-    (tag >> TAG_BITS, tag as u32 & ATTEMPTS_MAX)
 }

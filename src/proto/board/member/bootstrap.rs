@@ -164,9 +164,11 @@ impl Member {
         let is_recent = |discovered: &DiscoveredBoard| {
             cx.now.time.since(discovered.first_seen) < LOWER_ID_TIMEOUT
         };
+        // A board behind a firewall can open a link, but can never be joined.
+        let is_joinable = |id: &Id| cx.is_linked(id) && cx.has_reached(id);
         let lower = lowest_first
             .iter()
-            .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || cx.is_linked(id)));
+            .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || is_joinable(id)));
         let waited = cx.now.time.since(self.membership.since);
         let delay = if has_roster {
             LOWER_ID_TIMEOUT

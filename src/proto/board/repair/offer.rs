@@ -2,6 +2,7 @@
 //! leaves room for clients, and confirmations are recorded.
 
 use super::*;
+use crate::board::tag::tag;
 
 impl Repair {
     pub(super) fn offer_page(&mut self, cx: &mut Context) {
@@ -218,7 +219,7 @@ impl Repair {
                 cx.rearm(at, Timer::Pace);
                 return;
             }
-            let operation = cx.out.next_id() << 8;
+            let operation = tag(cx.out.next_id(), 0);
             pass.pushes.insert(operation, (peer, position));
             let OfferedItem { key, head, .. } = &pass.page[position];
             if head.value.is_none() && head.size.is_some() {
