@@ -98,3 +98,6 @@ if ! [ -d target/library/node_modules/ethers ]; then
         'jsonrpcclient>=4'
     npm install --silent --no-audit --no-fund --prefix target/library jayson ethers
 fi
+if ! [ -d target/library/node_modules/@open-rpc/schema-utils-js ]; then
+    npm install --silent --no-audit --no-fund --prefix target/library @open-rpc/schema-utils-js@2
+fi

@@ -12,6 +12,9 @@
 //! `expires` is in seconds since 1970; 0 means never. The tag is the HMAC-SHA256 of all preceding
 //! bytes, under a key derived from the cluster key. The id distinguishes tokens for people and in
 //! logs.
+//!
+//! The scope of a *revocable* token also has its highest bit set. Such a token is valid only while
+//! the ring lists its id, and a release that knows no such list refuses it.
 
 use std::fmt;
 
@@ -28,6 +31,8 @@ use roundel_base::time::WallTime;
 const PREFIX: &str = "roundel-token-1.";
 /// The length of the signed part, before the tag.
 const CLAIM_BYTES: usize = 8 + 8 + 1 + 8;
+/// The bit of the scope byte that marks a revocable token.
+const REVOCABLE: u8 = 0x80;
 
 /// A bearer token: a scope and an expiry, authenticated with the cluster key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,6 +40,7 @@ pub struct Token {
     kid: Kid,
     id: [u8; 8],
     scope: Scope,
+    is_revocable: bool,
     /// Seconds since 1970.
     expires: Option<u64>,
     tag: Tag,
@@ -44,10 +50,12 @@ pub struct Token {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The token is malformed, forged or from another cluster. The client is not told which.
-    #[error("the token is not valid for this ring; create one with `roundel key token`")]
+    #[error(
+        "the token is not valid for this ring; create one on the page or with `roundel key token`"
+    )]
     Foreign,
     /// The token has expired.
-    #[error("the token has expired; create a new one with `roundel key token`")]
+    #[error("the token has expired; create a new one on the page or with `roundel key token`")]
     Expired,
     /// The board's clock is not set, so expiry cannot be checked.
     #[error(
@@ -55,6 +63,9 @@ pub enum TokenError {
          clock, use --key, or create a token with --expires never"
     )]
     Unset,
+    /// The token is revocable, and the ring does not list it.
+    #[error("the token has been revoked; create a new one in the Access view of the web page")]
+    Revoked,
 }
 
 impl Token {
@@ -64,9 +75,18 @@ impl Token {
             kid: key.kid(),
             id,
             scope,
+            is_revocable: false,
             expires: expires.map(|seconds| seconds.max(1)),
             tag: [0; TAG_BYTES],
         };
+        token.tag = mac_key(key).tag(&[&token.claim()]);
+        token
+    }
+
+    /// Creates a token that is valid only while the ring lists its id.
+    pub fn revocable(key: &ClusterKey, id: [u8; 8], scope: Scope, expires: Option<u64>) -> Self {
+        let mut token = Token::new(key, id, scope, expires);
+        token.is_revocable = true;
         token.tag = mac_key(key).tag(&[&token.claim()]);
         token
     }
@@ -82,10 +102,27 @@ impl Token {
         now: WallTime,
         is_set: bool,
     ) -> Result<Scope, TokenError> {
+        Token::check_listed(text, keyring, now, is_set, |_| false)
+    }
+
+    /// As [`Token::check`], but also accepts a revocable token if `is_listed` knows its id.
+    ///
+    /// # Errors
+    /// [`TokenError`].
+    pub fn check_listed(
+        text: &str,
+        keyring: &Keyring,
+        now: WallTime,
+        is_set: bool,
+        is_listed: impl FnOnce(&str) -> bool,
+    ) -> Result<Scope, TokenError> {
         let token = Token::parse(text).ok_or(TokenError::Foreign)?;
         let key = keyring.find(&token.kid).ok_or(TokenError::Foreign)?;
         if !mac_key(key).verify(&[&token.claim()], &token.tag) {
             return Err(TokenError::Foreign);
+        }
+        if token.is_revocable && !is_listed(&token.id()) {
+            return Err(TokenError::Revoked);
         }
         match token.expires {
             Some(expires) if now.0 / 1_000 >= expires => Err(TokenError::Expired),
@@ -105,7 +142,8 @@ impl Token {
         Some(Token {
             kid: Kid(*kid),
             id: *id,
-            scope: *Scope::ALL.get(usize::from(*scope))?,
+            scope: *Scope::ALL.get(usize::from(scope & !REVOCABLE))?,
+            is_revocable: scope & REVOCABLE != 0,
             expires: Some(expires).filter(|seconds| *seconds != 0),
             tag: tag.try_into().ok()?,
         })
@@ -120,7 +158,7 @@ impl Token {
         let mut claim = [0; CLAIM_BYTES];
         claim[..8].copy_from_slice(&self.kid.0);
         claim[8..16].copy_from_slice(&self.id);
-        claim[16] = self.scope as u8;
+        claim[16] = self.scope as u8 | if self.is_revocable { REVOCABLE } else { 0 };
         claim[17..].copy_from_slice(&self.expires.unwrap_or_default().to_be_bytes());
         claim
     }

@@ -33,8 +33,12 @@ pub struct Fields {
     pub content_encoding: Option<String>,
     /// Accept; several fields are joined with a comma.
     pub accept: Option<String>,
+    /// Accept-Encoding; several fields are joined with a comma.
+    pub accept_encoding: Option<String>,
     /// If-None-Match; several fields are joined with a comma.
     pub if_none_match: Option<String>,
+    /// If-Match; several fields are joined with a comma.
+    pub if_match: Option<String>,
     /// X-Async-Location, or Round's spelling X-Aync-Location.
     pub async_location: Option<String>,
     /// Cookie; several fields are joined with a semicolon.
@@ -85,9 +89,13 @@ impl Fields {
                     (&mut fields.content_encoding, "Content-Encoding")
                 }
                 n if n.eq_ignore_ascii_case("accept") => (&mut fields.accept, "Accept"),
+                n if n.eq_ignore_ascii_case("accept-encoding") => {
+                    (&mut fields.accept_encoding, "Accept-Encoding")
+                }
                 n if n.eq_ignore_ascii_case("if-none-match") => {
                     (&mut fields.if_none_match, "If-None-Match")
                 }
+                n if n.eq_ignore_ascii_case("if-match") => (&mut fields.if_match, "If-Match"),
                 n if n.eq_ignore_ascii_case("cookie") => (&mut fields.cookie, "Cookie"),
                 n if n.eq_ignore_ascii_case("soapaction") => {
                     (&mut fields.soap_action, "SOAPACTION")
@@ -106,7 +114,7 @@ impl Fields {
             let value = std::str::from_utf8(value).map_err(|_| FieldError::Encoding(known))?;
             match slot {
                 None => *slot = Some(value.trim().to_owned()),
-                Some(before) if matches!(known, "Accept" | "If-None-Match") => {
+                Some(before) if known.starts_with("Accept") || known.starts_with("If-") => {
                     before.push(',');
                     before.push_str(value);
                 }
@@ -155,7 +163,9 @@ impl Request {
                 &it.content_type,
                 &it.content_encoding,
                 &it.accept,
+                &it.accept_encoding,
                 &it.if_none_match,
+                &it.if_match,
                 &it.async_location,
                 &it.cookie,
                 &it.soap_action,

@@ -310,6 +310,11 @@ impl<B: Backend> Service<B> {
     }
 
     fn session_view(&self, request: &Request, fields: &Fields, owner: bool) -> Answer {
+        Answer::json(200, self.session_json(request, fields, owner))
+    }
+
+    /// Returns the session state as JSON, for a client that is or is not logged in as the owner.
+    pub(super) fn session_json(&self, request: &Request, fields: &Fields, owner: bool) -> String {
         let caller = match owner {
             true => Caller::Owner,
             false => self.identify_by_address(request).caller,
@@ -331,8 +336,7 @@ impl<B: Backend> Service<B> {
             fingerprint: self.env().id,
             claimed_by: self.claimed_by(),
         };
-        let text = serde_json::to_string(&view).expect("a session view can be written as JSON");
-        Answer::json(200, text)
+        serde_json::to_string(&view).expect("a session view can be written as JSON")
     }
 
     fn cookie_name(&self) -> String {

@@ -4,6 +4,7 @@
 pub mod control;
 pub mod description;
 pub mod device;
+pub mod form;
 pub mod frame;
 pub mod gena;
 pub mod httpu;

@@ -1,11 +1,14 @@
 //! The page's item editor: put, get, edit and remove as JSON, text and bytes, with pagination and
 //! error messages.
 
+use std::time::Duration;
+
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::driver::Browser;
-use crate::process::Ring;
+use crate::driver::{Browser, ESCAPE};
+use crate::process::{DEADLINE, Ring};
 
 const CAN_WRITE: &str = "!document.getElementById('browse-new').hidden";
 const EDITOR_OPEN: &str = "document.getElementById('editor').open";
@@ -52,12 +55,12 @@ fn item_can_be_put_read_edited_and_removed() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait(
             "an empty bucket",
             "!document.getElementById('items-empty').hidden",
         );
-        assert!(browser.text("#items-empty").contains("The bucket is empty"));
+        browser.wait_for_text("#items-empty", "Nothing is stored yet");
 
         browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
@@ -126,7 +129,7 @@ fn write_without_quorum_shows_error_and_remedy() {
         ring.board(1).kill();
         ring.board(2).kill();
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
         browser.fill("#editor-key", "lamp");
@@ -163,7 +166,7 @@ fn editor_warns_before_overwriting_unseen_value() {
         };
         put(&mut ring, "old");
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait("who may write", CAN_WRITE);
         let fault = |message: &str| {
             let text = "document.getElementById('editor-fault').innerText";
@@ -177,7 +180,7 @@ fn editor_warns_before_overwriting_unseen_value() {
         assert_eq!(stored_value(&mut ring), "old");
         assert_eq!(browser.text("#editor-save"), "Replace");
         // Escape does not discard unsaved input.
-        browser.press(&["\u{e00c}"]);
+        browser.press(&[ESCAPE, ESCAPE]);
         fault("not stored yet");
         browser.click("#editor-save");
         wait_for_confirmation(&browser, "Stored lamp.");
@@ -202,7 +205,7 @@ fn binary_value_round_trips() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
         browser.fill("#editor-key", "bytes");
@@ -246,7 +249,7 @@ fn items_can_be_searched_and_paginated() {
             .call("put", json!({"key": "lamp", "value": 1}))
             .unwrap();
         let browser = Browser::start();
-        browser.open(&ring.board(1).page());
+        browser.open(&ring.board(1).view("data"));
         let lines = "document.querySelectorAll('#items tr').length";
         browser.wait("a page", &format!("{lines} === 20"));
         browser.fill("#browse-text", "sensor/");
@@ -286,7 +289,7 @@ fn substring_search_and_bulk_removal() {
             ring.board(0).call("put", item).unwrap();
         }
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait("who may write", CAN_WRITE);
         let keys = "[...document.querySelectorAll('#items th')].map((it) => it.innerText).join()";
         browser.fill("#browse-text", "lamp");
@@ -327,7 +330,7 @@ fn page_is_full_even_with_large_values() {
             ring.board(0).call("put", item).unwrap();
         }
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         let lines = "document.querySelectorAll('#items tr').length";
         browser.wait("a page", &format!("{lines} === 20"));
         assert!(browser.text("#bucket-range").contains("items 1 to 20"));
@@ -355,7 +358,7 @@ fn similar_keys_are_displayed_distinctly() {
             ring.board(0).call("put", item).unwrap();
         }
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         let lines = "document.querySelectorAll('#items tr').length";
         browser.wait("all of them", &format!("{lines} === {}", keys.len()));
         let shown = browser
@@ -403,8 +406,9 @@ fn backup_can_be_saved_and_restored() {
         let lock = json!({"name": "backup", "ttl_s": 600});
         ring.board(0).call("take_lock", lock).unwrap();
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait("who may write", CAN_WRITE);
+        browser.go("settings");
         browser.capture_downloads();
         browser.click("#backup-save");
         browser.wait("the file", "window.saved !== undefined");
@@ -412,7 +416,7 @@ fn backup_can_be_saved_and_restored() {
             browser.run("return window.saved.trim().split('\\n').length"),
             233
         );
-        let status = browser.text("#bucket-done");
+        let status = browser.text("#backup-done");
         assert!(status.starts_with("231 items in roundel-"), "{status}");
 
         for key in ["k007", "bytes", "strong/visitor"] {
@@ -429,7 +433,7 @@ fn backup_can_be_saved_and_restored() {
             ));
         };
         choose("window.saved + '{\"key\": 1'");
-        let status = "document.getElementById('bucket-done').innerText";
+        let status = "document.getElementById('backup-done').innerText";
         browser.wait(
             "the bad line",
             &format!("{status}.includes('Line 234 is not a valid item')"),
@@ -446,6 +450,47 @@ fn backup_can_be_saved_and_restored() {
             .call("scan_items", json!({"prefix": "strong/v"}));
         assert_eq!(page.unwrap()["items"][0]["ttl_s"], 900);
         browser.capture_page("backup", None);
+        browser.assert_console_clean();
+    });
+}
+
+#[test]
+fn keys_update_within_a_second_and_keep_their_expiry() {
+    exclusive(|| {
+        let mut ring = Ring::of(&["calm-heron", "brave-otter"]);
+        let visitor = json!({"key": "strong/visitor", "value": "in", "ttl_s": 900});
+        until("a strong key", DEADLINE, || {
+            let put = ring.board(1).call("put", visitor.clone());
+            put.map_err(|error| error.to_string())
+        });
+        let browser = Browser::start();
+        browser.open(&ring.board(0).view("data"));
+        browser.wait_for_text("#items", "expires after 15 min");
+        let mut lags: Vec<Duration> = (0..5)
+            .map(|round| {
+                let item = json!({"key": "lamp", "value": format!("round {round}")});
+                ring.board(1).call("put", item).unwrap();
+                let rows = "document.getElementById('items').innerText";
+                browser.wait("the value", &format!("{rows}.includes('round {round}')"))
+            })
+            .collect();
+        lags.sort();
+        println!("a change on another board is shown after {lags:?}");
+        assert!(lags[2] <= Duration::from_secs(1), "{lags:?}");
+
+        browser.click("[aria-label='Edit strong/visitor']");
+        browser.wait("the item", EDITOR_OPEN);
+        browser.fill("#editor-value", "out");
+        browser.click("#editor-save");
+        wait_for_confirmation(&browser, "Stored strong/visitor.");
+        let page = ring
+            .board(1)
+            .call("scan_items", json!({"prefix": "strong/v"}));
+        let item = &page.unwrap()["items"][0];
+        assert_eq!(
+            (&item["value"], &item["ttl_s"]),
+            (&json!("out"), &json!(900))
+        );
         browser.assert_console_clean();
     });
 }

@@ -91,6 +91,7 @@ impl CannedState {
             "get_network_state" => json!({"clusters": []}),
             "scan_items" => json!({"items": [], "next": null, "degraded": false}),
             "get_program" => json!({"methods": [], "unreadable": 0, "older": []}),
+            "_get_credentials" => json!({"tokens": [], "hooks": []}),
             other => panic!("the page asks {other}"),
         }
     }
@@ -117,9 +118,9 @@ impl CannedBoard {
         CannedBoard { address: at }
     }
 
-    /// Returns the URL of the page.
+    /// Returns the URL of the page's view of the boards.
     pub fn page(&self) -> String {
-        format!("http://{}/presentation", self.address)
+        format!("http://{}/presentation#/boards", self.address)
     }
 }
 
@@ -151,9 +152,15 @@ fn exchange(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Resul
         }
         "/rpc" => {
             let request: Value = serde_json::from_slice(&body)?;
-            let method = request["method"].as_str().unwrap_or_default();
-            let result = state.lock().expect("nobody panics with it").answer(method);
-            let answer = json!({"jsonrpc": "2.0", "id": request["id"], "result": result});
+            let state = state.lock().expect("nobody panics with it");
+            let answer = |request: &Value| {
+                let result = state.answer(request["method"].as_str().unwrap_or_default());
+                json!({"jsonrpc": "2.0", "id": request["id"], "result": result})
+            };
+            let answer = match request.as_array() {
+                Some(batch) => batch.iter().map(answer).collect(),
+                None => answer(&request),
+            };
             ("application/json", answer.to_string())
         }
         path => {
@@ -166,7 +173,8 @@ fn exchange(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Resul
     write!(
         stream,
         "HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n\
-         Content-Security-Policy: default-src 'self'\r\nConnection: close\r\n\r\n{text}",
+         Content-Security-Policy: default-src 'self' data:\r\n\
+         Connection: close\r\n\r\n{text}",
         text.len()
     )
 }

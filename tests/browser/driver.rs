@@ -39,6 +39,8 @@ pub struct Browser {
 
 /// WebDriver's code for the Tab key.
 pub const TAB: &str = "\u{e004}";
+/// WebDriver's code for the Escape key.
+pub const ESCAPE: &str = "\u{e00c}";
 /// WebDriver's code for the Enter key.
 pub const ENTER: &str = "\u{e007}";
 
@@ -103,6 +105,24 @@ impl Browser {
 
     pub fn open(&self, url: &str) {
         self.command("POST", "/url", &json!({"url": url}));
+    }
+
+    /// Switches to a view of the page, through its link.
+    pub fn go(&self, view: &str) {
+        self.wait("the page", "document.body.classList.contains('loaded')");
+        self.click(&format!("nav a[href='#/{view}']"));
+        self.wait(view, &format!("document.body.dataset.view === {view:?}"));
+    }
+
+    /// Submits the page's generic form, and waits until it has closed.
+    pub fn save_form(&self) {
+        self.click("#form-go");
+        until("the form is saved", DEADLINE, || {
+            match self.run("return document.getElementById('form').open") {
+                Value::Bool(false) => Ok(()),
+                _ => Err(self.text("#form-fault")),
+            }
+        });
     }
 
     /// Runs `script` as a function body in the page.

@@ -32,8 +32,6 @@ fn claim(browser: &Browser, ring: &mut Ring) {
     browser.capture_viewport("hour-1-warning");
     browser.click("#sure-go");
     browser.wait("https", "location.protocol === 'https:'");
-    browser.wait("nobody owns it", &has_text("reader-act", "Claim"));
-    browser.click("#reader-act");
     browser.wait("the door", &is_open("door"));
     assert!(browser.text("#door").contains("Make this ring yours"));
     let is_code_visible = "return document.getElementById('door-code').checkVisibility()";
@@ -53,12 +51,13 @@ fn claim(browser: &Browser, ring: &mut Ring) {
         });
     }
     browser.wait(
-        "nothing to be done",
-        "document.getElementById('banner').hidden",
+        "nothing to confirm",
+        &format!("!{}", has_text("banner", "trusts everyone")),
     );
 }
 
 fn put(browser: &Browser, key: &str) {
+    browser.go("data");
     browser.click("#browse-new");
     browser.fill("#editor-key", key);
     browser.fill("#editor-value", "on");
@@ -67,6 +66,7 @@ fn put(browser: &Browser, key: &str) {
         "it is stored",
         &has_text("bucket-done", &format!("Stored {key}.")),
     );
+    browser.go("overview");
 }
 
 #[test]
@@ -82,6 +82,13 @@ fn owner_sets_up_ring_from_phone() {
         ring.add_with_owner_code("lan0", "attic", CODE);
         browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.capture_viewport("hour-4-asks");
+        until("the new board says why it is alone", DEADLINE, || {
+            let page = ring.board(2).client().get("/presentation");
+            let page = page.map_err(|error| error.to_string())?.body;
+            page.contains("Waiting for approval")
+                .then_some(())
+                .ok_or(page)
+        });
         browser.click("#banner button");
         browser.wait("the question", &is_open("sure"));
         browser.click("#sure-go");
@@ -116,6 +123,7 @@ fn owner_sets_up_ring_from_phone() {
             }
         });
 
+        browser.go("settings");
         browser.capture_downloads();
         browser.click("#backup-save");
         browser.wait("a backup", "window.saved?.split('\\n').length === 5");
@@ -185,10 +193,7 @@ fn separately_claimed_board_joins_ring_from_its_page() {
         browser.capture_viewport("join-them");
         browser.click("#banner button");
         browser.click("#sure-go");
-        browser.wait(
-            "it asks",
-            &has_text("banner", "accept it on the page of that ring"),
-        );
+        browser.wait("it asks", &has_text("banner", "Waiting for approval"));
         browser.open("https://10.0.0.1:38400/presentation");
         browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.click("#banner button");

@@ -25,7 +25,7 @@ fn markup_in_keys_and_values_is_shown_as_text() {
         let item = json!({"key": HOSTILE, "value": HOSTILE});
         ring.board(0).call("put", item).unwrap();
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait(
             "its line",
             "document.querySelectorAll('#items tr').length === 1",
@@ -41,10 +41,22 @@ fn markup_in_keys_and_values_is_shown_as_text() {
         assert_eq!(browser.text("#confirm-keys"), HOSTILE);
         browser.click("#confirm-cancel");
         browser.click("#editor-cancel");
+        browser.go("boards");
         browser.fill("#lookup-key", HOSTILE);
         browser.click("#lookup button");
         browser.wait("an owner", "document.querySelector('.board.owner')");
         assert!(browser.text("#lookup-answer").contains("<img src=x"));
+        ring.board(0).call("confirm_cluster", json!({})).unwrap();
+        let label = "Küche <img src=x onerror=\"window.hit=1\">";
+        browser.wait("a keyed ring", "document.body.classList.contains('keyed')");
+        browser.click("[aria-label='Label calm-heron']");
+        browser.fill("#field-label", label);
+        browser.save_form();
+        for place in ["#name", "#boards-rows", "#cards"] {
+            browser.wait_for_text(place, label);
+        }
+        let state = ring.board(0).call("get_node_state", json!({})).unwrap();
+        assert_eq!(state["name"], "calm-heron");
         assert_harmless(&browser);
     });
 }

@@ -5,10 +5,11 @@ use std::fs;
 use std::path::Path;
 
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::driver::{Browser, ENTER, TAB};
-use crate::process::Ring;
+use crate::process::{DEADLINE, Ring};
 
 fn ring_with_items() -> Ring {
     let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
@@ -20,7 +21,62 @@ fn ring_with_items() -> Ring {
     ring.board(0)
         .call("put", json!({"key": "lamp", "value": "on"}))
         .unwrap();
+    let program = json!({
+        "methods": [{"name": "report", "code": "function report() {}"}],
+        "timers": [{"name": "nightly", "at": "03:00", "loop": true, "method": "report"}],
+        "triggers": [{"name": "door", "prefix": "door/", "method": "report"}],
+        "zone": "Europe/Berlin",
+    });
+    let board = &ring.boards()[0];
+    let code = board
+        .client()
+        .send_json("POST", "/presentation/owner-code", b"{}");
+    let claim = json!({"code": code.unwrap().json()["code"], "password": "correct horse"});
+    let claim = claim.to_string();
+    let claimed = board
+        .client()
+        .send_json("POST", "/presentation/claim", claim.as_bytes());
+    assert_eq!(claimed.unwrap().status, 200);
+    for (method, params) in [
+        ("confirm_cluster", json!({})),
+        ("set_program", program),
+        ("set_label", json!({"label": "Küche"})),
+        ("create_token", json!({"name": "laptop", "scope": "write"})),
+        (
+            "create_hook",
+            json!({"name": "thermometer", "prefix": "attic/"}),
+        ),
+    ] {
+        until(method, DEADLINE, || {
+            let result = board.call(method, params.clone());
+            result.map_err(|error| error.to_string())
+        });
+    }
     ring
+}
+
+/// Each view, with a selector that matches once it has its data.
+const VIEWS: [(&str, &str); 6] = [
+    ("overview", "#verdict[data-tone=good]"),
+    ("data", "#items tr"),
+    ("automations", "#script-rows tr"),
+    ("boards", "#ring-picture .board"),
+    ("access", "#hook-rows li"),
+    ("settings", "#zone-actions button"),
+];
+
+/// Calls `check` for each view in both colour schemes, with a name for that combination.
+fn in_each_view(browser: &Browser, mut check: impl FnMut(&str)) {
+    for (view, ready) in VIEWS {
+        browser.go(view);
+        browser.wait(view, &format!("document.querySelector({ready:?})"));
+        for scheme in ["light", "dark"] {
+            browser.emulate_media("prefers-color-scheme", scheme);
+            let query = format!("matchMedia('(prefers-color-scheme: {scheme})').matches");
+            browser.wait("the colours", &query);
+            check(&format!("{view}-{scheme}"));
+        }
+    }
 }
 
 /// Returns the controls that extend beyond the screen's width or are too small to tap.
@@ -62,45 +118,20 @@ fn page_fits_all_screen_sizes_in_light_and_dark() {
     exclusive(|| {
         let mut ring = ring_with_items();
         let browser = Browser::start();
-        for (width, height, kind) in [
-            (1_280, 900, "wide"),
-            (768, 1_024, "tablet"),
-            (360, 740, "phone"),
-        ] {
+        browser.open(&ring.board(0).page());
+        for (width, height) in [(1_440, 900), (768, 1_024), (390, 844), (360, 740)] {
             browser.resize(width, height);
-            browser.open(&ring.board(0).page());
-            browser.wait(
-                "a picture",
-                "document.querySelectorAll('.board').length === 3",
-            );
-            browser.wait(
-                "items",
-                "document.querySelectorAll('#items tr').length >= 8",
-            );
-            browser.wait(
-                "figures",
-                "document.getElementById('plots').innerText.includes('3 of 3')",
-            );
-            browser.fill("#lookup-key", "lamp");
-            browser.click("#lookup button");
-            browser.wait("an owner", "document.querySelector('.board.owner')");
-            for scheme in ["light", "dark"] {
-                browser.emulate_media("prefers-color-scheme", scheme);
-                browser.wait(
-                    "the colours",
-                    &format!("matchMedia('(prefers-color-scheme: {scheme})').matches"),
-                );
-                browser.capture_page(&format!("{kind}-{scheme}"), None);
-                browser.capture_page(
-                    &format!("{kind}-{scheme}-top"),
-                    Some(u64::from(height) - 100),
-                );
-                assert_eq!(browser.run(LOW_CONTRAST), json!([]), "{kind} {scheme}");
-            }
-            let scroll_width = browser.run("return document.documentElement.scrollWidth");
-            assert_eq!(scroll_width, width, "nothing needs scrolling sideways");
-            assert_eq!(browser.run(OUT_OF_REACH), json!([]), "{kind}");
+            in_each_view(&browser, |name| {
+                if matches!(width, 1_440 | 390) {
+                    browser.capture_page(&format!("{width}-{name}"), None);
+                }
+                assert_eq!(browser.run(LOW_CONTRAST), json!([]), "{width} {name}");
+                let scroll_width = browser.run("return document.documentElement.scrollWidth");
+                assert_eq!(scroll_width, width, "{name} needs no scrolling sideways");
+                assert_eq!(browser.run(OUT_OF_REACH), json!([]), "{width} {name}");
+            });
         }
+        browser.go("data");
         browser.run("document.documentElement.style.setProperty('--quiet', '#555')");
         assert_ne!(
             browser.run(LOW_CONTRAST),
@@ -135,33 +166,57 @@ fn axe_finds_no_serious_violations_in_light_and_dark() {
     exclusive(|| {
         let mut ring = ring_with_items();
         let browser = Browser::start();
-        // A wide screen, a tablet in portrait, and a laptop at 200 % zoom.
-        for (width, height) in [(1_280, 800), (768, 1_024), (640, 400)] {
+        browser.open(&ring.board(0).page());
+        browser.run(&axe);
+        // A wide screen, and a laptop at 200 % zoom.
+        for (width, height) in [(1_280, 800), (640, 400)] {
             browser.resize(width, height);
-            browser.open(&ring.board(0).page());
-            browser.wait(
-                "items",
-                "document.querySelectorAll('#items tr').length >= 8",
-            );
-            browser.run(&axe);
-            for scheme in ["light", "dark"] {
-                browser.emulate_media("prefers-color-scheme", scheme);
-                browser.wait(
-                    "the colours",
-                    &format!("matchMedia('(prefers-color-scheme: {scheme})').matches"),
+            in_each_view(&browser, |name| {
+                assert_eq!(
+                    browser.run_async(AXE_VIOLATIONS),
+                    json!([]),
+                    "{width} {name}"
                 );
-                for dialog in ["", "editor", "script-editor", "door", "sure", "confirm"] {
-                    if !dialog.is_empty() {
-                        browser.run(&format!("document.getElementById({dialog:?}).showModal()"));
-                    }
-                    let found = browser.run_async(AXE_VIOLATIONS);
-                    assert_eq!(found, json!([]), "{width} {scheme} {dialog}");
-                    if !dialog.is_empty() {
-                        browser.run(&format!("document.getElementById({dialog:?}).close()"));
-                    }
-                }
-                browser.capture_page(&format!("at-{width}-{scheme}"), None);
+            });
+        }
+        browser.go("automations");
+        browser.click("#timer-new");
+        for scheme in ["light", "dark"] {
+            browser.emulate_media("prefers-color-scheme", scheme);
+            for dialog in [
+                "form",
+                "editor",
+                "script-editor",
+                "door",
+                "sure",
+                "confirm",
+                "notice",
+            ] {
+                let dialog = format!("document.getElementById({dialog:?})");
+                browser.run(&format!("{dialog}.showModal()"));
+                assert_eq!(
+                    browser.run_async(AXE_VIOLATIONS),
+                    json!([]),
+                    "{scheme} {dialog}"
+                );
+                browser.run(&format!("{dialog}.close()"));
             }
+        }
+        // An offline board colours the verdict, its card and the strip on the other views.
+        ring.board(2).kill();
+        browser.wait_for_text("#strip", "Degraded: attic is offline");
+        for (view, scheme) in [
+            ("data", "light"),
+            ("overview", "light"),
+            ("overview", "dark"),
+        ] {
+            browser.go(view);
+            browser.emulate_media("prefers-color-scheme", scheme);
+            assert_eq!(
+                browser.run_async(AXE_VIOLATIONS),
+                json!([]),
+                "{view} {scheme}"
+            );
         }
         browser.run("document.documentElement.removeAttribute('lang')");
         assert_ne!(
@@ -180,29 +235,20 @@ fn readme_screenshot_is_generated_and_committed_one_is_small() {
     let bytes = fs::metadata(path).expect("the picture is kept").len();
     assert!((10_000..=BYTES_MAX).contains(&bytes), "{bytes} bytes");
     exclusive(|| {
-        let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
-        for (key, value) in [
-            ("attic/temperature", json!(20.5)),
-            ("lamp", json!({"on": true, "level": 70})),
-            ("note", json!("Water the plants on Friday")),
-        ] {
-            let item = json!({"key": key, "value": value});
-            ring.board(0).call("put", item).unwrap();
-        }
+        let mut ring = ring_with_items();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait(
-            "items",
-            "document.querySelectorAll('#items tr').length === 3",
-        );
-        browser.fill("#lookup-key", "lamp");
-        browser.click("#lookup button");
-        browser.wait("an owner", "document.querySelector('.board.owner')");
-        browser.wait(
-            "the way",
-            "document.getElementById('lookup-answer').innerText.includes('lives on')",
-        );
-        browser.capture_page("readme", Some(1_000));
+        browser.wait_for_text("#verdict", "Healthy");
+        // The charts need some seconds of requests.
+        let charted = "document.querySelector('.curve').getAttribute('d').split('L').length > 5";
+        until("the charts", DEADLINE, || {
+            let put = ring
+                .board(0)
+                .call("put", json!({"key": "lamp", "value": "on"}));
+            let is_charted = browser.run(&format!("return {charted}")) == true;
+            is_charted.then_some(()).ok_or(format!("{put:?}"))
+        });
+        browser.capture_page("readme", Some(700));
     });
 }
 
@@ -211,14 +257,15 @@ fn controls_are_keyboard_accessible_and_labelled() {
     exclusive(|| {
         let mut ring = ring_with_items();
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("data"));
         browser.wait(
             "items",
             "document.querySelectorAll('#items tr').length === 20",
         );
         let mut reached = Vec::new();
         let focus = "const it = document.activeElement; \
-            return [it.id || it.className || it.tagName, getComputedStyle(it).outlineStyle]";
+            return [it.id || it.hash || it.tagName, \
+            getComputedStyle(it).outlineStyle]";
         // Each item has four tab stops.
         for _ in 0..24 + 4 * 20 {
             browser.press(&[TAB]);
@@ -230,14 +277,18 @@ fn controls_are_keyboard_accessible_and_labelled() {
             reached.push(now[0].as_str().unwrap_or_default().to_owned());
         }
         for id in [
-            "skip",
-            "lookup-key",
-            "events",
+            "#content",
+            "#/automations",
             "browse-text",
             "browse-get",
             "browse-new",
         ] {
             assert!(reached.iter().any(|it| it == id), "{id}: {reached:?}");
+        }
+        for (view, _) in VIEWS.iter().chain(&VIEWS[1..2]) {
+            browser.run(&format!("document.querySelector('[href$={view}]').focus()"));
+            browser.press(&[ENTER]);
+            browser.wait(view, &format!("document.body.dataset.view === {view:?}"));
         }
         browser.run("document.getElementById('browse-new').focus()");
         browser.press(&[ENTER]);
@@ -295,7 +346,12 @@ fn page_without_scripts_shows_status_table() {
         ] {
             assert!(text.contains(words), "{words}: {text}");
         }
-        for words in ["Where does a key live", "New item", "connecting", "Memory"] {
+        for words in [
+            "Which boards store a key",
+            "New item",
+            "connecting",
+            "Memory",
+        ] {
             assert!(!text.contains(words), "{words}: {text}");
         }
         browser.capture_page("no-script", None);

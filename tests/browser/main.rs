@@ -7,6 +7,7 @@
 
 mod bucket;
 mod canned;
+mod client;
 mod driver;
 mod first_hour;
 mod hostile;
@@ -15,11 +16,11 @@ mod layout;
 mod message;
 mod owner;
 mod process;
+mod remote;
 mod ring;
 mod script;
 mod update;
 mod voter;
-mod warning;
 
 /// The program that Cargo built for this target.
 const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -18,7 +18,7 @@ fn page_shows_message_log_when_enabled() {
         };
         log("the door is open");
         let browser = Browser::start();
-        browser.open(&board.page());
+        browser.open(&board.view("settings"));
         let list = "document.getElementById('messages').innerText";
         browser.wait("a message", &format!("{list}.includes('the door is open')"));
         log("<img src=x onerror=alert(1)>");
@@ -35,7 +35,7 @@ fn page_hides_message_log_when_disabled() {
     exclusive(|| {
         let ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();
-        browser.open(&ring.boards()[0].page());
+        browser.open(&ring.boards()[0].view("settings"));
         browser.wait(
             "the page",
             "document.getElementById('link').dataset.link === 'live'",

@@ -12,7 +12,7 @@ use crate::process::{DEADLINE, Ring};
 
 const KEY: [u8; 32] = [7; 32];
 const PASSWORD: &str = "correct horse";
-const CAN_WRITE: &str = "!document.getElementById('browse-new').hidden";
+const CAN_WRITE: &str = "document.body.classList.contains('admin')";
 const LOGIN_OPEN: &str = "document.getElementById('door').open";
 const LOGIN_ERROR: &str = "!document.getElementById('door-fault').hidden";
 
@@ -102,15 +102,13 @@ fn visitor_is_read_only_and_owner_claims_and_logs_in_over_https() {
         assert_eq!(put(&browser)["error"]["code"], -32002);
         browser.capture_page("stranger", Some(700));
         let act = "return document.getElementById('reader-act').checkVisibility()";
-        assert_eq!(
-            browser.run(act),
-            false,
-            "no secret is asked for in the clear"
-        );
+        assert_eq!(browser.run(act), false, "no password without TLS");
         browser.click("#reader-https");
         browser.click("#sure-go");
         browser.wait("https", "location.protocol === 'https:'");
         browser.wait("it is claimed here", &has_role("read only"));
+        browser.wait("the form opens by itself", LOGIN_OPEN);
+        browser.click("#door-cancel");
         assert_eq!(browser.run(act), true);
 
         claim(&browser, &mut ring);
@@ -171,10 +169,11 @@ fn private_ring_shows_only_login_to_visitors() {
         browser.open("https://10.0.0.1:38400/presentation");
         browser.wait("a visitor", &has_role("read only"));
         claim(&browser, &mut ring);
+        browser.go("access");
         browser.click("#private-switch");
         browser.capture_viewport("private-question");
         browser.click("#sure-go");
-        browser.wait_for_text("#private-state", "yes");
+        browser.wait_for_text("#private-state", "On:");
         assert!(put(&browser)["result"].is_object());
         browser.capture_page("private", Some(700));
 
@@ -190,8 +189,9 @@ fn private_ring_shows_only_login_to_visitors() {
         browser.wait("the login", LOGIN_OPEN);
         browser.fill("#door-password", PASSWORD);
         browser.click("#door-go");
-        let lamp = "document.getElementById('items')?.innerText.includes('lamp')";
-        browser.wait("the items", lamp);
+        browser.go("data");
+        browser.wait_for_text("#items", "lamp");
+        browser.go("access");
         browser.click("#private-switch");
         browser.click("#sure-go");
         browser.wait_for_text("#private-state", "anybody can read");
@@ -224,11 +224,11 @@ fn owner_logs_in_on_any_board_and_confirms_ring() {
             "the owner",
             &format!("!{LOGIN_OPEN} && {}", has_role("owner")),
         );
-        let banner = "document.getElementById('banner').innerText";
+        let banner = "document.getElementById('setup').innerText";
         let digits = r"/Fingerprint \d{3} \d{3}, 3 boards: compare on every board/";
         browser.wait("the fingerprint", &format!("{digits}.test({banner})"));
         browser.capture_page("confirm-banner", Some(600));
-        browser.click("#banner button");
+        browser.click("#setup button.strong");
         browser.wait("the question", "document.getElementById('sure').open");
         browser.capture_viewport("confirm-ring");
         browser.click("#sure-go");
@@ -267,7 +267,7 @@ fn join_request_is_accepted_from_page() {
         browser.click("#banner button");
         browser.wait("the question", "document.getElementById('sure').open");
         browser.click("#sure-go");
-        let shown = "document.querySelectorAll('#ring-picture .board').length === 2";
+        let shown = "document.querySelectorAll('#cards .card').length === 2";
         browser.wait("it is in", shown);
         browser.wait("nobody asks", "document.getElementById('banner').hidden");
         ring.settle(2);
@@ -317,7 +317,7 @@ fn join_code_from_page_admits_board() {
         let code = browser.run(&format!("return {banner}.match(/\\d{{4}}-\\d{{4}}/)[0]"));
         let entered = ring.board(1).call("enter_join_code", json!({"code": code}));
         assert_eq!(entered.expect("it is in")["access"], "keyed");
-        let shown = "document.querySelectorAll('#ring-picture .board').length === 2";
+        let shown = "document.querySelectorAll('#cards .card').length === 2";
         browser.wait("it is in", shown);
         browser.wait("nobody asks", "document.getElementById('banner').hidden");
         ring.settle(2);
@@ -392,7 +392,7 @@ fn startup_problem_shows_banner_with_and_without_scripts() {
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait("it is on the board itself", &has_role("may write"));
-        let row = "document.querySelector('#problems > div[data-tone=bad]')";
+        let row = "document.querySelector('#banner > div[data-tone=bad]')";
         browser.wait(
             "the banner",
             &format!("{row}.checkVisibility() && {row}.innerText.includes({message:?})"),

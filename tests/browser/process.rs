@@ -264,6 +264,11 @@ impl Board {
         format!("http://{}/presentation", self.address())
     }
 
+    /// Returns the URL of one view of the page.
+    pub fn view(&self, name: &str) -> String {
+        format!("{}#/{name}", self.page())
+    }
+
     pub fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }

@@ -1,29 +1,28 @@
-//! The first visit over TLS from another machine, through the browser's certificate warning.
+//! A board on another host, which the browser reaches over a cable as 10.0.0.1.
 
 use std::process::Command;
-use std::thread;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, JoinHandle};
 
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::gettid;
-use roundel_test_support::namespace::exclusive;
 
-use crate::driver::Browser;
 use crate::process::Ring;
 
-fn ip(lines: &[&str]) {
-    for line in lines {
-        let status = Command::new("ip").args(line.split(' ')).status();
-        assert!(status.expect("ip runs (iproute2)").success(), "ip {line}");
-    }
+/// A board that runs from a fresh SD card in its own network namespace, until it is dropped.
+pub struct RemoteBoard {
+    /// The board's thread ends when this is dropped, and the board with it.
+    running: Option<Sender<()>>,
+    thread: Option<JoinHandle<()>>,
 }
 
-#[test]
-fn page_loads_on_first_visit_after_certificate_warning() {
-    exclusive(|| {
+impl RemoteBoard {
+    /// Starts the board, and gives the calling thread's namespace the address 10.0.0.2.
+    pub fn start() -> Self {
         let laptop = gettid();
-        let (started, is_started) = std::sync::mpsc::channel();
-        let (done, is_done) = std::sync::mpsc::channel::<()>();
-        let board = thread::spawn(move || {
+        let (started, is_started) = channel();
+        let (running, is_running) = channel::<()>();
+        let thread = thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("root may make namespaces");
             ip(&[
                 "link set lo up",
@@ -32,11 +31,12 @@ fn page_loads_on_first_visit_after_certificate_warning() {
                 "link set lan0 up",
             ]);
             started.send(()).expect("the laptop waits");
-            is_done.recv().expect("the laptop's end of the cable is up");
-            let _ring = Ring::on_interface("lan0", "attic", Some([7; 32]));
+            is_running
+                .recv()
+                .expect("the laptop's end of the cable is up");
+            let _ring = Ring::with_owner_code("lan0", &["attic"], "0123-4567");
             started.send(()).expect("the laptop waits");
-            // The board process is killed when the thread that started it exits.
-            let _ = is_done.recv();
+            let _ = is_running.recv();
         });
         is_started.recv().expect("the cable is there");
         // An IPv6 address that appears later would make the browser abort its requests.
@@ -45,21 +45,25 @@ fn page_loads_on_first_visit_after_certificate_warning() {
             "address add 10.0.0.2/24 dev lan1",
             "link set lan1 up",
         ]);
-        done.send(()).expect("the board waits");
+        running.send(()).expect("the board waits");
         is_started.recv().expect("the board runs");
+        RemoteBoard {
+            running: Some(running),
+            thread: Some(thread),
+        }
+    }
+}
 
-        let browser = Browser::start_checking_certificates();
-        browser.open("https://10.0.0.1:38400/");
-        browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
-        browser.capture_viewport("certificate-warning");
-        browser.click("#details-button");
-        browser.click("#proceed-link");
-        browser.wait_for_text("#reader-word", "read only");
-        let login = "document.getElementById('reader-act').checkVisibility()";
-        browser.wait("the owner can claim the board", login);
-        browser.capture_viewport("first-visit");
-        browser.assert_console_clean();
-        drop(done);
-        board.join().expect("the board's thread ends");
-    });
+impl Drop for RemoteBoard {
+    fn drop(&mut self) {
+        self.running = None;
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn ip(lines: &[&str]) {
+    for line in lines {
+        let status = Command::new("ip").args(line.split(' ')).status();
+        assert!(status.expect("ip runs (iproute2)").success(), "ip {line}");
+    }
 }

@@ -103,7 +103,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         assert_shows_three(&browser);
         ring.add("cellar");
         let join_lag = display_lag(
@@ -164,7 +164,7 @@ fn suspicion_recovery_and_leave_appear_within_a_second() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         browser.wait(
             "four boards",
             &format!("{} === 4", count_boards("[data-tone=good]")),
@@ -221,7 +221,7 @@ fn ring_merge_appears_on_page() {
             }
         });
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         browser.wait("one board", &format!("{} === 1", count_boards("")));
         // The ring with the higher cluster id joins the other, whichever of the two receives the
         // request.
@@ -250,7 +250,7 @@ fn lookup_marks_primary_and_replicas_and_draws_route() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         browser.wait("four boards", &format!("{} === 4", count_boards("")));
         // Find a key whose primary is another board, so that there is a route to draw.
         let this = ring.board(0).call("get_node_state", json!({})).unwrap()["hash"].clone();
@@ -306,7 +306,7 @@ fn page_reconnects_after_board_restart() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         browser.wait(
             "a live feed",
             "document.getElementById('link').innerText === 'live'",
@@ -317,6 +317,8 @@ fn page_reconnects_after_board_restart() {
             "it says so",
             "document.getElementById('link').innerText === 'reconnecting'",
         );
+        browser.wait_for_text("#strip", "does not answer");
+        browser.go("data");
         browser.fill("#browse-text", "anything");
         browser.click("#browse-get");
         browser.wait(
@@ -334,6 +336,7 @@ fn page_reconnects_after_board_restart() {
             "it goes on by itself",
             "document.getElementById('link').innerText === 'live'",
         );
+        browser.go("boards");
         println!("the page was live again {took:?} after its board was started");
         browser.wait(
             "all boards",
@@ -376,7 +379,20 @@ fn first_data_arrives_quickly() {
 
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("a picture", &format!("{} === 3", count_boards("")));
+        browser.wait_for_text("#verdict", "Needs you");
+        // The document, the open feed, and whatever else was requested before the first refresh.
+        let load = browser.run(
+            "const [page] = performance.getEntriesByType('navigation');
+             const all = [page, ...performance.getEntriesByType('resource')]
+                .filter((it) => it.startTime < page.domContentLoadedEventEnd + 900);
+             return [all.length + 1, all.reduce((sum, it) => sum + it.transferSize, 0)]",
+        );
+        println!(
+            "the first load has {} requests and {} bytes",
+            load[0], load[1]
+        );
+        assert!(load[0].as_u64() <= Some(5), "{load}");
+        assert!(load[1].as_u64() <= Some(150_000), "{load}");
         let paint = "return performance.getEntriesByName('first-contentful-paint')[0]?.startTime";
         let paint = browser.run(paint).as_f64().expect("it was painted");
         let shift = browser.run_async(
@@ -398,16 +414,19 @@ fn offline_board_can_be_removed_from_page() {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(2).kill();
         let browser = Browser::start();
-        browser.open(&ring.board(0).page());
+        browser.open(&ring.board(0).view("boards"));
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the remedy",
             &format!("{banner}.includes('attic is offline')"),
         );
-        browser.run(
-            "[...document.querySelectorAll('#banner button')]
-                .find((it) => it.innerText === 'Remove it').click()",
+        assert_eq!(
+            browser.run("return document.getElementById('verdict').dataset.tone"),
+            "warn"
         );
+        assert_eq!(browser.text("#banner > :last-child button"), "Show boards");
+        browser.wait_for_text("#strip", "Needs you");
+        browser.click("[aria-label='Remove attic']");
         browser.wait("the question", "document.getElementById('sure').open");
         assert_eq!(browser.text("#sure-title"), "Remove attic?");
         browser.click("#sure-go");

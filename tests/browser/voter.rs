@@ -49,6 +49,7 @@ fn casting_voter_warns_of_unplugging_and_strong_key_shows_revision() {
         let browser = Browser::start();
         browser.open(&ring.board(casting).page());
         browser.wait_for_text("#health-unplug", "yes, but strong keys and locks");
+        browser.go("data");
         browser.wait_for_text("#items", "at revision 1");
     });
 }

@@ -60,7 +60,7 @@ fn every_action_succeeds_with_valid_arguments() {
         "ValueBytes=",
         "Consistency=quorum",
     ];
-    let steps: [(&str, &[&str]); 12] = [
+    let steps: [(&str, &[&str]); 13] = [
         ("Ring/GetState", &[]),
         ("Ring/GetFingers", &[]),
         ("Ring/FindSuccessor", &["Key=lamp", "Id="]),
@@ -69,6 +69,7 @@ fn every_action_succeeds_with_valid_arguments() {
         ("Bucket/Put", &put),
         ("Bucket/Get", &["Key=lamp <b>", "Consistency=all"]),
         ("Bucket/ListItems", &["Prefix=", "After=", "Limit=10"]),
+        ("Bucket/ScanItems", &["Prefix=", "After=", "Limit=10"]),
         ("Bucket/Remove", &["Key=lamp <b>", "Consistency=quorum"]),
         ("Cluster/GetNodes", &[]),
         ("Cluster/GetStats", &[]),
@@ -85,9 +86,10 @@ fn every_action_succeeds_with_valid_arguments() {
     assert_eq!(text(&answers[3], "NodeId"), other.id, "the own predecessor");
     assert_eq!(text(&answers[6], "Value"), "{\"on\": true}");
     assert!(text(&answers[7], "Items").contains("lamp <b>"));
-    assert_eq!(answers[8]["Removed"], true);
-    assert_eq!(answers[9]["Cluster"], "lab");
-    assert_eq!(answers[10]["State"], "active");
+    assert!(text(&answers[8], "Items").contains("lamp <b>"));
+    assert_eq!(answers[9]["Removed"], true);
+    assert_eq!(answers[10]["Cluster"], "lab");
+    assert_eq!(answers[11]["State"], "active");
     let bytes = [
         "Key=photo",
         "Value=",
@@ -131,6 +133,7 @@ fn strong_keys_support_put_get_list_and_remove() {
     assert_eq!(text(&bucket("Get", &key), "Value"), "1");
     let all = ["Prefix=strong/", "After=", "Limit=10"];
     assert_eq!(text(&bucket("ListItems", &all), "Next"), "");
+    assert!(text(&bucket("ScanItems", &all), "Items").contains("strong/a"));
     assert_eq!(bucket("Remove", &key)["Removed"], true);
     assert_eq!(bucket("Remove", &key)["Removed"], false);
 }

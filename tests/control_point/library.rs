@@ -1,5 +1,6 @@
 //! Generic third-party JSON-RPC libraries call a board at `/jsonrpc`.
 
+use roundel::service::method::Table;
 use roundel_test_support::lab::Lab;
 
 use crate::ROUNDEL;
@@ -30,4 +31,16 @@ fn json_rpc_libraries_parse_results_and_errors() {
         println!("{line}");
         assert!(line.to_lowercase().contains("not found"), "{line}");
     }
+}
+
+#[test]
+fn discovery_document_conforms_to_the_openrpc_meta_schema() {
+    let lab = Lab::new(ROUNDEL, "cp-openrpc", 1);
+    let node = start_on_loopback(&lab);
+    let at = node.endpoint().to_string();
+    let arguments = [&script("openrpc.js"), &at, &installed("library")];
+    let output = lab.board(0).output("node", &arguments.map(String::as_str));
+    let methods = Table::standard().methods().len();
+    let expected = format!("{methods} methods, valid: true\nwith a wrong type, valid: false\n");
+    assert!(output.contains(&expected), "{output}");
 }

@@ -13,6 +13,7 @@ pub mod session;
 pub mod store;
 
 use bytes::{Bytes, BytesMut};
+use roundel::base::item::Value;
 use roundel::base::limit;
 use roundel::base::time::Time;
 use roundel::config::file::File;
@@ -34,7 +35,7 @@ use roundel::wire::xml::Element;
 use roundel::wire::zmtp::SocketType;
 use roundel::wire::zre::once::Message as OnceMessage;
 use roundel::wire::zre::{Beacon, Message as ZreMessage};
-use roundel::wire::{description, frame, gena, httpu, relay, zmtp};
+use roundel::wire::{description, form, frame, gena, httpu, relay, zmtp};
 
 /// A target's name, which is also the name of its corpus, and its function.
 pub type Target = (&'static str, fn(&[u8]));
@@ -45,6 +46,7 @@ pub const TARGETS: &[Target] = &[
     ("mdns", mdns),
     ("httpu", httpu),
     ("http_head", http_head),
+    ("form", form),
     ("jsonrpc", jsonrpc),
     ("bson", bson),
     ("xml", xml),
@@ -105,6 +107,24 @@ pub fn worker(bytes: &[u8]) {
     if let Ok(read) = decode::<Order>(bytes) {
         let again = encode(&read).expect("it was no longer than a frame");
         assert_eq!(decode(&again[4..]), Ok(read));
+    }
+}
+
+/// Paths, queries, forms and bare values of simple HTTP clients.
+pub fn form(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    assert_eq!(form::decode(&form::encode(&text)).as_deref(), Ok(&*text));
+    for (_, value) in form::parameters(&text).unwrap_or_default() {
+        if let Ok(json) = form::json_of_text(&value) {
+            assert!(Json::parse(&json).is_ok());
+        }
+    }
+    if let Ok(Value::Json(json)) = form::value_of_body(None, bytes) {
+        Json::parse(std::str::from_utf8(&json).expect("JSON is UTF-8")).expect("it is JSON");
+        if let Some(bare) = form::bare_text(&json) {
+            let again = form::value_of_body(None, bare.as_bytes()).expect("text can be stored");
+            assert_eq!(form::bare_text(again.bytes()), Some(bare));
+        }
     }
 }
 

@@ -61,7 +61,7 @@ const NEEDS: [(Scope, &str); 3] = [
         "get list_items scan_items get_key_state get_ring_fingers find_ring_successor \
          find_ring_predecessor echo get_node_events get_node_config get_node_state \
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
-         watch_items get_strong_state get_registry",
+         watch_items get_strong_state get_registry rpc.discover",
     ),
     (
         Scope::Write,
@@ -76,11 +76,19 @@ const NEEDS: [(Scope, &str); 3] = [
          remove_node begin_update write_update finish_update pass_message \
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
          remove_route set_alias remove_alias set_device remove_device set_program get_program \
-         export_program",
+         export_program create_token revoke_token create_hook revoke_hook get_credentials \
+         export_key set_label",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 3] = ["make_join_code", "enter_join_code", "export_program"];
+const SECRET: [&str; 6] = [
+    "make_join_code",
+    "enter_join_code",
+    "export_program",
+    "create_token",
+    "create_hook",
+    "export_key",
+];
 /// Documents that any caller with a valid Host header may read.
 const DOCUMENTS: [&str; 6] = [
     "/description.xml",
@@ -89,6 +97,13 @@ const DOCUMENTS: [&str; 6] = [
     "/rnd1",
     "/presentation",
     "/presentation/session",
+];
+/// The scope that each request for keys requires.
+const KEY_ROUTES: [(&str, &str, Scope); 4] = [
+    ("GET", "/kv/", Scope::Read),
+    ("PUT", "/kv/table", Scope::Write),
+    ("GET", "/kv/table", Scope::Read),
+    ("DELETE", "/kv/table", Scope::Write),
 ];
 const OWNER_CODE: &str = "/presentation/owner-code";
 const PASSWORD: &str = "a long password";
@@ -463,7 +478,18 @@ fn compare(
     if (status == 200) != (is_here && granted == Some(Scope::Admin)) {
         wrong.push(format!("{status} for {OWNER_CODE}"));
     }
-    (needs.len() + DOCUMENTS.len() + 1, wrong)
+    for (method, target, needed) in KEY_ROUTES {
+        let (status, _) = caller.request(method, target, "1");
+        if matches!(status, 200 | 404 | 413) != granted.is_some_and(|granted| needed <= granted) {
+            wrong.push(format!("{status} for {method} {target}"));
+        }
+    }
+    // A webhook's secret is its own credential, and is looked up unless the request is refused.
+    let (status, _) = caller.request("GET", "/hook/unknown", "");
+    if (status == 404) != (cell != "-" && route.transport != Transport::Udp) {
+        wrong.push(format!("{status} for a webhook"));
+    }
+    (needs.len() + DOCUMENTS.len() + KEY_ROUTES.len() + 2, wrong)
 }
 
 #[test]

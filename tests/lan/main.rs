@@ -10,6 +10,7 @@ mod backup;
 mod campaign;
 mod card;
 mod corruption;
+mod credential;
 mod diskless;
 mod failover;
 mod fault;

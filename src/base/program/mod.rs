@@ -22,7 +22,7 @@ pub enum Namespace {
     Route,
     /// Devices.
     Device,
-    /// Settings that apply to all scripts.
+    /// Settings of the ring: its time zone, tokens, webhooks and the labels of boards.
     Setting,
 }
 
@@ -52,6 +52,12 @@ pub enum Kind {
     Device,
     /// The time zone in which scripts see `Date`.
     Zone,
+    /// A token that has not been revoked.
+    Token,
+    /// A webhook.
+    Hook,
+    /// The display name of a board.
+    Label,
 }
 
 /// The credential with which a definition was made.

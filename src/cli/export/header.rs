@@ -18,7 +18,7 @@ use roundel_runtime::tls::Pin;
 /// Data that every backup leaves out.
 const ALWAYS_OMITTED: [&str; 3] = [
     "locks and the keys attached to them",
-    "the cluster key, the owner's password and each board's settings",
+    "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     "pending delays, the message log and the script log",
 ];
 

@@ -31,13 +31,13 @@ fn known_members(kind: Kind) -> &'static str {
         Kind::Route => "name src dest type cond params rank paused",
         Kind::Alias => "name method defaults paused",
         Kind::Device => "name url usn address headers paused",
-        Kind::Zone => "",
+        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label => "",
     }
 }
 
 /// Names the part of a definition that needs protocol 5; `None` if every release can run it.
 pub fn new_feature(definition: &Definition) -> Option<String> {
-    if definition.kind == Kind::Zone {
+    if known_members(definition.kind).is_empty() {
         return Some("a ring-wide setting".to_owned());
     }
     let members: BTreeMap<String, IgnoredAny> =

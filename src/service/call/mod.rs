@@ -138,6 +138,19 @@ impl<B: Backend> Service<B> {
         }
     }
 
+    /// Takes steps 3 to 5 for an HTTP request that is already admitted and charged.
+    pub(crate) async fn call_as(
+        &self,
+        context: &CallContext,
+        call: Call,
+    ) -> Result<Reply, ExecuteError> {
+        let method = method_name(&call).and_then(|name| self.table().find(name));
+        let method = method.ok_or(ExecuteError::Unsupported)?;
+        let run = move || self.call_board(method, call, CallOptions::default(), context);
+        let audited = move || self.run_audited(method, context, false, run);
+        self.run_authorized(&method.into(), context, audited).await
+    }
+
     /// Runs `run` if the caller has the scope of `callee`, and counts the request by its outcome.
     ///
     /// `run` is a closure, because a future that is passed by value is stored twice.

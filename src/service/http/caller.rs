@@ -299,7 +299,8 @@ impl<B: Backend> Service<B> {
         };
         let policy = &self.env().entrance;
         let wall = (policy.now)().wall;
-        match Token::check(token, keyring, wall, (policy.is_clock_set)()) {
+        let is_listed = |id: &str| self.is_token_listed(id);
+        match Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed) {
             Ok(scope) => Ok(Principal {
                 caller: Caller::Token(scope),
                 seal: None,

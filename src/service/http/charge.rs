@@ -5,15 +5,17 @@ use std::sync::Arc;
 use roundel_base::access::Caller;
 
 use super::caller::Entry;
+use super::path::{kv_key, path};
 use crate::exchange::{Answer, Fields, Request};
+use crate::web::is_asset;
 
 use crate::quota::{Connection, Overload, RequestMemory, Source, has_credentials};
 
 use crate::principal::is_local;
 use crate::{Backend, Service};
 
-/// An asset of the web page up to this size is not charged, so that the page loads while other
-/// clients hold all memory for responses.
+/// A document up to this size is not charged, so that the page loads while other clients hold all
+/// memory for responses.
 const FREE_PAGE_BYTES_MAX: usize = 32 * 1_024;
 
 /// The information that a transport has about a request that it received.
@@ -60,7 +62,10 @@ impl<B: Backend> Service<B> {
         let seal = entry.principal.as_ref().ok().and_then(|it| it.seal.clone());
         let service = self.charged(source, Some(arrival.memory), arrival.connection);
         let answer = match service.0.begin_work(is_heavy(request)).await {
-            Ok(()) => self.charge_answer(service.0.attend(request, entry).await, source),
+            Ok(()) => {
+                let answer = service.0.attend(request, entry).await;
+                self.charge_answer(answer, path(&request.target), source)
+            }
             Err(overload) => Err(overload),
         };
         answer.unwrap_or_else(|overload| Answer {
@@ -90,9 +95,17 @@ impl<B: Backend> Service<B> {
     }
 
     /// Charges a response, and the reply that is posted with it, until they are sent.
-    fn charge_answer(&self, mut answer: Answer, source: Source) -> Result<Answer, Overload> {
-        let is_page = answer.content_type.starts_with("text/");
-        if !is_page || answer.body.len() > FREE_PAGE_BYTES_MAX {
+    fn charge_answer(
+        &self,
+        mut answer: Answer,
+        path: &str,
+        source: Source,
+    ) -> Result<Answer, Overload> {
+        // All responses with an asset share one copy of it.
+        let is_free = answer.content_type.starts_with("text/")
+            && kv_key(path).is_none()
+            && (answer.body.len() <= FREE_PAGE_BYTES_MAX || is_asset(path));
+        if !is_free {
             let body = std::mem::take(&mut answer.body);
             answer.body = self.quota().hold_answer(source, body)?;
         }

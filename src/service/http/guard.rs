@@ -108,6 +108,12 @@ pub(super) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
     check_utf8(fields, parts.map(str::trim))
 }
 
+/// Checks that a body of any content type is not compressed, and declares no charset but UTF-8.
+pub(super) fn check_encoding(fields: &Fields) -> Result<(), Refusal> {
+    let parts = fields.content_type.iter().flat_map(|text| text.split(';'));
+    check_utf8(fields, parts.skip(1))
+}
+
 /// Checks that the content type's parameters declare UTF-8, and that the body is not compressed.
 fn check_utf8<'a>(
     fields: &Fields,

@@ -7,9 +7,11 @@
 //! | `privacy` | the access rules of a private ring |
 //! | [`charge`] | runs a request within the limits of its source |
 //! | `route` | maps each path to its handler |
-//! | `path` | the paths of the JSON-RPC endpoints |
+//! | `path` | the paths of the endpoints |
 //! | `notation` | JSON or BSON |
 //! | `async_reply` | responses that are posted to a client's callback URL |
+//! | `kv` | keys as HTTP resources |
+//! | `webhook` | requests from devices that can only call a URL |
 //! | `chord` | ring messages |
 //! | `zmq` | requests that arrive over ZeroMQ |
 //! | `health`, `metrics` | endpoints for monitoring |
@@ -20,9 +22,11 @@ pub mod charge;
 mod chord;
 pub(crate) mod guard;
 mod health;
+mod kv;
 mod metrics;
 mod notation;
 mod path;
 mod privacy;
 mod route;
+mod webhook;
 mod zmq;

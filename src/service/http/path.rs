@@ -1,4 +1,4 @@
-//! Paths of the JSON-RPC endpoints, and the documents that they accept.
+//! Paths of the endpoints, and the documents that they accept.
 
 use super::notation::Notation;
 use crate::exchange::{Fields, Request, Transport};
@@ -12,6 +12,13 @@ pub(super) const JSON_RPC: &str = "/jsonrpc";
 pub(super) const CHORD: &str = "/chord";
 /// The endpoint at which clients with the cluster key request a challenge.
 pub(super) const CHALLENGE: &str = "/rnd1";
+/// The start of every webhook's path.
+pub(super) const HOOK: &str = "/hook/";
+
+/// Returns the percent-encoded key in a path below `/kv`; empty for the listing.
+pub(super) fn kv_key(path: &str) -> Option<&str> {
+    path.strip_prefix("/kv/").or((path == "/kv").then_some(""))
+}
 
 /// Returns whether a request carries a JSON-RPC document, which may have credentials in it.
 pub(super) fn takes_documents(request: &Request) -> bool {

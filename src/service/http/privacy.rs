@@ -1,6 +1,7 @@
 //! The access rules of a private ring.
 //!
-//! Discovery documents, `/healthz`, the RND1 challenge and the login page stay public. Every other
+//! Discovery documents, `/healthz`, the RND1 challenge and the login page stay public, and so do
+//! webhooks, which carry their own secret and return no data. Every other
 //! request needs credentials and TLS, unless it comes from the board itself. The check is made for
 //! all transports when the caller is identified, so a new route is closed unless it is listed here.
 
@@ -8,7 +9,7 @@ use crate::call::ExecuteError;
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message};
 
-use super::path::{CHALLENGE, is_page, path};
+use super::path::{CHALLENGE, HOOK, is_page, path};
 use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
@@ -74,6 +75,7 @@ fn is_public(request: &Request) -> bool {
     let part = service.and_then(|rest| Some(rest.split_once('/')?.1));
     request.transport != Transport::Zmq
         && (matches!(path, "/description.xml" | "/healthz" | CHALLENGE)
+            || path.starts_with(HOOK)
             || part == Some("description.xml")
             || device::icon(path).is_some()
             || is_page(path) && path != FEED)

@@ -10,7 +10,7 @@ use roundel_wire::jsonrpc::{Code, Message, Query};
 use super::caller::Entry;
 use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, JSON_RPC, RPC, is_page};
+use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::rpc::{Dialect, RpcResponse};
@@ -20,6 +20,8 @@ use crate::{Backend, Failure, Service};
 
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
+const UNKNOWN_PATH: &str = "nothing is served at this path; try /presentation, /kv/, /jsonrpc, \
+     /rpc, /chord, /healthz, /metrics or /description.xml";
 /// The authentication schemes offered to a refused caller (RFC 9110 §11.6.1).
 const CHALLENGE_FIELD: (&str, &str) = ("WWW-Authenticate", "RND1, Bearer");
 
@@ -112,8 +114,15 @@ impl<B: Backend> Service<B> {
         };
         let method = request.method.as_str();
         let reads = matches!(method, "GET" | "HEAD");
+        // Before the redirect, which few devices would follow.
+        if let Some(rest) = path.strip_prefix(HOOK) {
+            return Box::pin(self.handle_webhook(request, fields, rest)).await;
+        }
         if let Some(answer) = self.redirect_port_80(request, fields) {
             return Ok(answer);
+        }
+        if let Some(key) = kv_key(path) {
+            return self.handle_kv(request, fields, key, principal).await;
         }
         if let Some(location) = &fields.async_location
             && matches!(path, RPC | CHORD)
@@ -146,14 +155,8 @@ impl<B: Backend> Service<B> {
             }
             _ if is_page(path) => Ok(self.handle_page(request, path, fields, caller).await),
             _ => {
-                if let Some(answer) = self.handle_upnp(request, fields, path, caller).await {
-                    return answer;
-                }
-                Ok(self.refuse_with(
-                    404,
-                    "nothing is served at this path; try /presentation, /jsonrpc, /rpc, /chord, \
-                     /healthz, /metrics or /description.xml",
-                ))
+                let answer = self.handle_upnp(request, fields, path, caller).await;
+                answer.unwrap_or_else(|| refuse(404, UNKNOWN_PATH))
             }
         }
     }
@@ -298,7 +301,7 @@ impl<B: Backend> Service<B> {
         self.refuse_with(405, &reason).with("Allow", allow)
     }
 
-    fn fail(&self, failure: Failure) -> Answer {
+    pub(super) fn fail(&self, failure: Failure) -> Answer {
         http_answer(RpcResponse::from_failure(
             &failure,
             self.clock().now(),

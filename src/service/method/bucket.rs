@@ -143,6 +143,11 @@ fn value(args: &Args<'_>) -> Result<Value, Failure> {
             ));
         }
     };
+    check_value_size(value)
+}
+
+/// Returns the value, unless it is too large to store.
+pub(crate) fn check_value_size(value: Value) -> Result<Value, Failure> {
     let got = value.bytes().len();
     if got > limit::VALUE_BYTES_MAX {
         return Err(Failure::new(
@@ -232,7 +237,8 @@ struct Page<'a> {
     degraded: Option<bool>,
 }
 
-fn page_result(reply: &Reply, scan: bool) -> Outcome {
+/// Renders a page of items. That of a scan also says whether items may be missing.
+pub(crate) fn page_result(reply: &Reply, scan: bool) -> Outcome {
     let Reply::Page {
         items: rows,
         next,

@@ -8,8 +8,11 @@
 
 mod argument;
 mod bucket;
+mod credential;
 mod key;
+mod label;
 mod message;
+mod openrpc;
 mod peer;
 mod program;
 mod ring;
@@ -26,10 +29,12 @@ use std::pin::Pin;
 use serde_json::value::RawValue;
 
 pub use argument::Args;
+pub(crate) use bucket::{check_value_size, page_result};
+pub(crate) use label::{Label, labels};
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
-pub(crate) use shape::standing;
-pub(crate) use state::{View, events, render_view};
+pub(crate) use shape::{standing, unexpected_reply};
+pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};
@@ -127,7 +132,15 @@ impl Method {
     /// the board itself, and is never forwarded.
     pub fn is_secret(&self) -> bool {
         key::SECRET.contains(&self.name)
-            || matches!(self.run, Run::Program(ProgramMethod::ExportProgram))
+            || matches!(
+                self.run,
+                Run::Program(
+                    ProgramMethod::ExportProgram
+                        | ProgramMethod::ExportKey
+                        | ProgramMethod::CreateToken
+                        | ProgramMethod::CreateHook
+                )
+            )
     }
 
     /// Returns whether the method itself changes anything. A job does not: it calls other methods.
@@ -140,6 +153,7 @@ impl Method {
                     | ProgramMethod::ExportProgram
                     | ProgramMethod::Log
                     | ProgramMethod::GetDelays
+                    | ProgramMethod::GetCredentials
             )
         );
         self.scope > Scope::Read && !is_read_only
@@ -167,6 +181,8 @@ impl Table {
             peer::METHODS,
             message::METHODS,
             program::METHODS,
+            credential::METHODS,
+            openrpc::METHODS,
         ];
         Table::of(each.into_iter().flatten())
     }

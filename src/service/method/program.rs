@@ -36,9 +36,19 @@ pub enum ProgramMethod {
     RemoveDelay,
     /// Lists the pending delays.
     GetDelays,
+    /// Creates a revocable token.
+    CreateToken,
+    /// Creates a webhook.
+    CreateHook,
+    /// Lists the tokens and webhooks.
+    GetCredentials,
+    /// Returns the cluster key.
+    ExportKey,
+    /// Sets or removes the label of a board.
+    SetLabel,
 }
 
-const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
+pub(super) const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
 const PAUSED: Param = Param::optional("paused", "true: keep the definition but do not run it");
 const LANG: Param = Param::optional("lang", "\"js\"");
 const LANGUAGE: Param = Param::optional("language", "alias of lang");
@@ -56,7 +66,7 @@ const SPLIT: Param = Param::optional("split", "\"both\", \"majority\" or \"lock\
 const VALUE: Param = Param::optional("value", "any JSON");
 const KEY: Param = Param::required("key", "text");
 
-const fn method(
+pub(super) const fn method(
     name: &'static str,
     scope: Scope,
     op: ProgramMethod,
@@ -92,7 +102,7 @@ const fn set(
     )
 }
 
-const fn remove(kind: Kind, name: &'static str, doc: &'static str) -> Method {
+pub(super) const fn remove(kind: Kind, name: &'static str, doc: &'static str) -> Method {
     method(
         name,
         Scope::Admin,

@@ -37,7 +37,7 @@ pub(super) fn json(result: &impl Serialize) -> Outcome {
 }
 
 /// Returns the internal error for a reply that does not match its call.
-pub(super) fn unexpected_reply() -> Failure {
+pub(crate) fn unexpected_reply() -> Failure {
     Failure::new(
         Code::InternalError,
         "the board returned the wrong type of result; please report this with its log",
@@ -203,6 +203,9 @@ pub(super) struct OwnRow<'a> {
     pub(super) medium: Option<&'a Mount>,
     /// Whether the wall clock is set.
     pub(super) clock_set: bool,
+    /// The board is alone, and waits until a ring on the LAN accepts it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) waiting_to_join: bool,
     /// Problems found at startup.
     pub(super) problems: &'a [Problem],
     /// The image, if the board was booted from one.
@@ -299,6 +302,9 @@ pub(super) struct ClusterRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     strong: Option<VotersRow<'a>>,
     nodes: Vec<MemberRow<'a>>,
+    /// The labels of boards, by id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    labels: BTreeMap<Id, String>,
 }
 
 /// The voters of the strong keys.
@@ -312,9 +318,14 @@ struct VotersRow<'a> {
 
 impl<'a> ClusterRow<'a> {
     /// Builds the cluster state from a board's overview and access level.
-    pub(super) fn new(overview: &'a Overview, access: Access) -> Self {
+    pub(super) fn new(
+        overview: &'a Overview,
+        access: Access,
+        labels: BTreeMap<Id, String>,
+    ) -> Self {
         let cluster = overview.cluster.as_ref();
         ClusterRow {
+            labels,
             name: overview.cluster_name.as_str(),
             id: cluster.map(|cluster| cluster.id.to_string()),
             settled: overview.settled,

@@ -7,11 +7,13 @@ use serde_json::value::RawValue;
 
 use crate::Environment;
 use crate::journal::Entry;
+use roundel_base::access::Access;
 use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 
 use super::argument::Args;
+use super::label::labels;
 use super::shape::{
     ClusterRow, FingerprintRow, NodeStateRow, OwnRow, StatsRow, json, unexpected_reply,
 };
@@ -60,14 +62,15 @@ pub(super) const METHODS: &[Method] = &[
         "get_node_state",
         &["get-node-state"],
         "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
-         medium?, clock_set, problems, image?}",
+         medium?, clock_set, waiting_to_join?, problems, image?}",
         "Shows this board's identity and state.",
         |env, _, reply| with_overview(reply, |overview| render_view(View::Node, env, overview)),
     ),
     view(
         "get_cluster_state",
         &["get-cluster-state"],
-        "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […]}}",
+        "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […], \
+         labels?}}",
         "Shows the boards of this board's cluster.",
         |env, _, reply| with_overview(reply, |overview| render_view(View::Cluster, env, overview)),
     ),
@@ -148,15 +151,25 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 medium: env.medium.as_ref(),
                 problems: &env.problems,
                 clock_set: (env.entrance.is_clock_set)(),
+                waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),
             }),
             ..node_state(overview)
         }),
         View::Cluster => json(&State {
-            cluster: ClusterRow::new(overview, access),
+            cluster: ClusterRow::new(overview, access, labels(&env.program.borrow())),
         }),
         View::Stats => json(&StatsRow::new(overview, env)),
     }
+}
+
+/// Returns whether a board without a confirmed cluster key is alone, although it has discovered
+/// others of its cluster. Their ring has not accepted it yet.
+pub(crate) fn is_waiting_to_join(env: &Environment, overview: &Overview) -> bool {
+    let is_other = |(cluster, id, _): &(Name, Id, _)| *cluster == env.cluster_name && *id != env.id;
+    overview.members.len() <= 1
+        && env.entrance.keys.borrow().access == Access::Provisional
+        && (env.discovered)().iter().any(is_other)
 }
 
 /// Renders the result of `get_node_events`.

@@ -3,7 +3,7 @@
 //! A definition is replicated and stored as the JSON that [`super::define`] writes. It is parsed
 //! when the program changes, not for each call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
+use roundel_base::id::Id;
 use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
@@ -174,6 +175,38 @@ pub struct Device {
     pub certificate: Option<String>,
 }
 
+/// The definition of a webhook.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Hook {
+    pub(super) name: Arc<str>,
+    /// The SHA-256 of the secret.
+    pub(super) digest: Id,
+    pub(crate) target: HookTarget,
+}
+
+/// The effect of a request to a webhook.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum HookTarget {
+    /// Writes this key.
+    Key(String),
+    /// Writes keys with this prefix.
+    Prefix(String),
+    /// Calls the script with this name.
+    Method(String),
+}
+
+/// The definition that keeps a revocable token valid.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ListedToken {
+    pub(super) name: Arc<str>,
+    /// The token's id, in hex.
+    pub(super) id: String,
+    pub(super) scope: Scope,
+    /// Seconds since 1970.
+    pub(super) expires: Option<u64>,
+}
+
 /// The time zone of the ring.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RingZone {
@@ -195,6 +228,10 @@ pub(super) struct Catalog {
     /// The routes of each source, in the order in which they were set.
     pub(super) routes: BTreeMap<String, Vec<Arc<Route>>>,
     pub(super) devices: BTreeMap<Arc<str>, Arc<Device>>,
+    /// The ids of the revocable tokens that are valid.
+    pub(super) tokens: BTreeSet<String>,
+    /// The webhooks, by the hash of their secret.
+    pub(super) hooks: BTreeMap<Id, Arc<Hook>>,
     /// The key prefixes that triggers watch.
     pub(super) prefixes: Vec<String>,
     /// The prefixes of triggers that run for every change.
@@ -248,6 +285,14 @@ impl Catalog {
                     }
                 }
                 Kind::Zone => catalog.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
+                Kind::Token => catalog
+                    .tokens
+                    .extend(read(text).map(|it: ListedToken| it.id)),
+                Kind::Hook => {
+                    let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
+                    catalog.hooks.extend(hook);
+                }
+                Kind::Label => {}
                 Kind::Device => {
                     if let Some(device) = read::<Device>(text).filter(|it| !it.paused) {
                         catalog

@@ -52,7 +52,7 @@ impl roundel_script::Host for StubHost {
     fn print(&self, _: String) {}
 }
 
-fn to_json(value: &impl Serialize) -> Outcome {
+pub(super) fn to_json(value: &impl Serialize) -> Outcome {
     to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
 }
 
@@ -111,6 +111,11 @@ impl<B: Backend> Service<B> {
                 ProgramMethod::SetDelay => to_json(&self.set_delay(args, context).await?),
                 ProgramMethod::RemoveDelay => to_json(&self.remove_delay(args, context).await?),
                 ProgramMethod::GetDelays => to_json(&self.get_delays(context).await?),
+                ProgramMethod::CreateToken => self.create_token(args, context).await,
+                ProgramMethod::CreateHook => self.create_hook(args, context).await,
+                ProgramMethod::GetCredentials => self.get_credentials(),
+                ProgramMethod::ExportKey => self.export_key(),
+                ProgramMethod::SetLabel => self.set_label(args, context).await,
                 ProgramMethod::SetRegistry => self.set_registry(args, context),
                 ProgramMethod::GetRegistry => self.get_registry(args, context),
                 ProgramMethod::RemoveRegistry => {
@@ -277,7 +282,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Changes the program, and raises the events for its methods. A dry run does neither.
-    async fn define(
+    pub(super) async fn define(
         &self,
         changes: Vec<(Slot, Option<Definition>)>,
         context: &CallContext,
@@ -372,14 +377,16 @@ impl<B: Backend> Service<B> {
             name = route.map_or(ends, |it| it.name.to_string());
         }
         let slot = define::slot(kind, &name);
-        let found = program.get(slot.shelf, &name);
+        let found = program.get(slot.shelf, &slot.name);
         if found.is_none_or(|(definition, _)| definition.kind != kind) {
-            return Err(Failure::new(
-                Code::NotFound,
-                format!(
-                    "nothing of this kind is named '{name}'; list them with `roundel script list`"
-                ),
-            ));
+            let listing = match slot.shelf {
+                Namespace::Setting => "call get_credentials",
+                _ => "script list",
+            };
+            let reason = format!(
+                "nothing of this kind is named '{name}'; list them with `roundel {listing}`"
+            );
+            return Err(Failure::new(Code::NotFound, reason));
         }
         self.define(vec![(slot, None)], context).await?;
         to_json(&serde_json::json!({ "name": name }))
@@ -494,7 +501,7 @@ fn compare(
         changes.push((slot, Some(draft)));
     }
     if replace {
-        // The zone is in none of the lists, so it stays unless it is given.
+        // Settings are in none of the lists, so they stay.
         let is_dropped = |slot: &Slot| slot.shelf != Namespace::Setting && !given.contains(slot);
         for (slot, ..) in program.definitions().filter(|(slot, ..)| is_dropped(slot)) {
             report.removed.push(slot.name.clone());

@@ -10,7 +10,8 @@
 //! definitions, `catalog` parses the stored ones, and `reconcile` combines the two. A run's rights
 //! are fixed when it starts (`run`). `device` gives scripts access to home devices. `expression`
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
-//! `dry_run` simulates a built-in method.
+//! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
+//! and the labels of boards in the program too.
 
 mod alias;
 mod budget;
@@ -18,13 +19,16 @@ mod call;
 mod catalog;
 mod change;
 mod claim;
+mod credential;
 mod define;
 mod delay;
 pub mod device;
 mod dry_run;
 mod due;
 mod expression;
+mod hook;
 mod host;
+mod label;
 mod log;
 mod method;
 mod reconcile;
@@ -37,6 +41,7 @@ mod turn;
 mod unresolved;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use roundel_base::access::Scope;
@@ -46,6 +51,7 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
+pub(crate) use catalog::HookTarget;
 pub(crate) use route::params_of;
 
 use self::budget::Budgets;
@@ -67,6 +73,9 @@ pub(super) struct ScriptState {
     /// For each timer or trigger, the revision of the claim that this board found at its last
     /// attempt.
     claims: Mutex<BTreeMap<String, Revision>>,
+    hook_usages: Mutex<hook::Usages>,
+    /// The number of secrets that this process has generated.
+    secrets_made: AtomicU64,
 }
 
 /// The result of resolving a method name.

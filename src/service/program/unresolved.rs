@@ -94,7 +94,9 @@ impl<B: Backend> Service<B> {
                     false => Some(src),
                 }
             }
-            Kind::Method | Kind::Device | Kind::Zone => None,
+            Kind::Method | Kind::Device | Kind::Zone | Kind::Token | Kind::Hook | Kind::Label => {
+                None
+            }
         };
         name.map(|name| name.chars().take(64).collect())
     }

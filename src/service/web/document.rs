@@ -4,9 +4,10 @@
 
 use std::borrow::Cow;
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 use crate::Environment;
-use crate::method::standing;
+use crate::method::{is_waiting_to_join, standing};
 use crate::words;
 use roundel_base::access::Access;
 use roundel_base::call::{HealthProblem, MemberView, Overview, VotersView};
@@ -16,12 +17,15 @@ use roundel_base::member::RingMode;
 use roundel_base::problem::Problem;
 
 /// The HTML template. Placeholders of the form `{{name}}` are replaced.
-pub(super) const TEMPLATE: &str = include_str!("assets/page.html");
+pub(super) static TEMPLATE: LazyLock<String> =
+    LazyLock::new(|| super::bundle::strip(include_str!("assets/page.html")));
 
 /// Renders the document. Without an overview it reports that the board is starting.
-pub(super) fn of(env: &Environment, access: Access, overview: Option<&Overview>) -> String {
+pub(super) fn of(env: &Environment, session: &str, overview: Option<&Overview>) -> String {
+    let access = env.entrance.keys.borrow().access;
     render(|page, name| match name {
         "locked" => {}
+        "session" => page.push_str(&escaped(session)),
         // Rendered here, so that the layout does not shift when the script adds to the banner.
         "banner" => page.push_str(banner(access)),
         "problems" => write_startup_problems(page, &env.problems),
@@ -30,9 +34,10 @@ pub(super) fn of(env: &Environment, access: Access, overview: Option<&Overview>)
 }
 
 /// Renders the login page of a private ring. It shows only what the board's UPnP description does.
-pub(super) fn locked(env: &Environment) -> String {
+pub(super) fn locked(env: &Environment, session: &str) -> String {
     render(|page, name| match name {
         "locked" => page.push_str(" data-locked"),
+        "session" => page.push_str(&escaped(session)),
         "name" | "version" | "cluster" => fill(page, name, env, None),
         _ => {}
     })
@@ -41,7 +46,7 @@ pub(super) fn locked(env: &Environment) -> String {
 /// Copies the template, and calls `write` to replace each placeholder.
 fn render(write: impl Fn(&mut String, &str)) -> String {
     let mut page = String::with_capacity(TEMPLATE.len() + 8 * 1_024);
-    let mut rest = TEMPLATE;
+    let mut rest = TEMPLATE.as_str();
     while let Some((before, after)) = rest.split_once("{{") {
         let (name, after) = after
             .split_once("}}")
@@ -61,6 +66,9 @@ fn fill(page: &mut String, name: &str, env: &Environment, overview: Option<&Over
         ("version", _) => text(page, &env.version),
         ("cluster", _) => text(page, env.cluster_name.as_str()),
         ("log", _) => page.push_str(if env.log.is_on() { "on" } else { "off" }),
+        ("ring", Some(overview)) if is_waiting_to_join(env, overview) => {
+            page.push_str("Waiting for approval by the owner of the ring on this LAN");
+        }
         ("ring", Some(overview)) => text(page, &ring(overview)),
         ("unplug", Some(overview)) => text(page, &unplug(overview)),
         ("store", Some(overview)) => text(page, &overview.health.store),

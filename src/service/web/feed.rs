@@ -13,6 +13,7 @@
 //!
 //! Source: HTML Living Standard §9.2 (server-sent events).
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
-use crate::method::{Outcome, View, render_view};
+use crate::method::{Outcome, View, labels, render_view};
 use crate::race;
 use crate::{Backend, Service};
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
@@ -140,6 +141,7 @@ impl Feed {
 struct SentState {
     polls: u64,
     ring: Option<Ring>,
+    labels: BTreeMap<Id, String>,
     event: u64,
 }
 
@@ -222,8 +224,10 @@ impl<B: Backend> Service<B> {
         if let Some(overview) = self.try_overview().await {
             sent.polls += 1;
             let ring = Some(ring_of(&overview));
-            if ring != sent.ring || sent.polls.is_multiple_of(POLLS_PER_CLUSTER) {
-                sent.ring = ring;
+            let labels = labels(&self.env().program.borrow());
+            let has_changed = ring != sent.ring || labels != sent.labels;
+            if has_changed || sent.polls.is_multiple_of(POLLS_PER_CLUSTER) {
+                (sent.ring, sent.labels) = (ring, labels);
                 self.write_views(&mut text, &[View::Cluster], &overview);
             }
             if sent.polls.is_multiple_of(POLLS_PER_STATS) {

@@ -1,16 +1,22 @@
 //! The web page at `/presentation`: its document, its assets and its event feed.
 //!
-//! The assets are hand-written files embedded in the executable. They are served unchanged, with an
-//! entity tag, and refer to nothing external. The document contains the state at the time of the
-//! request, so that it is readable without JavaScript. Everything else on the page comes from the
-//! feed (`feed`) and from JSON-RPC.
+//! The assets are hand-written files embedded in the executable. They are joined (`bundle`) and
+//! compressed at the first request, and refer to nothing external. The document contains the state
+//! at the time of the request, so that it is readable without JavaScript. Everything else on the
+//! page comes from the feed (`feed`) and from JSON-RPC.
 //!
 //! Source: UDA 2.0 §5 (presentation); Content Security Policy Level 3; RFC 9110 §8.8.3, §13.1.2.
 
+mod bundle;
 mod document;
 pub mod feed;
 
+use std::io::Read;
 use std::sync::LazyLock;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::GzEncoder;
 
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::{Backend, Service};
@@ -22,8 +28,8 @@ pub use roundel_wire::description::PRESENTATION_PATH;
 
 /// Allows only resources from this board, and forbids inline scripts and styles, framing and form
 /// submission.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'none'; \
-    frame-ancestors 'none'; object-src 'none'";
+const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; img-src 'self' data:; base-uri 'none'; \
+    form-action 'none'; frame-ancestors 'none'; object-src 'none'";
 
 /// A static file of the web page.
 #[derive(Debug)]
@@ -34,45 +40,48 @@ pub struct Asset {
     pub content_type: &'static str,
     /// The file's contents.
     pub text: &'static str,
+    gzipped: Bytes,
     etag: String,
 }
 
-static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
-    let style = |name, text| Asset::new(name, "text/css; charset=utf-8", text);
-    let script = |name, text| Asset::new(name, "text/javascript; charset=utf-8", text);
-    vec![
-        style("page.css", include_str!("assets/page.css")),
-        style("plain.css", include_str!("assets/plain.css")),
-        Asset::new(
-            "roundel.svg",
-            "image/svg+xml",
-            include_str!("assets/roundel.svg"),
-        ),
-        script("page.js", include_str!("assets/page.js")),
-        script("wire.js", include_str!("assets/wire.js")),
-        script("word.js", include_str!("assets/word.js")),
-        script("ring.js", include_str!("assets/ring.js")),
-        script("lookup.js", include_str!("assets/lookup.js")),
-        script("board.js", include_str!("assets/board.js")),
-        script("health.js", include_str!("assets/health.js")),
-        script("bucket.js", include_str!("assets/bucket.js")),
-        script("editor.js", include_str!("assets/editor.js")),
-        script("activity.js", include_str!("assets/activity.js")),
-        script("key.js", include_str!("assets/key.js")),
-        script("backup.js", include_str!("assets/backup.js")),
-        script("image.js", include_str!("assets/image.js")),
-        script("message.js", include_str!("assets/message.js")),
-        script("run.js", include_str!("assets/run.js")),
-        script("script.js", include_str!("assets/script.js")),
-        script("privacy.js", include_str!("assets/privacy.js")),
-        script("owner.js", include_str!("assets/owner.js")),
+/// Lists files of `assets/` with their contents.
+macro_rules! sources {
+    ($($name:literal)*) => { &[$(($name, include_str!(concat!("assets/", $name)))),*] };
+}
+
+/// The JavaScript modules. Each comes after those that it imports.
+const MODULES: &[(&str, &str)] = sources!(
+    "wire.js" "word.js" "dom.js" "dialog.js" "router.js" "ring.js" "lookup.js" "activity.js"
+    "health.js" "owner.js" "key.js" "verdict.js" "board.js" "cards.js" "image.js" "message.js"
+    "run.js" "rule.js" "script.js" "zone.js" "backup.js" "editor.js" "bucket.js" "privacy.js"
+    "access.js" "setup.js" "page.js"
+);
+/// The names of the files that are served below [`PRESENTATION_PATH`].
+const ASSET_NAMES: [&str; 4] = ["page.js", "page.css", "plain.css", "roundel.svg"];
+
+/// Built at the first request, so that a board that nobody looks at keeps no copy in memory.
+static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
+    const CSS: &str = "text/css; charset=utf-8";
+    let [script, style, plain, icon] = ASSET_NAMES;
+    let script_text = bundle::link(MODULES).leak();
+    let style_text = bundle::strip(include_str!("assets/page.css")).leak();
+    [
+        Asset::new(script, "text/javascript; charset=utf-8", script_text),
+        Asset::new(style, CSS, style_text),
+        Asset::new(plain, CSS, include_str!("assets/plain.css")),
+        Asset::new(icon, "image/svg+xml", include_str!("assets/roundel.svg")),
     ]
 });
 
 impl Asset {
     fn new(name: &'static str, content_type: &'static str, text: &'static str) -> Self {
         let etag = format!("\"{}\"", Id::of(text.as_bytes()).short());
+        let mut gzipped = Vec::new();
+        GzEncoder::new(text.as_bytes(), Compression::default())
+            .read_to_end(&mut gzipped)
+            .expect("compressing in memory cannot fail");
         Asset {
+            gzipped: gzipped.into(),
             name,
             content_type,
             text,
@@ -85,25 +94,46 @@ impl Asset {
             let mut tags = tags.split(',').map(str::trim);
             tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == self.etag)
         });
-        let answer = match is_cached {
-            true => Answer::new(304, "", ""),
-            false => Answer::new(200, self.content_type, self.text),
+        let is_gzipped = accepts_gzip(fields);
+        let answer = match (is_cached, is_gzipped) {
+            (true, _) => Answer::new(304, "", ""),
+            (false, false) => Answer::new(200, self.content_type, self.text),
+            (false, true) => Answer::new(200, self.content_type, self.gzipped.clone())
+                .with("Content-Encoding", "gzip"),
         };
+        let weakness = if is_gzipped { "W/" } else { "" };
         // Revalidated on each load, so that an updated board serves a consistent set of assets.
         with_security_headers(answer)
-            .with("ETag", &self.etag)
+            .with("ETag", format!("{weakness}{}", self.etag))
+            .with("Vary", "Accept-Encoding")
             .with("Cache-Control", "no-cache")
     }
 }
 
+/// Returns whether Accept-Encoding lists gzip with a weight above zero (RFC 9110 §12.5.3).
+fn accepts_gzip(fields: &Fields) -> bool {
+    let codings = fields.accept_encoding.as_deref().unwrap_or_default();
+    codings.split(',').any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
+        name.trim().eq_ignore_ascii_case("gzip") && weight.contains(|c| ('1'..='9').contains(&c))
+    })
+}
+
 /// Returns the page's static files, without its document.
 pub fn assets() -> &'static [Asset] {
-    &ASSETS
+    &*ASSETS
+}
+
+/// Returns whether a path is that of a static file of the page.
+pub(crate) fn is_asset(path: &str) -> bool {
+    let below = path.strip_prefix(PRESENTATION_PATH);
+    let name = below.and_then(|below| below.strip_prefix('/'));
+    name.is_some_and(|name| ASSET_NAMES.contains(&name))
 }
 
 /// Returns the document's template, before a board's state is filled in.
 pub fn template() -> &'static str {
-    document::TEMPLATE
+    &document::TEMPLATE
 }
 
 /// Adds the security headers that restrict what a browser does with a response.
@@ -143,20 +173,22 @@ impl<B: Backend> Service<B> {
         }
         match name {
             None if path == "/" => Answer::new(302, "", "").with("Location", PRESENTATION_PATH),
-            None if self.is_locked_for(request, caller) => html(document::locked(self.env())),
-            None => self.document().await,
+            None => {
+                let session = self.session_json(request, fields, caller == Caller::Owner);
+                html(match self.is_locked_for(request, caller) {
+                    true => document::locked(self.env(), &session),
+                    false => {
+                        let overview = self.try_overview().await;
+                        document::of(self.env(), &session, overview.as_deref())
+                    }
+                })
+            }
             Some("events") => self.handle_feed(request),
             Some(name) => match ASSETS.iter().find(|asset| asset.name == name) {
                 Some(asset) => asset.answer(fields),
                 None => self.refuse_with(404, "no such page; open /presentation"),
             },
         }
-    }
-
-    async fn document(&self) -> Answer {
-        let overview = self.try_overview().await;
-        let text = document::of(self.env(), self.keys().access, overview.as_deref());
-        html(text)
     }
 
     fn handle_feed(&self, request: &Request) -> Answer {
@@ -175,8 +207,8 @@ impl<B: Backend> Service<B> {
 mod tests {
     use super::*;
 
-    /// The size limit of the whole page, in bytes.
-    const PAGE_BYTES_MAX: usize = 150 * 1_024;
+    /// The limit for what a browser downloads of the page, in bytes.
+    const PAGE_BYTES_MAX: usize = 150_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         let assets = assets().iter().map(|asset| (asset.name, asset.text));
@@ -185,9 +217,22 @@ mod tests {
 
     #[test]
     fn the_whole_page_is_small() {
-        let bytes: usize = texts().map(|(_, text)| text.len()).sum();
-        println!("the page has {bytes} bytes, uncompressed");
+        let assets = assets().iter().map(|asset| asset.gzipped.len());
+        let bytes = template().len() + assets.sum::<usize>();
+        println!("a browser downloads {bytes} bytes");
         assert!(bytes <= PAGE_BYTES_MAX, "{bytes}");
+    }
+
+    #[test]
+    fn asset_is_compressed_only_for_clients_that_accept_it() {
+        let asset = &assets()[0];
+        for (codings, is_gzipped) in [("br, GZIP", true), ("gzip;q=0.0", false), ("br", false)] {
+            let answer = asset.answer(&Fields {
+                accept_encoding: Some(codings.into()),
+                ..Fields::default()
+            });
+            assert_eq!(answer.body != asset.text, is_gzipped, "{codings}");
+        }
     }
 
     #[test]
@@ -233,14 +278,19 @@ mod tests {
 
     #[test]
     fn every_referenced_asset_is_served() {
-        for (name, text) in texts() {
-            let quoted = text.split(['"', '\'']).filter_map(|part| {
-                part.strip_prefix("/presentation/")
-                    .or_else(|| part.strip_prefix("./").filter(|it| it.ends_with(".js")))
-            });
-            for part in quoted {
-                let served = assets().iter().any(|asset| asset.name == part);
-                assert!(served || part == "events", "{name} names {part}");
+        let quoted = template().split('"');
+        for name in quoted.filter_map(|part| part.strip_prefix("/presentation/")) {
+            assert!(assets().iter().any(|asset| asset.name == name), "{name}");
+        }
+    }
+
+    #[test]
+    fn modules_come_after_their_imports() {
+        for (index, (name, text)) in MODULES.iter().enumerate() {
+            for import in text.lines().filter(|line| line.starts_with("import ")) {
+                let mut earlier = MODULES[..index].iter();
+                let is_linked = earlier.any(|it| import.ends_with(&format!(" './{}';", it.0)));
+                assert!(is_linked, "{name}: {import}");
             }
         }
     }

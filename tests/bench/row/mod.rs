@@ -16,6 +16,7 @@ mod gap;
 mod get;
 mod idle;
 mod kill;
+mod kv;
 mod lookup;
 mod parse;
 mod put;
@@ -41,6 +42,7 @@ pub const ROWS: &[Row] = &[
     put::MANY_CLIENTS,
     put::ONE_CLIENT,
     get::ROW,
+    kv::ROW,
     strong::MANY_CLIENTS,
     strong::ONE_CLIENT,
     strong::LEADER,

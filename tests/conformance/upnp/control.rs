@@ -91,7 +91,9 @@ fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str
             ("Consistency", "quorum"),
         ],
         ("Bucket", "Get" | "Remove") => vec![("Key", "lamp"), ("Consistency", "quorum")],
-        ("Bucket", "ListItems") => vec![("Prefix", ""), ("After", ""), ("Limit", "0")],
+        ("Bucket", "ListItems" | "ScanItems") => {
+            vec![("Prefix", ""), ("After", ""), ("Limit", "0")]
+        }
         _ => Vec::new(),
     }
 }

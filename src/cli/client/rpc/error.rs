@@ -38,7 +38,7 @@ const CODE_TOO_LARGE: i64 = -32_005;
 
 const WRONG_KEY: &str = "the board did not accept the cluster key";
 const NEW_KEY: &str = "check that the file has this ring's current key; `roundel key export` on a \
-                       board saves it";
+                       board saves it, and so does the Access view of the web page";
 
 /// The `error` object of a JSON-RPC response.
 #[derive(Clone, Debug, Deserialize)]

@@ -36,6 +36,13 @@ pub(super) const ADDED: &[&str] = &[
     "set_delay",
     "remove_delay",
     "get_delays",
+    "create_token",
+    "revoke_token",
+    "create_hook",
+    "revoke_hook",
+    "get_credentials",
+    "export_key",
+    "set_label",
 ];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
@@ -65,12 +72,18 @@ pub(super) fn slot(kind: Kind, name: &str) -> Slot {
     let namespace = match kind {
         Kind::Route => Namespace::Route,
         Kind::Device => Namespace::Device,
-        Kind::Zone => Namespace::Setting,
+        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label => Namespace::Setting,
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
+    };
+    let prefix = match kind {
+        Kind::Token => "token/",
+        Kind::Hook => "hook/",
+        Kind::Label => "label/",
+        _ => "",
     };
     Slot {
         shelf: namespace,
-        name: name.to_owned(),
+        name: format!("{prefix}{name}"),
     }
 }
 
@@ -91,6 +104,9 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, 
         Kind::Alias => alias(args, table),
         Kind::Device => device(args),
         Kind::Zone => ring_zone(args),
+        Kind::Token | Kind::Hook | Kind::Label => Err(Failure::params(
+            "tokens, webhooks and labels have their own methods; use those",
+        )),
     }
 }
 

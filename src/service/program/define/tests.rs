@@ -12,7 +12,7 @@ fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
         Kind::Route => "set_route",
         Kind::Alias => "set_alias",
         Kind::Device => "set_device",
-        Kind::Zone => "set_program",
+        _ => "set_program",
     };
     let args = Args::of(table.find(setter).unwrap(), Json::parse(params).unwrap())?;
     read(kind, &args, &table)

@@ -266,6 +266,21 @@ const BUCKET: Service = Service {
                 output("Next", KEY.name, "next"),
             ],
         },
+        Action {
+            name: "ScanItems",
+            method: "scan_items",
+            doc: None,
+            takes: &[
+                input("Prefix", KEY.name, "prefix"),
+                input("After", KEY.name, "after"),
+                input("Limit", "A_ARG_TYPE_Limit", "limit"),
+            ],
+            gives: &[
+                output("Items", JSON.name, "items"),
+                output("Next", KEY.name, "next"),
+                output("Degraded", FLAG.name, "degraded"),
+            ],
+        },
     ],
 };
 

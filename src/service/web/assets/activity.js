@@ -16,9 +16,8 @@ const plots = {};
 export function start() {
   const place = find('plots');
   for (const [name, title, lines] of [
-    ['operations', 'Operations per second', ['puts, gets and removes']],
-    ['latency', 'Latency of operations', ['p50', 'p99']],
-    ['members', 'Boards online', ['present']],
+    ['operations', 'Requests', ['puts, gets and removes']],
+    ['latency', 'Latency', ['p50', 'p99']],
     ['written', 'Written to storage', ['a second']],
   ]) plots[name] = plot(place, title, lines);
 }
@@ -38,8 +37,8 @@ function plot(place, title, lines) {
   return { now, curves, top, from };
 }
 
-/** A sample of the board's counters, and the ring at that moment. */
-export function tell(stats, cluster) {
+/** A sample of the board's counters. */
+export function tell(stats) {
   const operations = stats.operations ?? { put: 0, get: 0, remove: 0, latency_us: [] };
   const sample = {
     at: performance.now(),
@@ -47,8 +46,6 @@ export function tell(stats, cluster) {
     operations: operations.put + operations.get + operations.remove + (operations.failed ?? 0),
     classes: new Map(operations.latency_us.map(([bound, count]) => [bound ?? Infinity, count])),
     written: stats.written_bytes,
-    present: cluster.nodes.filter((node) => node.alive).length,
-    boards: cluster.nodes.length,
   };
   // A board that was started anew counts from zero.
   if (samples.length && sample.uptime < samples.at(-1).uptime) samples.length = 0;
@@ -66,11 +63,7 @@ function paint() {
   const quantiles = samples.map((sample, at) => spread(samples[Math.max(0, at - LATENCY_SAMPLES)], sample));
   const [p50, p99] = [0.5, 0.99].map((part) => quantiles.map((classes) => quantile(classes, part)));
   curve(plots.latency, [p50, p99], latency, 1000);
-  const lately = p50.at(-1) === null ? 'no recent operations' : `${latency(p50.at(-1))} / ${latency(p99.at(-1))}`;
-  figure(plots.latency, lately, p50.at(-1) === null ? '' : 'p50 / p99');
-
-  curve(plots.members, [samples.map((sample) => sample.present)], (top) => String(top), 1);
-  figure(plots.members, `${last.present}`, `of ${last.boards}`);
+  figure(plots.latency, latency(p50.at(-1)), p50.at(-1) === null ? '' : 'median');
 
   const written = between((a, b, s) => (b.written - a.written) / s);
   const known = typeof last.written === 'number';

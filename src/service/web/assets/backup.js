@@ -2,18 +2,17 @@
 
 import { Failure, callText, elementsOf, membersOf } from './wire.js';
 import * as owner from './owner.js';
-import * as key from './key.js';
-import { ABOUT, load as loadScripts } from './script.js';
+import { download } from './dom.js';
+import { ask } from './dialog.js';
+import { ABOUT } from './script.js';
 import { find, many, say } from './word.js';
 
 const PAGE_ITEMS = 100;
 /** Items that are on their way to the ring at once. */
 const AT_ONCE = 8;
-const done = find('bucket-done');
-let changed = () => {};
+const done = find('backup-done');
 
-export function start(onChange) {
-  changed = onChange;
+export function start() {
   find('backup-save').addEventListener('click', () => attempt(save));
   find('backup-load').addEventListener('click', () => find('backup-file').click());
   find('backup-file').addEventListener('change', (event) => {
@@ -65,7 +64,7 @@ const objectOf = (members) => `{${members.map(([name, text]) => `${JSON.stringif
 
 async function save() {
   const omitted = ['locks and the keys attached to them',
-    "the cluster key, the owner's password and each board's settings",
+    "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     'pending delays, the message log and the script log'];
   const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');
   const created = new Date().toISOString();
@@ -83,14 +82,11 @@ async function save() {
     after = JSON.parse(page.next);
     say(done, `${many(lines.length, 'item')} read …`);
   } while (after !== null);
-  const link = document.createElement('a');
   const header = `{"backup":1,"created":"${created}","omitted":${JSON.stringify(omitted)},"program":${program}}\n`;
   const trailer = `{"end":${lines.length},"complete":${whole}}\n`;
-  link.href = URL.createObjectURL(new Blob([header, ...lines, trailer], { type: 'application/jsonl' }));
-  link.download = `roundel-${created.slice(0, 10)}${whole ? '' : '-incomplete'}.jsonl`;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60000);
-  say(done, `${contents(lines, program)} in ${link.download}.`
+  const name = `roundel-${created.slice(0, 10)}${whole ? '' : '-incomplete'}.jsonl`;
+  download(name, new Blob([header, ...lines, trailer], { type: 'application/jsonl' }));
+  say(done, `${contents(lines, program)} in ${name}.`
     + `${whole ? '' : ' A board is offline, so some may be missing: plug it in and save again.'}`
     + `${program.includes('"devices":[{') ? ' Keep it private: devices may have passwords.' : ''}`
     + ` Not included: ${omitted.join('; ')}.`);
@@ -119,7 +115,7 @@ async function read(file) {
   const texts = [`${file.name} has ${contents(items, program)}. What is stored under the `
     + 'same keys and names now is replaced by them; everything else stays.'];
   if (header && trailer?.complete !== 'true') texts.push('This backup is incomplete: items may be missing.');
-  key.ask('Restore this backup?', texts, 'Restore', () => store(items, program));
+  ask('Restore this backup?', texts, 'Restore', () => store(items, program));
 }
 
 /**
@@ -188,6 +184,5 @@ async function store(items, program) {
   const refused = await define(program).catch((error) => {
     throw new Failure(`The items are restored, but not the scripts. ${error.message}`, 0);
   });
-  changed(`${contents(items, program)} restored.${refused}`);
-  loadScripts();
+  say(done, `${contents(items, program)} restored.${refused}`);
 }

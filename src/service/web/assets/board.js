@@ -1,7 +1,12 @@
 // The table of boards: what each says of itself, asked of it through this board.
 
-import { call } from './wire.js';
-import { bytes, called, count, duration, find, icon, make, say, short, standingOf } from './word.js';
+import { call, poll } from './wire.js';
+import { bytes, called, count, duration, find, icon, labels, make, say, short, standingOf } from './word.js';
+import { button } from './dom.js';
+import { edit } from './dialog.js';
+import * as key from './key.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
 
 const ROWS_MAX = 25;
 /** Boards are asked anew after this; this board's own figures come with the feed. */
@@ -20,12 +25,29 @@ let page = 0;
 let chosen = '';
 let heardAt = 0;
 let busy = false;
+/** The boards that the Overview shows. */
+let carded = [];
 
 export function start() {
   find('boards-back').addEventListener('click', () => turn(page - 1));
   find('boards-on').addEventListener('click', () => turn(page + 1));
+  setTimeout(ask, 1000);
   setInterval(ask, ASK_MS);
-  setInterval(() => { if (!document.hidden) paint(); }, 1000);
+  setInterval(() => { if (router.isShown('boards')) paint(); }, 1000);
+}
+
+export const statsOf = (hash) => figures.get(hash);
+
+export function want(boards) {
+  carded = boards;
+}
+
+function rename(node) {
+  edit({
+    title: `Label for ${node.name}`,
+    fields: [{ name: 'label', label: 'Label', value: labels.get(node.hash), isOptional: true, hint: 'Any text, such as the room. Its name on the network stays the same.' }],
+    submit: ({ label }) => call('_set_label', { node: node.hash, label }),
+  });
 }
 
 /** The boards of the cluster, as the feed tells of them. */
@@ -37,7 +59,7 @@ export function show(state, hash) {
   const present = new Set(nodes.map((node) => node.hash));
   for (const id of figures.keys()) if (!present.has(id)) figures.delete(id);
   paint();
-  if (nodes.some((node) => !known.has(node.hash))) ask();
+  if (router.isShown('boards') && nodes.some((node) => !known.has(node.hash))) ask();
 }
 
 /** A board's figures. */
@@ -61,17 +83,16 @@ function turn(to) {
 const onPage = () => nodes.slice(page * ROWS_MAX, (page + 1) * ROWS_MAX);
 
 /** Asks the boards that are in view, a few at a time. */
-async function ask() {
-  if (busy || document.hidden) return;
+export async function ask() {
+  if (busy) return;
   busy = true;
-  const waiting = onPage().filter((node) => node.alive && node.hash !== self);
+  const visible = router.isShown('boards') ? onPage() : router.isShown('overview') ? carded : [];
+  const waiting = visible.filter((node) => node.alive && node.hash !== self);
   const worker = async () => {
     for (let node = waiting.shift(); node; node = waiting.shift()) {
-      try {
-        tell(await call('get_node_stats', {}, node.hash));
-      } catch {
-        // It says nothing of itself: its line keeps what was known, and the ring says how it is.
-      }
+      // If it does not answer, its row keeps what was known.
+      const stats = await poll('get_node_stats', node.hash);
+      if (stats) tell(stats);
     }
   };
   await Promise.all(Array.from({ length: ASKED_AT_ONCE }, worker));
@@ -108,7 +129,8 @@ function blankRow() {
   const cells = HEADS.map((head, at) => make('td', {
     role: 'cell', 'data-head': head, class: at === 2 ? 'mono' : at > 3 ? 'number' : null,
   }));
-  return make('tr', { role: 'row' }, make('th', { role: 'rowheader', scope: 'row' }), ...cells);
+  return make('tr', { role: 'row' }, make('th', { role: 'rowheader', scope: 'row' }), ...cells,
+    make('td', { role: 'cell', class: 'acts' }));
 }
 
 function fill(row, node) {
@@ -117,12 +139,13 @@ function fill(row, node) {
   const gone = performance.now();
   const since = duration(node.for_ms + gone - heardAt);
   const counters = known?.counters ?? {};
-  const state = `${standing.word}${standing.word === 'active' ? '' : ` for ${since}`}`;
+  const state = standing.word === 'active' ? 'online' : `${standing.word} for ${since}`;
   const address = node.addr === null ? 'unknown'
     : `${String(node.addr).includes(':') ? `[${node.addr}]` : node.addr}:${node.port}`;
   row.classList.toggle('chosen', node.hash === chosen);
   const [name, ...cells] = row.children;
-  once(name, `${node.name}|${node.hash === self}`, () => [called(node),
+  once(name, `${called(node)}|${node.hash === self}`, () => [called(node),
+    labels.has(node.hash) ? make('span', { class: 'tag' }, node.name) : null,
     node.hash === self ? make('span', { class: 'tag' }, 'this board') : null]);
   once(cells[0], `${standing.shape}${standing.tone}${state}`, () => [
     make('span', { class: 'state' }, icon(standing.shape, standing.tone), state)]);
@@ -137,6 +160,10 @@ function fill(row, node) {
   say(cells[6], bytes(counters.store_disk_bytes));
   say(cells[7], bytes(counters.store_free_bytes));
   say(cells[8], bytes(known?.memory_bytes));
+  const mayEdit = owner.rules();
+  once(cells[9], `${called(node)}${node.alive}${mayEdit}`, () => (mayEdit ? [
+    button('Label…', () => rename(node), 'plain', `Label ${called(node)}`),
+    node.alive ? null : button('Remove…', () => key.forget(node), 'plain', `Remove ${called(node)}`)] : []));
 }
 
 /** Fills a cell anew only when what it shows has changed. */

@@ -1,18 +1,21 @@
 // The bucket: items of the whole ring page by page, by a part of their keys, and one by its key.
 
 import { Failure, callText, elementsOf, membersOf } from './wire.js';
-import { bytes, count, cut, find, keyText, make, many, moment, say } from './word.js';
-import * as backup from './backup.js';
+import { bytes, count, cut, duration, find, keyText, make, many, moment, say } from './word.js';
+import { button } from './dom.js';
 import * as editor from './editor.js';
 import * as owner from './owner.js';
 import * as lookup from './lookup.js';
 import * as ring from './ring.js';
+import * as router from './router.js';
 
 /** A small screen is a long way down. */
 const PAGE_ITEMS = window.innerWidth < 700 ? 8 : 20;
 /** Keys are searched so many at a time. */
 const SEARCHED_ITEMS = 500;
 const SHOWN_VALUE_CHARS = 120;
+/** The visible page is loaded again after this time, or later if loading it is slow. */
+const REFRESH_MS = 500;
 const utf8 = new TextEncoder();
 const items = find('items');
 const box = find('browse-text');
@@ -21,6 +24,9 @@ let wanted = '';
 let starts = [null];
 let next = null;
 let asked = 0;
+let loading = 0;
+/** The last load failed, and its error is shown. */
+let isStale = false;
 /** How many items the pages before this one have. */
 let before = [0];
 let shown = [];
@@ -50,7 +56,14 @@ export function start() {
     load(key);
   };
   editor.start(done, written);
-  backup.start(done);
+  refresh();
+}
+
+/** Keeps the visible keys current. It takes at most a fifth of the time, however large they are. */
+async function refresh() {
+  const start = performance.now();
+  if (router.isShown('data') && loading === 0) await load(undefined, true);
+  setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - start)));
 }
 
 function turn(to) {
@@ -60,16 +73,17 @@ function turn(to) {
 }
 
 /** Loads the page that is shown; the focus goes to the item of this key, or to what took its place. */
-export async function load(key) {
+export async function load(key, isRefresh) {
   asked += 1;
+  loading += 1;
   const mine = asked;
   const at = shown.findIndex((item) => JSON.parse(item.key) === key);
   find('browse-new').hidden = !owner.writes();
-  backup.show();
   try {
-    const page = await collect(mine);
+    const page = await collect(mine, isRefresh);
     if (mine !== asked) return;
-    complain('');
+    if (!isRefresh || isStale) complain('');
+    isStale = false;
     shown = page.found;
     next = page.after;
     paint(page.degraded);
@@ -77,12 +91,15 @@ export async function load(key) {
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     if (mine === asked) complain(error.message);
+    isStale = true;
+  } finally {
+    loading -= 1;
   }
 }
 
 /** Items until the page is full, or there are no more: large ones come a few at a time, and of a search
  * most are passed over. */
-async function collect(mine) {
+async function collect(mine, isRefresh) {
   const found = [];
   const part = wanted.toLowerCase();
   let after = starts.at(-1);
@@ -104,7 +121,7 @@ async function collect(mine) {
       if (item !== items.at(-1)) after = key;
       break;
     }
-    if (part !== '' && after !== null && found.length < PAGE_ITEMS && mine === asked) {
+    if (!isRefresh && part !== '' && after !== null && found.length < PAGE_ITEMS && mine === asked) {
       say(find('bucket-range'), `${many(looked, 'key')} searched, ${count(found.length)} found …`);
     }
   } while (after !== null && found.length < PAGE_ITEMS && mine === asked);
@@ -124,7 +141,9 @@ async function get(key) {
     complain('');
     const note = `Written ${written(JSON.parse(got.version))}, read from ${many(Number(got.acks), 'replica')}`
       + `${got.degraded === 'true' ? ' while a board is offline, which may have a newer value' : ''}.`;
-    editor.openItem(key, contentOf(got), note, JSON.parse(got.version));
+    // Only a listing has the expiry. Of the keys with this prefix, the key itself is the first.
+    const [first] = key.startsWith('strong/') ? JSON.parse(await callText('scan_items', { prefix: key, limit: 1 })).items : [];
+    editor.openItem(key, contentOf(got), note, JSON.parse(got.version), first?.key === key ? first : {});
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.code === -32004
@@ -152,27 +171,34 @@ function complain(text) {
 }
 
 function paint(degraded) {
-  items.replaceChildren(...shown.map(row));
+  // Rows stay in place while their items do, so that a refresh moves neither focus nor selection.
+  const old = new Map([...items.children].map((line) => [line.state, line]));
+  const focused = document.activeElement?.closest('#items tr') && document.activeElement.getAttribute('aria-label');
+  const lines = shown.map((item) => {
+    const state = `${item.key}${item.version}${item.ttl_s}${owner.writes()}`;
+    const line = old.get(state) ?? Object.assign(row(item), { state });
+    const mark = line.querySelector('input');
+    if (mark) mark.checked = chosen.has(line.key);
+    return line;
+  });
+  for (const line of old.values()) if (!lines.includes(line)) line.remove();
+  lines.forEach((line, at) => { if (items.children[at] !== line) items.insertBefore(line, items.children[at] ?? null); });
+  for (const it of items.querySelectorAll('[aria-label]')) if (it.getAttribute('aria-label') === focused) it.focus({ preventScroll: true });
+  for (const key of chosen) if (!lines.some((line) => line.key === key)) chosen.delete(key);
+  items.parentElement.hidden = lines.length === 0;
   const from = before.at(-1);
-  const which = wanted === '' ? 'of the whole ring' : `with ${keyText(wanted, 30)} in their keys`;
+  const which = wanted === '' ? '' : ` with ${keyText(wanted, 30)} in their keys`;
   const more = next === null ? '' : ', more follow';
-  say(find('bucket-range'), [shown.length && `items ${from + 1} to ${from + shown.length} ${which}${more}`,
+  say(find('bucket-range'), [shown.length && `items ${from + 1} to ${from + shown.length}${which}${more}`,
     degraded && 'a board is offline, so some may be missing'].filter(Boolean).join('; '));
   const empty = find('items-empty');
   empty.hidden = shown.length > 0;
   if (degraded) say(empty, 'The boards that are online have no items. An offline board may have some.');
-  else say(empty, wanted === '' ? `The bucket is empty.${owner.writes() ? ' Choose New item to add one.' : ''}`
+  else say(empty, wanted === '' ? `Nothing is stored yet. ${owner.writes() ? 'Choose New item, or let a sensor write through a webhook under Access.' : 'Log in to add the first key.'}`
     : `No key has ${keyText(wanted, 60)} in it.`);
   find('items-back').disabled = starts.length === 1;
   find('items-on').disabled = next === null;
   countChosen();
-  // Whoever has data looks for that first.
-  const bucket = find('bucket');
-  const drawing = document.querySelector('.columns');
-  if (shown.length && wanted === '' && drawing.compareDocumentPosition(bucket) & Node.DOCUMENT_POSITION_FOLLOWING) {
-    drawing.before(bucket);
-    document.querySelector('nav').prepend(document.querySelector('nav [href="#bucket"]'), ' ');
-  }
 }
 
 function countChosen() {
@@ -184,7 +210,6 @@ function countChosen() {
 /** The mark with which an item is removed together with others. */
 function choice(key) {
   const mark = make('input', { type: 'checkbox', 'aria-label': `Choose ${key}` });
-  mark.checked = chosen.has(key);
   mark.addEventListener('change', () => {
     if (mark.checked) chosen.add(key);
     else chosen.delete(key);
@@ -199,11 +224,7 @@ function row(members) {
   const [shown, size] = content.base64 === undefined
     ? [cut(content.json.slice(0, SHOWN_VALUE_CHARS * 2), SHOWN_VALUE_CHARS), utf8.encode(content.json).length]
     : preview(content.base64);
-  const act = (word, spoken, run) => {
-    const button = make('button', { type: 'button', class: 'plain', 'aria-label': spoken }, word);
-    button.addEventListener('click', run);
-    return button;
-  };
+  const act = (word, spoken, run) => button(word, run, 'plain', spoken);
   const cell = (head, ...children) => make('td', { role: 'cell', 'data-head': head }, ...children);
   const number = cell('Size', bytes(size));
   number.className = 'number';
@@ -213,9 +234,10 @@ function row(members) {
     owner.writes() ? act('Remove', `Remove ${key}`, () => editor.ask([key])) : null);
   const head = make('th', { role: 'rowheader', scope: 'row', class: 'mono', title: key },
     owner.writes() ? choice(key) : null, keyText(key, 100));
+  const expiry = members.locked ? 'held by a lock' : members.ttl_s && `expires after ${duration(members.ttl_s * 1000)}`;
   const line = make('tr', { role: 'row' }, head,
     cell('Value', make('span', { class: 'mono' }, shown)), number,
-    cell('Written', written(JSON.parse(members.version))), acts);
+    cell('Written', written(JSON.parse(members.version)), expiry && make('span', { class: 'pill' }, expiry)), acts);
   line.key = key;
   return line;
 }
@@ -228,6 +250,7 @@ function preview(base64) {
 
 function locate(key) {
   find('lookup-key').value = key;
+  router.go('boards');
   find('ring').scrollIntoView({ block: 'start' });
   lookup.look(key);
 }

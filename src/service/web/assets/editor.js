@@ -2,12 +2,14 @@
 // is sent as it is typed, bytes travel as base64.
 
 import { Failure, call, callText } from './wire.js';
+import { protect } from './dialog.js';
 import * as owner from './owner.js';
 import { bytes, cut, find, keyText, laidOut, make, many, say } from './word.js';
 
 const dialog = find('editor');
 const key = find('editor-key');
 const value = find('editor-value');
+const ttl = find('editor-ttl');
 const fault = find('editor-fault');
 const forms = [...document.querySelectorAll('#editor-form input[name="form"]')];
 const utf8 = new TextEncoder();
@@ -19,16 +21,15 @@ let isLaidOut = false;
 /** The version that a save replaces, '' for none: as it was opened, or as the reader was told since. */
 let base = '';
 let opened = '';
+/** The item's expiry: `ttl_s`, and whether it belongs to a lock. */
+let lease = {};
 let written = () => '';
 
 export function start(onChange, onWritten) {
   changed = onChange;
   written = onWritten;
-  dialog.addEventListener('cancel', (event) => {
-    if (value.readOnly || value.value === opened) return;
-    event.preventDefault();
-    complain('Your changes are not stored yet. Choose Save, or Cancel to discard them.');
-  });
+  protect('editor', () => !value.readOnly && value.value !== opened);
+  key.addEventListener('input', offerExpiry);
   find('editor-form').addEventListener('submit', save);
   find('editor-cancel').addEventListener('click', () => dialog.close());
   find('editor-remove').addEventListener('click', () => ask([key.value]));
@@ -42,13 +43,16 @@ export function start(onChange, onWritten) {
 export function openNew(text = '') {
   isLaidOut = false;
   base = '';
+  lease = {};
   open('New item', text, false, 'text', '');
 }
 
 /** Opens an item: `json` is its value as it is written, or `base64` its bytes. */
-export function openItem(name, { json, base64 }, note, version) {
+export function openItem(name, { json, base64 }, note, version, expiry) {
   base = version;
-  const title = owner.writes() ? 'Edit item' : 'Item';
+  lease = expiry;
+  // A write would detach the key from its lock.
+  const title = owner.writes() && !lease.locked ? 'Edit item' : 'Item';
   if (base64 !== undefined) open(title, name, true, 'hex', hexOf(bytesOf(base64)), note);
   else if (json.startsWith('"')) open(title, name, true, 'text', JSON.parse(json), note);
   else open(title, name, true, 'json', laidOut(json), note);
@@ -59,7 +63,10 @@ function open(title, name, exists, as, text, note) {
   say(find('editor-title'), title);
   key.value = name;
   key.readOnly = exists;
-  const writes = owner.writes();
+  const writes = owner.writes() && !lease.locked;
+  ttl.value = lease.ttl_s ?? '';
+  ttl.readOnly = !writes;
+  offerExpiry();
   value.readOnly = !writes;
   find('editor-remove').hidden = !exists || !writes;
   find('editor-save').hidden = !writes;
@@ -77,6 +84,10 @@ function open(title, name, exists, as, text, note) {
   measure();
   if (!dialog.open) dialog.showModal();
   (exists || name ? value : key).focus();
+}
+
+function offerExpiry() {
+  ttl.parentElement.hidden = !key.value.startsWith('strong/');
 }
 
 /** The same value in another form, when it has one. */
@@ -172,7 +183,7 @@ function measure() {
 function complain(text, field) {
   say(fault, text);
   fault.hidden = text === '';
-  for (const element of [key, value]) element.setAttribute('aria-invalid', String(element === field));
+  for (const element of [key, value, ttl]) element.setAttribute('aria-invalid', String(element === field));
   field?.focus();
 }
 
@@ -202,6 +213,10 @@ async function save(event) {
   let content;
   try {
     content = member();
+    if (!ttl.parentElement.hidden && ttl.value.trim()) {
+      if (!/^[1-9]\d*$/.test(ttl.value.trim())) return complain('The expiry is a whole number of seconds, or empty for never.', ttl);
+      content += `,"ttl_s":${ttl.value.trim()}`;
+    }
   } catch (error) {
     return complain(error.message, value);
   }

@@ -1,6 +1,7 @@
 // Health in words, as `roundel status` says it, and the log of events.
 
 import { called, clock, duration, find, icon, make, many, moment, say, short, standingOf } from './word.js';
+import { quoted } from './dom.js';
 
 const EVENTS_SHOWN_MAX = 120;
 /** Shape and tone of an event; what is not known here is shown all the same. */
@@ -14,7 +15,6 @@ const KINDS = {
 };
 
 const log = find('events');
-const warned = find('problems');
 const names = new Map();
 let last = 0;
 
@@ -27,19 +27,6 @@ export function learn(nodes) {
   }
 }
 
-/** What was wrong at the start of the board: a row each, as the document has it. */
-export function warn(node) {
-  const texts = (node.problems ?? []).map(({ file, line, reason, remedy }) => {
-    const place = file === null ? '' : `${file}${line === null ? '' : `, line ${line}`}: `;
-    return `${place}${reason}${remedy ? `; ${remedy}` : ''}`;
-  });
-  const key = JSON.stringify(texts);
-  if (warned.key === key) return;
-  warned.key = key;
-  warned.replaceChildren(...texts.map((text) => make('div', { 'data-tone': 'bad' },
-    make('p', {}, ...quoted(text)))));
-}
-
 /** Health of the board and its ring. */
 export function show({ node, cluster, stats, age }) {
   const all = cluster.nodes;
@@ -47,7 +34,8 @@ export function show({ node, cluster, stats, age }) {
   const near = cluster.mode === 'partial' ? ' (this one and its neighbours)' : '';
   let ring = [`${many(all.length, 'board')}${near}`];
   let tone = 'good';
-  if (node.state === 'stop' || all.length === 0) [ring, tone] = [['none; this board is in no ring'], 'warn'];
+  if (node.waiting_to_join) [ring, tone] = [['Waiting for approval'], 'warn'];
+  else if (node.state === 'stop' || all.length === 0) [ring, tone] = [['none; this board is in no ring'], 'warn'];
   else if (absent.length) {
     const each = absent.slice(0, 5).map((board) => `${called(board)} for ${duration(board.for_ms + age)}${givingUp(board, age)}`);
     if (absent.length > 5) each.push(`${absent.length - 5} more`);
@@ -136,11 +124,6 @@ function facts(id, texts, tone) {
   element.key = key;
   element.replaceChildren(...texts.map((text) => make('div', { class: 'fact' },
     icon(SHAPE_OF[tone], tone), make('p', {}, ...quoted(text)))));
-}
-
-/** Commands stand between backquotes. */
-function quoted(text) {
-  return text.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part));
 }
 
 /** Events of the feed; a board that was started anew counts from one again. */

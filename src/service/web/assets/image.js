@@ -1,7 +1,7 @@
 // The card that this board runs from: its version, how the last update went, and the next one.
 
 import { Failure, call } from './wire.js';
-import * as key from './key.js';
+import { ask as confirm } from './dialog.js';
 import * as owner from './owner.js';
 import { bytes, find, say } from './word.js';
 
@@ -30,17 +30,19 @@ export function start() {
 
 /** A board that was not started from an image has nothing to say here. */
 export function show({ image }) {
-  find('image').hidden = !image;
-  if (!image) return;
+  button.hidden = !image || !owner.rules();
+  if (!image) {
+    say(find('image-state'), 'This board does not run from an SD card image. Update it through its package or binary.');
+    return;
+  }
   const last = image.last_update;
   const went = last && OUTCOMES[last.outcome] ? ` ${OUTCOMES[last.outcome](last)}` : '';
   say(find('image-state'), `roundel ${image.version} for ${image.board}, with Linux ${image.kernel}.${went}`);
-  button.hidden = !owner.rules();
 }
 
 function ask(file) {
   complain('');
-  key.ask('Update this board?', [
+  confirm('Update this board?', [
     `${file.name} is installed next to the running version. The board then restarts, and is offline for a minute or two.`,
     'If the new version does not work, it is rolled back automatically. No data is lost.',
   ], 'Update', async () => { send(file); });

@@ -2,6 +2,7 @@
 
 import { call } from './wire.js';
 import { find, make } from './word.js';
+import * as router from './router.js';
 
 const PERIOD_MS = 2000;
 const SHOWN_MAX = 200;
@@ -12,6 +13,10 @@ export function start() {
 }
 
 async function look() {
+  if (!router.isShown('settings')) {
+    setTimeout(look, 250);
+    return;
+  }
   let told;
   try {
     told = await call('get_messages', last === undefined ? { limit: SHOWN_MAX } : { after: last });
@@ -22,6 +27,7 @@ async function look() {
   }
   const list = find('messages');
   find('message-log').hidden = false;
+  find('message-off').hidden = true;
   for (const message of told.messages) {
     last = message.number;
     // The mark stands before the time, where the text of a message cannot appear.

@@ -1,10 +1,10 @@
 // Who reads the page and what that allows: claiming, logging in and out. What a reader may do is
 // decided by the board; the page only shows less.
 
-import { Failure, ask } from './wire.js';
-import * as key from './key.js';
-import * as privacy from './privacy.js';
-import { find, make, say } from './word.js';
+import { Failure, ask, call } from './wire.js';
+import { find, say } from './word.js';
+import { quoted } from './dom.js';
+import * as dialog from './dialog.js';
 
 const door = find('door');
 const fault = find('door-fault');
@@ -49,10 +49,19 @@ export const writes = () => session.may !== 'read';
 /** Whether the reader may do everything. */
 export const rules = () => session.may === 'admin';
 
+export const current = () => session;
+
 export function start(onChange) {
+  const { session: embedded } = document.body.dataset;
+  if (embedded) take(JSON.parse(embedded));
+  else look();
   changed = onChange;
-  key.start();
-  privacy.start(look);
+  // The visitor came here from the page without TLS, to enter a password.
+  if (location.search === '?enter') {
+    history.replaceState(null, '', location.pathname + location.hash);
+    if (!session.owner) act();
+  }
+  for (const button of document.querySelectorAll('.enter')) button.addEventListener('click', enter);
   find('reader-act').addEventListener('click', act);
   find('door-form').addEventListener('submit', go);
   find('door-cancel').addEventListener('click', () => door.close());
@@ -80,13 +89,16 @@ const claiming = () => ({ first: 'first', card: 'card' }[session.claimed_by] ?? 
 
 /** Browsers warn of a certificate that a board made itself: better said before. */
 function warn(event) {
-  event.preventDefault();
-  key.ask('Your browser will warn you', [
+  event?.preventDefault();
+  dialog.ask('Your browser will warn you', [
     'Passwords are only sent over https. This board’s certificate is self-signed, so '
       + 'your browser shows a warning, once for each board.',
     'Choose “Advanced” or “Show details” there, then continue to the page.',
-  ], 'Continue', () => { location.href = session.https; });
+  ], 'Continue', () => { location.href = `${session.https}?enter${location.hash}`; });
 }
+
+/** Leads to the claim, the login or the account, over TLS if the page is not there yet. */
+export const enter = () => (session.private ? act() : warn());
 
 /** Another board may have been claimed since the last look, and this one with it. */
 async function act() {
@@ -96,7 +108,7 @@ async function act() {
 
 function take(next) {
   if (Boolean(next.locked) !== isLocked) {
-    location.replace('/presentation');
+    location.reload();
     return;
   }
   const before = session;
@@ -110,9 +122,11 @@ function take(next) {
   link.hidden = session.private;
   link.href = session.https;
   say(link, session.claimed ? 'Log in over https' : 'Claim over https');
-  key.show(session);
-  privacy.show(session);
-  if (before.may !== session.may && !isLocked) changed();
+  document.body.classList.toggle('admin', rules());
+  document.body.classList.toggle('keyed', session.access === 'keyed');
+  const label = session.claimed ? 'Log in' : 'Set a password';
+  for (const it of document.querySelectorAll('.enter')) say(it, session.owner ? 'Change the password…' : label);
+  if (JSON.stringify(before) !== JSON.stringify(session)) changed();
 }
 
 function open(to) {
@@ -121,7 +135,7 @@ function open(to) {
   say(find('door-title'), WAYS[way].path === 'claim' && session.claimed ? 'Set a new password' : it.title);
   say(find('door-go'), it.go);
   say(find('door-password-label'), way === 'password' ? 'Current password' : 'Password');
-  find('door-note').replaceChildren(...it.note.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part)));
+  find('door-note').replaceChildren(...quoted(it.note));
   for (const name of FIELDS) {
     find(`door-${name}-field`).hidden = !it.fields.includes(name);
     find(`door-${name}`).value = '';
@@ -170,8 +184,9 @@ async function send(path, body, field) {
     door.close();
     // Nothing secret stays in the document.
     for (const name of FIELDS) find(`door-${name}`).value = '';
-    take(next);
-    if (way === 'first') await key.close();
+    // The first owner's ring gets a cluster key at once. If that fails, the set-up offers it.
+    const isConfirmed = way === 'first' && await call('confirm_cluster', {}).catch(() => false);
+    take(isConfirmed ? await ask('session') : next);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     complain(error.message, field);

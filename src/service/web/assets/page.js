@@ -1,28 +1,48 @@
-// The page of a board: takes what the feed tells and hands it to the parts of the page.
+// The entry point: passes the feed's messages to the views, and loads a view when it is shown.
 
 import { listen } from './wire.js';
-import { find, say } from './word.js';
+import { called, find, labels, say } from './word.js';
+import * as access from './access.js';
 import * as activity from './activity.js';
+import * as backup from './backup.js';
 import * as board from './board.js';
 import * as bucket from './bucket.js';
+import * as cards from './cards.js';
 import * as health from './health.js';
 import * as image from './image.js';
 import * as key from './key.js';
 import * as lookup from './lookup.js';
 import * as message from './message.js';
 import * as owner from './owner.js';
+import * as privacy from './privacy.js';
 import * as ring from './ring.js';
+import * as router from './router.js';
 import * as run from './run.js';
 import * as script from './script.js';
+import * as setup from './setup.js';
+import * as verdict from './verdict.js';
+import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
+const LOADERS = {
+  overview: setup.load, data: bucket.load, automations: script.load, boards: board.ask, access: access.load, settings: zone.load,
+};
 const state = { node: null, cluster: null, stats: null };
 let clusterAt = 0;
 let link = 'waiting';
+let view = { name: '', title: '' };
 
 function showAll() {
-  if (!state.node || !state.cluster || !state.stats) return;
+  const isKnown = state.node && state.cluster && state.stats;
+  if (!isKnown && link !== 'lost') return;
+  verdict.show(state, link === 'live');
+  document.body.classList.add('loaded');
+  if (!isKnown) return;
+  say(find('name'), called(state.node));
+  document.title = `${view.title} · ${called(state.node)} · roundel`;
   health.show({ ...state, age: performance.now() - clusterAt });
+  cards.show(state);
+  setup.show();
 }
 
 function choose(hash) {
@@ -30,59 +50,70 @@ function choose(hash) {
   board.choose(hash);
 }
 
-ring.start(choose);
-lookup.start();
-board.start();
-bucket.start();
-owner.start(() => { bucket.load(); script.load(); });
-activity.start();
-image.start();
-message.start();
-script.start();
+/** The session has changed, and with it what each view may show. */
+function refresh() {
+  if (owner.isLocked) return;
+  privacy.show(owner.current());
+  backup.show();
+  key.look();
+  LOADERS[view.name]();
+  showAll();
+}
 
-if (owner.isLocked) owner.look();
-else listen({
-  node(node) {
-    state.node = node;
-    say(find('name'), node.name ?? node.hash);
-    say(find('cluster'), node.cluster);
-    say(find('version'), node.version ?? '');
-    document.title = `${node.name ?? node.hash} · roundel`;
-    owner.tell(node);
-    health.warn(node);
-    image.show(node);
+owner.start(refresh);
+if (!owner.isLocked) {
+  ring.start(choose);
+  privacy.start(owner.look);
+  key.start(showAll);
+  for (const part of [lookup, board, bucket, backup, activity, image, message, script, access]) part.start();
+  router.start((name, title) => {
+    const isFirst = view.name === '';
+    view = { name, title };
+    if (isFirst) refresh();
+    else LOADERS[name]();
     showAll();
-  },
-  cluster(answer) {
-    state.cluster = answer.cluster;
-    clusterAt = performance.now();
-    health.learn(answer.cluster.nodes);
-    run.learn(answer.cluster.nodes);
-    const self = state.node?.hash ?? '';
-    ring.show(answer.cluster, self);
-    board.show(answer.cluster, self);
-    key.paint();
-    showAll();
-  },
-  stats(stats) {
-    if (state.stats && stats.uptime_ms < state.stats.uptime_ms) health.forget();
-    state.stats = stats;
-    board.tell(stats);
-    if (state.cluster) activity.tell(stats, state.cluster);
-    showAll();
-  },
-  events(answer) {
-    health.note(answer.events, state.stats?.uptime_ms ?? 0);
-  },
-  link(next) {
-    if (next === link) return;
-    // What was missed while the board was away may have changed the bucket as well.
-    if (next === 'live') owner.look().then(() => { bucket.load(); script.load(); });
-    // The ring may have become private.
-    if (next === 'lost') owner.look();
-    link = next;
-    const element = find('link');
-    element.dataset.link = next;
-    say(element.firstElementChild, LINKS[next]);
-  },
-});
+  });
+  listen({
+    node(node) {
+      state.node = node;
+      say(find('cluster'), node.cluster);
+      say(find('version'), node.version ?? '');
+      owner.tell(node);
+      access.show(node);
+      image.show(node);
+      showAll();
+    },
+    cluster(answer) {
+      state.cluster = answer.cluster;
+      clusterAt = performance.now();
+      labels.clear();
+      for (const [id, label] of Object.entries(answer.cluster.labels ?? {})) labels.set(id, label);
+      health.learn(answer.cluster.nodes);
+      run.learn(answer.cluster.nodes);
+      const self = state.node?.hash ?? '';
+      ring.show(answer.cluster, self);
+      board.show(answer.cluster, self);
+      showAll();
+    },
+    stats(stats) {
+      if (state.stats && stats.uptime_ms < state.stats.uptime_ms) health.forget();
+      state.stats = stats;
+      board.tell(stats);
+      activity.tell(stats);
+      showAll();
+    },
+    events(answer) {
+      health.note(answer.events, state.stats?.uptime_ms ?? 0);
+    },
+    link(next) {
+      if (next === link) return;
+      // The session may have ended, or the ring may have become private.
+      if (link !== 'waiting' || next === 'lost') owner.look();
+      link = next;
+      const element = find('link');
+      element.dataset.link = next;
+      say(element.firstElementChild, LINKS[next]);
+      showAll();
+    },
+  });
+}

@@ -1,7 +1,7 @@
-// The switch that makes the ring private, in the Health card.
+// The switch that makes the ring private, in the Access view.
 
 import { call } from './wire.js';
-import { ask } from './key.js';
+import { ask } from './dialog.js';
 import { find, say } from './word.js';
 
 /** @typedef {{ may: string, access: string, private_ring?: boolean }} Session */
@@ -42,7 +42,7 @@ export function start(refresh) {
  */
 export function show(session) {
   isOn = session.private_ring === true;
-  say(find('private-state'), isOn ? 'yes' : 'no, anybody can read');
+  say(find('private-state'), isOn ? 'On: reading needs credentials too.' : 'Off: anybody can read, if they can reach a board.');
   const button = findSwitch();
   button.hidden = session.may !== 'admin' || !(isOn || session.access === 'keyed');
   say(button, isOn ? 'Make public…' : 'Make private…');

@@ -37,9 +37,6 @@ export const routeLayer = layers.route;
 export const keyLayer = layers.key;
 /** There is room for words inside the circle. */
 export const hasRoom = () => !size.inside;
-/** Boards that are away, for the remedy beside them. */
-export const absent = () => nodes.filter((node) => !node.alive);
-export const clusterName = () => cluster;
 /** Other boards that are there. */
 export const present = () => nodes.filter((node) => node.alive && node.hash !== thisHash).map((node) => node.hash);
 export const nodeOf = (hash) => nodes.find((node) => node.hash === hash);
@@ -143,7 +140,7 @@ function mark(node, label) {
   const role = part === 'owner' ? 'primary' : part ? `replica ${copy + 1}` : '';
   const word = [standing.word === 'active' ? '' : standing.word, role,
     node.hash === thisHash ? 'this board' : ''].filter(Boolean).join(', ');
-  const key = JSON.stringify([classes, x, y, scale, standing, word, node.name, label]);
+  const key = JSON.stringify([classes, x, y, scale, standing, word, called(node), label]);
   if (element.key === key) return;
   element.key = key;
   element.setAttribute('class', classes.filter(Boolean).join(' '));
@@ -217,7 +214,7 @@ function spread(side, step) {
 
 /** The legend, and clicks on boards. */
 export function start(onChoose) {
-  const kinds = [['circle', 'good', 'active'], ['triangle', 'change', 'joining'],
+  const kinds = [['circle', 'good', 'online'], ['triangle', 'change', 'joining'],
     ['wedge', 'change', 'leaving'], ['diamond', 'warn', 'suspected'], ['cross', 'bad', 'offline'],
     ['square', 'bad', 'other fault']];
   const around = draw('svg', { viewBox: '-10 -10 20 20', 'aria-hidden': 'true' },

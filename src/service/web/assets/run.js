@@ -22,11 +22,19 @@ export function nameOf(id) {
   return board ? called(board) : short(id);
 }
 
+/**
+ * Calls a method on every board, and returns the answers of those that are online.
+ * @returns {Promise<{dest?: string, result: any}[]>}
+ */
+export async function callEach(method, params) {
+  const entries = boards.length > BOARDS_ASKED_MAX ? [] : await call(method, params, '*');
+  const answered = entries.filter((it) => it.result);
+  return answered.length ? answered : [{ result: await call(method, params) }];
+}
+
 /** @returns {Promise<Run[]>} Newest first; `last`: only the last of each definition. */
 export async function ask(last) {
-  const entries = boards.length > BOARDS_ASKED_MAX
-    ? [{ result: await call('get_script_log', { last }) }]
-    : await call('get_script_log', { last }, '*');
+  const entries = await callEach('get_script_log', { last });
   const runs = entries.flatMap(({ dest, result }) => (result?.runs ?? []).map((run) => ({
     ...run,
     board: dest ? nameOf(dest) : 'this board',

@@ -1,11 +1,14 @@
 // What the ring is programmed to do: each definition with its last run, an editor that tries code
 // before it saves it, and the record of runs while it is looked at.
 
-import { Failure, call } from './wire.js';
-import * as key from './key.js';
+import { Failure, call, callText, elementsOf, membersOf } from './wire.js';
+import { button } from './dom.js';
+import { ask, edit, protect } from './dialog.js';
 import * as owner from './owner.js';
+import * as router from './router.js';
+import * as rule from './rule.js';
 import * as run from './run.js';
-import { duration, find, make, many, say } from './word.js';
+import { duration, find, make, many, moment, say } from './word.js';
 
 /** Definitions and their runs are asked for so often, once there are any. */
 const ASK_MS = 3000;
@@ -15,6 +18,7 @@ const LISTS = [
 ];
 /** Members that tell of a definition and do not belong to it. */
 export const ABOUT = ['version', 'board', 'by', 'key', 'duty', 'last'];
+const wordOf = (kind) => (kind === 'method' ? 'script' : kind);
 const WHEN = {
   method: () => 'when called',
   timer: (it) => {
@@ -29,11 +33,14 @@ const WHEN = {
   device: (it) => it.url ?? it.usn,
 };
 const START = 'function NAME(params, event) {\n  return ring.me.name\n}\n';
+/** Code to start from, for each device. */
+const NOTIFY = "function NAME(params, event) {\n  const text = event.key ? event.key + ' is ' + JSON.stringify(event.value) : 'Hello from roundel'\n"
+  + "  return ring.request('DEVICE', {method: 'POST', body: text}).status\n}\n";
 
 const dialog = find('script-editor');
 const name = find('script-name');
 const code = find('script-code');
-const fault = find('script-fault');
+const fault = find('script-editor-fault');
 const result = find('script-result');
 /** The definition in the editor, as it was set; null for a new one. */
 let opened = null;
@@ -41,39 +48,48 @@ let openedKind = 'method';
 /** The definitions in the table, by their versions. */
 let listed = '';
 let asking = 0;
-const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+let program = { methods: [], devices: [] };
+let initialCode = '';
 
 export function start() {
+  for (const kind of ['timer', 'trigger', 'device']) find(`${kind}-new`).addEventListener('click', () => open(null, kind));
   find('script-new').addEventListener('click', () => open(null, 'method'));
+  protect('script-editor', () => code.value !== initialCode);
+  find('script-start').addEventListener('change', ({ target }) => {
+    if (code.value !== initialCode) return complain('Your code is kept. To start from an example, choose Cancel and begin again.');
+    code.value = target.value ? NOTIFY.replace('DEVICE', target.value) : START;
+    initialCode = code.value;
+    return undefined;
+  });
   find('script-form').addEventListener('submit', save);
   find('script-try').addEventListener('click', tryOut);
   find('script-cancel').addEventListener('click', () => dialog.close());
-  find('script-remove').addEventListener('click', remove);
-  find('script-zone-set').addEventListener('click', setZone);
+  find('script-remove').addEventListener('click', () => {
+    dialog.close();
+    remove(opened.name, openedKind);
+  });
   find('script-log').addEventListener('toggle', load);
   setInterval(() => {
-    if (!document.hidden && !asking && (listed || find('script-log').open)) load();
+    if (router.isShown('automations') && !asking) load();
   }, ASK_MS);
 }
 
 /** Code is for those to see who may define it. */
 export async function load() {
-  find('scripts').hidden = !owner.rules();
   if (!owner.rules()) return;
   asking += 1;
   try {
-    const program = await call('get_program', {});
-    const all = LISTS.flatMap(([member, kind]) => (program[member] ?? []).map((it) => [it, kind]));
+    const text = await callText('get_program', {});
+    const lists = membersOf(text);
+    program = JSON.parse(text);
+    const all = LISTS.flatMap(([member, kind]) => elementsOf(lists[member] ?? '[]').map((it) => [rule.parse(it), kind]));
     list(all);
-    say(find('script-zone'), program.zone ? `Date follows ${program.zone}.` : '');
-    say(find('script-zone-set'), `Use time zone ${timeZone}`);
-    find('script-zone-set').hidden = program.zone === timeZone || all.length === 0;
     const isOpen = find('script-log').open;
     const runs = isOpen || all.length > 0 ? await run.ask(!isOpen) : [];
     if (isOpen) run.show(runs);
     for (const { cells, dataset } of find('script-rows').rows) {
       const last = dataset.runs && runs.find((it) => [it.name, it.via].includes(dataset.runs));
-      say(cells[4], last ? run.outcomeOf(last) : '–');
+      say(cells[4], last ? `${last.time_ms ? `${moment(last.time_ms)}, ` : ''}${run.outcomeOf(last)}` : '–');
     }
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
@@ -84,14 +100,6 @@ export async function load() {
   }
 }
 
-function setZone() {
-  const texts = [`In scripts, Date will follow ${timeZone} on every board. Timers keep their own zones.`];
-  key.ask('Set the time zone?', texts, 'Set', async () => {
-    await call('set_program', { zone: timeZone });
-    await load();
-  });
-}
-
 /** Rows stay while their definitions do, and so does the focus. */
 function list(all) {
   const table = find('script-rows');
@@ -100,23 +108,21 @@ function list(all) {
   listed = versions;
   all.forEach(([it], place) => say(table.rows[place].cells[3], nextOf(it.duty)));
   find('script-empty').hidden = all.length > 0;
+  table.parentElement.hidden = all.length === 0;
   say(find('script-count'), all.length > 0 ? many(all.length, 'definition') : '');
 }
 
 function row(it, kind) {
-  const edit = make('button', { type: 'button', class: 'plain' }, kind === 'device' ? 'Show' : 'Edit');
-  edit.setAttribute('aria-label', `${edit.textContent} ${it.name}`);
-  edit.addEventListener('click', () => open(it, kind));
   const cell = (head, text) => make('td', { role: 'cell', 'data-head': head }, text);
   return make(
     'tr',
     { role: 'row', 'data-runs': kind !== 'device' && it.name },
     make('th', { role: 'rowheader', scope: 'row' }, it.name),
-    cell('Kind', kind),
+    cell('Kind', wordOf(kind)),
     cell('Runs', it.paused ? 'paused' : String(WHEN[kind](it))),
     cell('Next'),
     cell('Last run'),
-    make('td', { role: 'cell', class: 'acts' }, edit),
+    make('td', { role: 'cell', class: 'acts' }, button('Edit', () => open(it, kind), 'plain', `Edit ${it.name}`)),
   );
 }
 
@@ -134,24 +140,53 @@ function own(it) {
   return Object.fromEntries(Object.entries(it).filter(([member]) => !ABOUT.includes(member)));
 }
 
+/** Opens the form of a timer, a trigger or a device. */
+function openForm(old, kind) {
+  const form = rule.FORMS[kind];
+  const choices = { methods: program.methods.map((it) => it.name), zone: program.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone };
+  edit({
+    title: `${old.name ? 'Edit' : 'New'} ${kind}`,
+    fields: [{ name: 'name', label: 'Name', value: old.name, isFixed: Boolean(old.name) }, ...form.fields(old, choices),
+      ...(old.name ? [{ name: 'paused', label: 'Paused', type: 'checkbox', value: old.paused }] : [])],
+    remove: old.name && (() => remove(old.name, kind)),
+    async submit(values) {
+      const definition = { ...old, name: values.name.trim(), paused: values.paused, ...form.members(values) };
+      if (!old.name) checkIsNew(await call('get_program', {}), kind, definition.name);
+      await saved(definition.name, await call(`set_${kind}`, rule.stringify(definition)));
+    },
+  });
+}
+
+function checkIsNew(now, kind, wanted) {
+  if (now[`${kind}s`].some((it) => it.name === wanted)) throw new Failure(`${wanted} is defined already. Choose another name, or edit that.`);
+}
+
+function saved(what, { warning }) {
+  say(find('script-done'), `${what} is saved on every board.${warning ? ` Warning: ${warning}.` : ''}`);
+  return load();
+}
+
 function open(it, kind) {
-  opened = it && own(it);
+  if (rule.FORMS[kind]) return openForm(own(it ?? {}), kind);
+  opened = it && { ...own(it), paramsText: undefined };
   openedKind = kind;
   const isMethod = kind === 'method';
-  say(find('script-title'), it ? `Edit ${kind}` : 'New method');
+  say(find('script-title'), `${it ? 'Edit' : 'New'} ${wordOf(kind)}`);
   name.value = it?.name ?? '';
   name.readOnly = it !== null;
   code.value = isMethod ? (it?.code ?? START) : JSON.stringify(opened, null, 2);
-  code.readOnly = kind === 'device';
+  initialCode = code.value;
+  find('script-start').parentElement.hidden = it !== null || program.devices.length === 0;
+  find('script-start').replaceChildren(make('option', { value: '' }, 'An empty script'),
+    ...program.devices.map((device) => make('option', { value: device.name }, `A message to ${device.name}`)));
   say(find('script-label'), isMethod ? 'JavaScript that defines a function of this name' : 'Definition, as JSON');
   find('script-params').parentElement.hidden = !isMethod;
   find('script-try').hidden = !isMethod;
-  find('script-save').hidden = kind === 'device';
   find('script-remove').hidden = it === null;
   complain('');
   say(result, '');
   dialog.showModal();
-  (it ? code : name).focus();
+  return (it ? code : name).focus();
 }
 
 /** The function's name: those have no dashes. */
@@ -163,7 +198,7 @@ const typed = () => code.value.replace(/\bfunction NAME\b/, `function ${function
 async function attempt(work) {
   complain('');
   say(result, '');
-  if (!name.value) return complain('Give the method a name.');
+  if (!name.value) return complain('Give the script a name.');
   // To a board, empty code means that the method goes.
   if (!code.value.trim()) return complain('There is no code. Write some, or choose Remove.');
   try {
@@ -201,21 +236,16 @@ function save(event) {
     const current = (wanted) => methods.find((it) => it.name === wanted);
     const definition = openedKind === 'method'
       ? { ...own(current(name.value) ?? opened ?? {}), name: name.value, code: typed() } : JSON.parse(code.value);
-    if (!opened && current(definition.name)) {
-      throw new Failure(`${definition.name} is defined already. Choose another name, or edit that.`);
-    }
-    const { warning } = await call(`set_${openedKind}`, definition);
+    if (!opened) checkIsNew({ methods }, 'method', definition.name);
+    const answer = await call(`set_${openedKind}`, definition);
     dialog.close();
-    say(find('script-done'), `${definition.name} is saved on every board.${warning ? ` Warning: ${warning}.` : ''}`);
-    await load();
+    await saved(definition.name, answer);
   });
 }
 
-function remove() {
-  const { name: gone } = opened;
-  dialog.close();
-  key.ask(`Remove ${gone}?`, ['It is removed from every board. This cannot be undone.'], 'Remove', async () => {
-    await call(`remove_${openedKind}`, { name: gone });
+function remove(gone, kind) {
+  ask(`Remove ${gone}?`, ['It is removed from every board. This cannot be undone.'], 'Remove', async () => {
+    await call(`remove_${kind}`, { name: gone });
     say(find('script-done'), `${gone} is removed.`);
     await load();
   });

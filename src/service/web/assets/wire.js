@@ -21,12 +21,7 @@ export async function callText(method, params, dest, isDry) {
   const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}","params":${text}${to}${isDry ? ',"dry":true' : ''}}`;
   let answer;
   try {
-    const response = await fetch('/rpc', {
-      method: 'POST',
-      headers: { 'Content-Type': 'application/json' },
-      body,
-      signal: AbortSignal.timeout(TIME_MAX_MS),
-    });
+    const response = await post('/rpc', body);
     answer = await response.text();
   } catch {
     throw new Failure('This board does not answer. The page reconnects by itself; '
@@ -49,18 +44,35 @@ export async function call(method, params, dest, isDry) {
   return JSON.parse(await callText(method, params, dest, isDry));
 }
 
+const polled = [];
+
+/** Calls a method without parameters, in one batch with the others of this moment. Answers its
+ * result, or null if the call fails. */
+export function poll(method, dest) {
+  return new Promise((resolve) => {
+    // Another board may be slow to answer, and must not delay the rest.
+    if (dest) sendBatch([{ request: { method, dest, forward: true }, resolve }]);
+    else if (polled.push({ request: { method }, resolve }) === 1) setTimeout(() => sendBatch(polled.splice(0)));
+  });
+}
+
+async function sendBatch(calls) {
+  const body = JSON.stringify(calls.map(({ request }, id) => ({ jsonrpc: '2.0', id, ...request })));
+  const answers = await post('/rpc', body).then((it) => it.json()).catch(() => []);
+  calls.forEach(({ resolve }, id) => resolve(answers[id]?.result ?? null));
+}
+
+const post = (path, body) => fetch(path, {
+  method: 'POST', headers: { 'Content-Type': 'application/json' }, body, signal: AbortSignal.timeout(TIME_MAX_MS),
+});
+
 /** Asks a path of the owner's below /presentation; without a body it only looks. */
 export async function ask(path, body) {
   let response;
   let answer;
   try {
-    const signal = AbortSignal.timeout(TIME_MAX_MS);
-    response = await fetch(`/presentation/${path}`, body === undefined ? { signal } : {
-      method: 'POST',
-      headers: { 'Content-Type': 'application/json' },
-      body: JSON.stringify(body),
-      signal,
-    });
+    response = await (body === undefined ? fetch(`/presentation/${path}`, { signal: AbortSignal.timeout(TIME_MAX_MS) })
+      : post(`/presentation/${path}`, JSON.stringify(body)));
     answer = await response.json();
   } catch {
     throw new Failure('This board does not answer. Try again in a moment.', 0);

@@ -64,8 +64,11 @@ export function icon(shape, tone) {
 
 export const short = (id) => String(id).slice(0, 8);
 
+/** The labels that the owner gave to boards, by id. */
+export const labels = new Map();
+
 /** What people call a board. */
-export const called = (node) => node.name || short(node.hash);
+export const called = (node) => labels.get(node.hash) || node.name || short(node.hash);
 
 export function cut(text, most) {
   const all = [...text];

@@ -1,0 +1,74 @@
+//! The methods for tokens, webhooks, the cluster key file and the labels of boards.
+//! `service/program` implements them.
+
+use roundel_base::program::Kind;
+
+use super::program::{NAME, method, remove};
+use super::{Method, Param, ProgramMethod, Scope};
+
+/// The methods for credentials and labels.
+pub(super) const METHODS: &[Method] = &[
+    method(
+        "create_token",
+        Scope::Admin,
+        ProgramMethod::CreateToken,
+        &[
+            NAME,
+            Param::required("scope", "\"read\", \"write\" or \"admin\""),
+            Param::optional("ttl_s", "seconds until it expires; never by default"),
+        ],
+        "{name, token}",
+        "Creates a token that can be revoked. Only over TLS or on the board itself.",
+    ),
+    remove(
+        Kind::Token,
+        "revoke_token",
+        "Revokes a token from create_token.",
+    ),
+    method(
+        "create_hook",
+        Scope::Admin,
+        ProgramMethod::CreateHook,
+        &[
+            NAME,
+            Param::optional("key", "the key to write"),
+            Param::optional("prefix", "the prefix of the keys to write, instead of key"),
+            Param::optional("method", "the script to call, instead of key"),
+            Param::optional(
+                "secret",
+                "the secret of an earlier webhook, to keep its URL",
+            ),
+        ],
+        "{name, path}",
+        "Creates a webhook. Only over TLS or on the board itself.",
+    ),
+    remove(Kind::Hook, "revoke_hook", "Revokes a webhook."),
+    method(
+        "get_credentials",
+        Scope::Admin,
+        ProgramMethod::GetCredentials,
+        &[],
+        "{tokens: [{name, scope, expires, valid}], hooks: [{name, key?, prefix?, method?, uses, \
+         last_used_ago_s}]}",
+        "Lists tokens and webhooks without their secrets, and each webhook's use on this board.",
+    ),
+    method(
+        "export_key",
+        Scope::Admin,
+        ProgramMethod::ExportKey,
+        &[],
+        "{key}",
+        "Returns the text of the file cluster.key. Only over TLS or on the board itself.",
+    ),
+    method(
+        "set_label",
+        Scope::Admin,
+        ProgramMethod::SetLabel,
+        &[
+            Param::required("label", "any text of up to 64 characters; \"\" removes it"),
+            Param::optional("node", "a board's id; this board by default"),
+        ],
+        "{node, label}",
+        "Sets the name under which the web page shows a board.",
+    ),
+];

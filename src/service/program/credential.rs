@@ -1,0 +1,130 @@
+//! Credentials that an administrator creates on a board: revocable tokens, and the cluster key.
+//!
+//! A revocable token is signed like any other, but is valid only while a definition lists its id.
+//! Removing that definition revokes it on every board. The token itself is not stored.
+
+use std::sync::atomic::Ordering;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use roundel_base::access::{Access, Scope};
+use roundel_base::program::{Definition, Kind};
+use roundel_security::hkdf;
+use roundel_security::key::{ClusterKey, Kid};
+use roundel_security::token::Token;
+use roundel_wire::jsonrpc::Code;
+
+use super::catalog::{ListedToken, read};
+use super::define;
+use super::method::to_json;
+use crate::context::CallContext;
+use crate::method::{Args, Outcome};
+use crate::{Backend, Failure, Service};
+
+/// The longest lifetime of a token that expires: ten years, in seconds.
+const TTL_S_MAX: u64 = 10 * 366 * 86_400;
+
+impl<B: Backend> Service<B> {
+    /// Returns whether the revocable token with this id has not been revoked.
+    pub(crate) fn is_token_listed(&self, id: &str) -> bool {
+        let catalog = self.catalog();
+        catalog.is_some_and(|catalog| catalog.tokens.contains(id))
+    }
+
+    /// Implements `create_token`.
+    pub(super) async fn create_token(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let name = define::name(args)?;
+        let scope = args.text_of("scope")?.and_then(|it| Scope::from_word(&it));
+        let scope = scope.ok_or_else(|| {
+            Failure::params("parameter 'scope' must be \"read\", \"write\" or \"admin\"")
+        })?;
+        let ttl_s = args.number("ttl_s", 1, TTL_S_MAX)?;
+        if ttl_s.is_some() && !(self.env().entrance.is_clock_set)() {
+            let reason = "the board's clock is not set; create a token that does not expire";
+            return Err(Failure::params(reason));
+        }
+        let expires = ttl_s.map(|ttl_s| self.now().wall.0 / 1_000 + ttl_s);
+        let id = *self.random_secret().first_chunk().expect("it has 32 bytes");
+        let token = Token::revocable(&self.confirmed_key()?, id, scope, expires);
+        let listed = ListedToken {
+            name: name.clone(),
+            id: token.id(),
+            scope,
+            expires,
+        };
+        self.add_credential(Kind::Token, &name, &listed, context)
+            .await?;
+        to_json(&json!({"name": name, "token": token.to_text()}))
+    }
+
+    /// Implements `get_credentials`.
+    pub(super) fn get_credentials(&self) -> Outcome {
+        let (program, keys) = (self.env().program.borrow().clone(), self.keys());
+        let now_s = self.now().wall.0 / 1_000;
+        let tokens = program.definitions().filter_map(|(_, definition, _)| {
+            let token = (definition.kind == Kind::Token).then_some(&definition.text)?;
+            let token: ListedToken = read(token)?;
+            let key = keys.keyring.as_ref()?.find(&Kid(definition.author.key));
+            let is_valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
+            Some(
+                json!({"name": token.name, "scope": token.scope, "expires": token.expires,
+                "valid": is_valid}),
+            )
+        });
+        let tokens: Vec<Value> = tokens.collect();
+        to_json(&json!({"tokens": tokens, "hooks": self.list_hooks()}))
+    }
+
+    /// Implements `export_key`.
+    pub(super) fn export_key(&self) -> Outcome {
+        to_json(&json!({"key": self.confirmed_key()?.to_text()}))
+    }
+
+    /// Stores the definition of a token or a webhook. An existing one is never replaced, because
+    /// that would silently lock its users out.
+    pub(super) async fn add_credential(
+        &self,
+        kind: Kind,
+        name: &str,
+        members: &(impl Serialize + Sync),
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        self.confirmed_key()?;
+        let slot = define::slot(kind, name);
+        let program = self.env().program.borrow().clone();
+        if program.get(slot.shelf, &slot.name).is_some() {
+            return Err(Failure::params(format!(
+                "the name '{name}' is in use; choose another one, or revoke the old one first"
+            )));
+        }
+        let definition = Definition {
+            kind,
+            author: self.author(context)?,
+            text: to_json(members)?.get().to_owned(),
+            duty: None,
+        };
+        self.define(vec![(slot, Some(definition))], context).await
+    }
+
+    /// Returns bytes that nobody can predict, and never the same twice.
+    pub(super) fn random_secret(&self) -> [u8; 32] {
+        let number = self.scripts().secrets_made.fetch_add(1, Ordering::Relaxed);
+        let info: [&[u8]; 2] = [b"roundel credential", &number.to_be_bytes()];
+        hkdf::derive(&self.env().seed, &[], &info)
+    }
+
+    /// Returns the cluster key, unless confirming the ring would still replace it.
+    pub(super) fn confirmed_key(&self) -> Result<ClusterKey, Failure> {
+        let keys = self.keys();
+        let reason = match (keys.access, &keys.keyring) {
+            (Access::Keyed, Some(keyring)) => return Ok(keyring.current.clone()),
+            (Access::Open, _) => "an open ring has no owner; give it a cluster key first",
+            _ => {
+                "the ring is not confirmed yet; confirm it on the web page, or with `roundel key \
+                  confirm`"
+            }
+        };
+        Err(Failure::new(Code::Unauthorized, reason))
+    }
+}

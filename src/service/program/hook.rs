@@ -1,0 +1,156 @@
+//! Webhooks: secret URLs that write one key or prefix, or call one script.
+//!
+//! A webhook is a definition, so every board knows it. Only the hash of its secret is stored. Each
+//! board counts and limits the requests that it receives, in memory: a sensor that reports every
+//! minute must not cause a second write each time. `http/webhook` handles the requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
+
+use roundel_base::id::Id;
+use roundel_base::limit;
+use roundel_base::program::Kind;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+
+use super::catalog::{Hook, HookTarget};
+use super::define;
+use super::method::to_json;
+use crate::context::CallContext;
+use crate::method::{Args, Outcome};
+use crate::{Backend, Failure, Service};
+
+/// The random bytes in a secret. Some devices limit the length of a URL, so there are no more.
+const SECRET_BYTES: usize = 16;
+/// The lengths of a secret that the owner may choose, in characters.
+const SECRET_CHARS: std::ops::RangeInclusive<usize> = 22..=64;
+/// The average time between two requests that a webhook accepts on one board.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of requests that a webhook accepts at once.
+const BURST_MAX: u32 = 20;
+
+/// The use of each webhook on this board, by the hash of its secret.
+pub(super) type Usages = BTreeMap<Id, Usage>;
+
+/// The requests that this board has accepted for one webhook.
+#[derive(Debug)]
+pub(super) struct Usage {
+    count: u64,
+    last: Time,
+    /// The time at which the full burst is available again.
+    refilled_at: Time,
+}
+
+impl<B: Backend> Service<B> {
+    /// Returns the webhook with this secret.
+    pub(crate) fn find_hook(&self, secret: &str) -> Option<Arc<Hook>> {
+        let digest = Id::of(secret.as_bytes());
+        self.catalog()?.hooks.get(&digest).cloned()
+    }
+
+    /// Returns whether a name is that of a script, or of an alias for one.
+    pub(crate) fn is_script(&self, name: &str) -> bool {
+        let callee = self.resolve(name);
+        callee.is_some_and(|callee| callee.built_in().is_none())
+    }
+
+    /// Counts a request. Returns `false` if it exceeds the webhook's rate.
+    pub(crate) fn admit_hook_request(&self, hook: &Hook) -> bool {
+        let (now, catalog) = (self.now().time, self.catalog().unwrap_or_default());
+        let mut usages = lock(&self.scripts().hook_usages);
+        if !usages.contains_key(&hook.digest) {
+            usages.retain(|digest, _| catalog.hooks.contains_key(digest));
+        }
+        let usage = usages.entry(hook.digest).or_insert(Usage {
+            count: 0,
+            last: now,
+            refilled_at: now,
+        });
+        let refilled_at = usage.refilled_at.max(now) + REQUEST_INTERVAL;
+        let is_admitted = refilled_at <= now + REQUEST_INTERVAL * BURST_MAX;
+        if is_admitted {
+            *usage = Usage {
+                count: usage.count + 1,
+                last: now,
+                refilled_at,
+            };
+        }
+        is_admitted
+    }
+
+    /// Implements `create_hook`.
+    pub(super) async fn create_hook(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let name = define::name(args)?;
+        let target = self.hook_target(args)?;
+        let secret = match args.text_of("secret")? {
+            Some(secret) => self.check_chosen_secret(secret.into_owned())?,
+            None => URL_SAFE_NO_PAD.encode(&self.random_secret()[..SECRET_BYTES]),
+        };
+        let hook = Hook {
+            name: name.clone(),
+            digest: Id::of(secret.as_bytes()),
+            target,
+        };
+        self.add_credential(Kind::Hook, &name, &hook, context)
+            .await?;
+        to_json(&json!({"name": name, "path": format!("/hook/{secret}")}))
+    }
+
+    /// Lists the webhooks, with their use on this board.
+    pub(super) fn list_hooks(&self) -> Vec<Value> {
+        let (now, catalog) = (self.now().time, self.catalog().unwrap_or_default());
+        let usages = lock(&self.scripts().hook_usages);
+        let mut hooks: Vec<_> = catalog.hooks.values().collect();
+        hooks.sort_by_key(|hook| &hook.name);
+        let rows = hooks.into_iter().map(|hook| {
+            let usage = usages.get(&hook.digest);
+            let mut row = json!(hook.target);
+            row["name"] = json!(hook.name);
+            row["uses"] = json!(usage.map_or(0, |usage| usage.count));
+            row["last_used_ago_s"] = json!(usage.map(|usage| now.since(usage.last).as_secs()));
+            row
+        });
+        rows.collect()
+    }
+
+    fn hook_target(&self, args: &Args<'_>) -> Result<HookTarget, Failure> {
+        let prefix = Some(args.prefix()?).filter(|prefix| !prefix.is_empty());
+        match (args.key("key")?, prefix, args.text_of("method")?) {
+            (Some(key), None, None) => Ok(HookTarget::Key(key.as_str().to_owned())),
+            (None, Some(prefix), None) if prefix.len() < limit::KEY_BYTES_MAX => {
+                Ok(HookTarget::Prefix(prefix))
+            }
+            (None, None, Some(method)) if self.is_script(&method) => {
+                Ok(HookTarget::Method(method.into_owned()))
+            }
+            (None, None, Some(method)) => Err(Failure::params(format!(
+                "there is no script named '{method:.64}'; define it first"
+            ))),
+            _ => Err(Failure::params(
+                "a webhook needs exactly one of 'key', 'prefix' (not empty) and 'method'; give one",
+            )),
+        }
+    }
+
+    fn check_chosen_secret(&self, secret: String) -> Result<String, Failure> {
+        let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        if !SECRET_CHARS.contains(&secret.len()) || !secret.chars().all(fits) {
+            return Err(Failure::params(
+                "parameter 'secret' must have 22 to 64 letters, digits, '-' and '_'; leave it out \
+                 to get a random one",
+            ));
+        }
+        match self.find_hook(&secret) {
+            None => Ok(secret),
+            Some(other) => Err(Failure::params(format!(
+                "webhook '{}' already has this secret; revoke it first",
+                other.name
+            ))),
+        }
+    }
+}

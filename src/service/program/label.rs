@@ -1,0 +1,51 @@
+//! Labels: display names that the owner gives to boards, in any script.
+//!
+//! A label is a definition, so every board knows it, also while the labelled board is offline. The
+//! board's `name` stays ASCII, because it is also a host name.
+
+use serde_json::json;
+
+use roundel_base::call::CallError;
+use roundel_base::program::{Definition, Kind};
+
+use super::define;
+use super::method::to_json;
+use crate::context::CallContext;
+use crate::method::{Args, Label, Outcome};
+use crate::{Backend, Failure, Service};
+
+/// The maximum length of a label, in characters.
+const LABEL_CHARS_MAX: usize = 64;
+
+impl<B: Backend> Service<B> {
+    /// Implements `set_label`.
+    pub(super) async fn set_label(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let node = args.id("node")?.unwrap_or(self.env().id);
+        let label = args.text_of("label")?.unwrap_or_default().trim().to_owned();
+        if label.chars().count() > LABEL_CHARS_MAX || label.chars().any(char::is_control) {
+            return Err(Failure::params(format!(
+                "a label is one line of at most {LABEL_CHARS_MAX} characters; shorten it"
+            )));
+        }
+        let result = json!({"node": node, "label": label});
+        let definition = match label.is_empty() {
+            true => None,
+            false => {
+                self.confirmed_key()?;
+                let overview = self.overview().await?;
+                if !overview.members.iter().any(|member| member.id == node) {
+                    return Err(CallError::UnknownNode(node).into());
+                }
+                Some(Definition {
+                    kind: Kind::Label,
+                    author: self.author(context)?,
+                    text: to_json(&Label { node, label })?.get().to_owned(),
+                    duty: None,
+                })
+            }
+        };
+        let slot = define::slot(Kind::Label, &node.to_string());
+        self.define(vec![(slot, definition)], context).await?;
+        to_json(&result)
+    }
+}

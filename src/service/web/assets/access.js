@@ -1,0 +1,111 @@
+// The Access view: tokens, webhooks and the cluster key, each with a command to copy.
+
+import { Failure, call, poll } from './wire.js';
+import { duration, keyText, make, moment } from './word.js';
+import { button, byId, copyable, download, render, report } from './dom.js';
+import { ask, edit, reveal } from './dialog.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
+import * as run from './run.js';
+
+const REFRESH_MS = 3000;
+/** @type {import('./dialog.js').Field} */
+const NAME = { name: 'name', label: 'Name', hint: 'Who or what will use it. Letters, digits, - and _.' };
+const SCOPES = [['write', 'Read and write'], ['read', 'Read only'], ['admin', 'Everything, like the owner']];
+/** This board's address and id. A name such as roundel.local may lead to another board next time. */
+let address = location.host;
+let id = '';
+
+export function start() {
+  byId('token-new').onclick = newToken;
+  byId('hook-new').onclick = newHook;
+  byId('key-download').onclick = () => ask('Download the cluster key?', [
+    'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
+  ], 'Download', async () => download('cluster.key', new Blob([(await call('_export_key')).key])));
+  setInterval(() => router.isShown('access') && load(), REFRESH_MS);
+}
+
+/** @param {{hash: string, addr: string, port: number}} node */
+export function show({ hash, addr, port }) {
+  [address, id] = [`${addr.includes(':') ? `[${addr}]` : addr}:${port}`, hash];
+  const options = `--node ${address} --key cluster.key`;
+  render(byId('key-command'), options, () => [copyable(`roundel status ${options}`)]);
+  render(byId('private-command'), options, () => [copyable(`roundel key private on ${options}`)]);
+}
+
+export async function load() {
+  if (!owner.rules()) return;
+  try {
+    const answers = await run.callEach('_get_credentials', {});
+    const { tokens, hooks } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
+    /** @type {any[]} Each board knows only the requests that it has received. */
+    const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
+    list('token', tokens.map((/** @type {any} */ it) => [it.name, SCOPES.find(([scope]) => scope === it.scope)?.[1],
+      !it.valid ? 'no longer valid' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
+    list('hook', hooks.map((/** @type {any} */ it) => {
+      const seconds = Math.min(...uses.filter((use) => use.name === it.name).map((use) => use.last_used_ago_s));
+      const used = seconds === Infinity ? 'not used since the boards started'
+        : seconds < 60 ? 'used just now' : `used ${duration((seconds - (seconds % 60)) * 1000)} ago`;
+      return [it.name, it.method ? `Runs ${it.method}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`, used];
+    }));
+    report('access-fault', '');
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    report('access-fault', error.message);
+  }
+}
+
+/**
+ * @param {string} kind `token` or `hook`.
+ * @param {string[][]} rows The name, then details.
+ */
+function list(kind, rows) {
+  byId(`${kind}-empty`).hidden = rows.length > 0;
+  /** @param {string} name */
+  const revoke = (name) => ask(`Revoke ${name}?`, ['It stops working on every board. This cannot be undone.'], 'Revoke',
+    () => call(`_revoke_${kind}`, { name }).then(load));
+  render(byId(`${kind}-rows`), rows, () => rows.map(([name, ...details]) => make('li', {},
+    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))),
+    button('Revoke…', () => revoke(name), 'plain', `Revoke ${name}`))));
+}
+
+export function newToken() {
+  edit({
+    title: 'New token',
+    word: 'Create',
+    fields: [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES },
+      { name: 'days', label: 'Expires', options: [['0', 'Never'], ['1', 'After a day'], ['30', 'After 30 days'], ['365', 'After a year']] }],
+    async submit({ name, scope, days }) {
+      const { token } = await call('_create_token', { name: name.trim(), scope, ttl_s: days * 86400 || undefined });
+      const isRead = scope === 'read';
+      reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
+        'With the command line:', copyable(`roundel ${isRead ? 'get lamp' : 'put lamp on'} --node ${address} --tls ${id} --token ${token}`),
+        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/kv/lamp`)]);
+      load();
+    },
+  });
+}
+
+async function newHook() {
+  /** @type {{name: string}[]} */
+  const methods = (await poll('get_program'))?.methods ?? [];
+  /** @type {(kind: string) => (values: any) => boolean} */
+  const only = (kind) => (values) => values.kind === kind;
+  edit({
+    title: 'New webhook',
+    word: 'Create',
+    fields: [NAME,
+      { name: 'kind', label: 'A request', options: [['key', 'Writes one key'], ['prefix', 'Writes keys with a prefix'], ['method', 'Runs a script']] },
+      { name: 'key', label: 'Key', hint: 'For example `attic/temperature`.', when: only('key') },
+      { name: 'prefix', label: 'Prefix', hint: 'With `attic/`, the request `?temp=21` writes `attic/temp`.', when: only('prefix') },
+      { name: 'method', label: 'Script', options: methods.map((it) => [it.name, it.name]), when: only('method') }],
+    async submit(values) {
+      const { name, path } = await call('_create_hook', { name: values.name.trim(), [values.kind]: values[values.kind] });
+      const url = `http://${address}${path}`;
+      reveal(`Webhook ${name}`, ['Copy this URL into the device now. It is not shown again.', copyable(url),
+        'To try it:', copyable(`curl "${url}${values.kind === 'prefix' ? '/temp' : ''}?value=21.5"`),
+        'Reserve this board’s address in your router, so that the URL keeps working.']);
+      load();
+    },
+  });
+}

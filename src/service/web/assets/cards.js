@@ -1,0 +1,33 @@
+// The boards as cards on the Overview.
+
+import { bytes, called, icon, make, many, standingOf } from './word.js';
+import { byId, render } from './dom.js';
+import * as board from './board.js';
+
+/** A larger ring shows the boards that have a problem, and this one, first. */
+const CARDS_MAX = 6;
+
+/** @param {import('./verdict.js').State} state */
+export function show({ node, cluster }) {
+  /** @type {(it: any) => number} */
+  const rank = (it) => (it.hash === node.hash ? 0 : standingOf(it).tone === 'good' ? 2 : 1);
+  const boards = [...cluster.nodes].sort((a, b) => rank(a) - rank(b) || called(a).localeCompare(called(b))).slice(0, CARDS_MAX);
+  board.want(boards);
+  const cards = boards.map((it) => {
+    const stats = it.alive ? board.statsOf(it.hash) : undefined;
+    const { store_disk_bytes: used, store_free_bytes: free } = stats?.counters ?? {};
+    return {
+      name: called(it), standing: standingOf(it), place: it.hash === node.hash ? `${it.addr} · this board` : it.addr ?? '',
+      share: Math.ceil((100 * used) / (used + free)) || 0,
+      storage: stats ? `${many(stats.items, 'key')} · ${bytes(used)} used · ${bytes(free)} free` : '\u00a0',
+    };
+  });
+  const more = cluster.nodes.length - cards.length;
+  render(byId('cards'), [cards, more], () => [...cards.map(({ name, standing, place, share, storage }) => make('li', { class: 'card', 'data-tone': standing.tone },
+    make('div', { class: 'head' }, make('h3', {}, name),
+      make('span', { class: 'state' }, icon(standing.shape, standing.tone), standing.word === 'active' ? 'online' : standing.word)),
+    make('p', { class: 'quiet' }, place),
+    make('progress', { max: 100, value: share, 'aria-label': `Storage used on ${name}` }),
+    make('p', { class: 'quiet' }, storage))),
+  more > 0 && make('li', {}, make('a', { href: '#/boards' }, `${more} more`))]);
+}

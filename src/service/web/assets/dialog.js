@@ -1,0 +1,159 @@
+// The shared dialogs: a confirmation, a form that is built from a list of fields, and a notice.
+
+import { Failure } from './wire.js';
+import { make, say } from './word.js';
+import { byId, quoted, report } from './dom.js';
+
+/**
+ * @typedef {Record<string, any>} Values
+ * @typedef {object} Field
+ * @property {string} name
+ * @property {string} label
+ * @property {string} [type] An input type, `lines`, or `set` for several of the options. Text by default.
+ * @property {string[][]} [options] Values and labels. They make the field a list, unless it is a `set`.
+ * @property {any} [value]
+ * @property {string} [hint]
+ * @property {boolean} [isOptional]
+ * @property {boolean} [isFixed]
+ * @property {(values: Values) => boolean} [when] Whether the field applies.
+ * @typedef {object} Form
+ * @property {string} title
+ * @property {Field[]} fields
+ * @property {(values: Values) => Promise<unknown>} submit
+ * @property {string} [word] The label of the main button.
+ * @property {() => void} [remove]
+ */
+
+/** @type {(id: string) => HTMLDialogElement} */
+const dialogOf = (id) => /** @type {HTMLDialogElement} */ (byId(id));
+
+/**
+ * Keeps Escape from closing a dialog with unsaved input. Browsers let a page cancel the `cancel`
+ * event only once, so the key is intercepted too.
+ * @param {string} id
+ * @param {() => boolean} isChanged
+ */
+export function protect(id, isChanged) {
+  /** @param {Event} event */
+  const hold = (event) => {
+    if (!dialogOf(id).open || !isChanged() || document.querySelector('#sure[open], #confirm[open]')) return;
+    event.preventDefault();
+    report(`${id}-fault`, 'Your changes are not stored yet. Save them, or choose Cancel to discard them.');
+  };
+  byId(id).addEventListener('cancel', hold);
+  document.addEventListener('keydown', (event) => event.key === 'Escape' && hold(event));
+}
+
+/**
+ * Opens a dialog whose main button runs `work`. It closes on success, and shows any failure.
+ * @param {string} id
+ * @param {string} title
+ * @param {string} word
+ * @param {() => unknown} work
+ */
+function open(id, title, word, work) {
+  const go = /** @type {HTMLButtonElement} */ (byId(`${id}-go`));
+  say(byId(`${id}-title`), title);
+  say(go, word);
+  go.classList.toggle('danger', /^(Remove|Revoke)$/.test(word));
+  report(`${id}-fault`, '');
+  byId(`${id}-cancel`).onclick = () => dialogOf(id).close();
+  byId(`${id}-form`).onsubmit = async (event) => {
+    event.preventDefault();
+    go.disabled = true;
+    try {
+      await work();
+      dialogOf(id).close();
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      report(`${id}-fault`, error.message);
+    } finally {
+      go.disabled = false;
+    }
+  };
+  dialogOf(id).showModal();
+}
+
+/**
+ * Asks for a confirmation before `work` runs.
+ * @param {string} title
+ * @param {string[]} texts
+ * @param {string} word
+ * @param {() => unknown} work
+ */
+export function ask(title, texts, word, work) {
+  byId('sure-texts').replaceChildren(...texts.map((text) => make('p', {}, text)));
+  open('sure', title, word, work);
+  byId('sure-cancel').focus();
+}
+
+/**
+ * Shows something that the user must copy now. It leaves the document when the dialog closes.
+ * @param {string} title
+ * @param {(Node | string)[]} parts
+ */
+export function reveal(title, parts) {
+  say(byId('notice-title'), title);
+  byId('notice-texts').replaceChildren(...parts.map((it) => (typeof it === 'string' ? make('p', {}, it) : it)));
+  byId('notice-close').onclick = () => dialogOf('notice').close();
+  byId('notice').onclose = () => byId('notice-texts').replaceChildren();
+  dialogOf('notice').showModal();
+}
+
+/** @type {() => boolean} */
+let isFormChanged = () => false;
+protect('form', () => isFormChanged());
+
+/** @param {Form} form */
+export function edit({ title, fields, submit, word = 'Save', remove }) {
+  const rows = fields.map(rowOf);
+  const values = () => Object.fromEntries(fields.map((field, at) => [field.name, valueOf(field, rows[at])]));
+  const update = () => fields.forEach((field, at) => { rows[at].hidden = field.when?.(values()) === false; });
+  const initial = JSON.stringify(values());
+  isFormChanged = () => JSON.stringify(values()) !== initial;
+  byId('form-fields').replaceChildren(...rows);
+  byId('form-fields').oninput = update;
+  update();
+  byId('form-remove').hidden = !remove;
+  byId('form-remove').onclick = () => {
+    dialogOf('form').close();
+    remove?.();
+  };
+  open('form', title, word, () => {
+    const empty = fields.find((it, at) => !rows[at].hidden && !it.isOptional && values()[it.name] === '');
+    if (!empty) return submit(values());
+    byId(`field-${empty.name}`).focus();
+    throw new Failure(`Fill in “${empty.label}” first.`);
+  });
+}
+
+/**
+ * @param {Field} field
+ * @returns {HTMLElement}
+ */
+function rowOf({ name, label, type = 'text', options, value, hint, isFixed }) {
+  const id = `field-${name}`;
+  /** @type {(text: string, attributes: object) => HTMLElement} */
+  const box = (text, attributes) => make('label', {}, make('input', { type: 'checkbox', ...attributes }), text);
+  if (type === 'checkbox') return make('div', { class: 'choice' }, box(label, { id, checked: Boolean(value) }));
+  if (type === 'set') {
+    const boxes = (options ?? []).map(([it, text]) => box(text, { value: it, checked: value.includes(it) }));
+    return make('fieldset', { class: 'choice', id }, make('legend', {}, label), ...boxes);
+  }
+  const attributes = { id, readonly: isFixed, spellcheck: 'false', autocapitalize: 'off', 'aria-describedby': hint && `${id}-hint` };
+  const control = options ? make('select', attributes, ...options.map(([it, text]) => make('option', { value: it }, text)))
+    : type === 'lines' ? make('textarea', attributes) : make('input', { type, ...attributes });
+  if (value !== undefined) control.value = value;
+  return make('div', { class: 'field' }, make('label', { for: id }, label), control,
+    hint && make('p', { class: 'quiet', id: `${id}-hint` }, ...quoted(hint)));
+}
+
+/**
+ * @param {Field} field
+ * @param {HTMLElement} row
+ */
+function valueOf({ type }, row) {
+  const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
+  if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
+  return type === 'checkbox' ? controls[0].checked : controls[0].value;
+}

@@ -1,0 +1,88 @@
+// Small typed building blocks for the views.
+
+import { make, say } from './word.js';
+
+/** @typedef {[label: string, action: () => unknown]} Action */
+
+/**
+ * Returns an element that page.html always has.
+ * @param {string} id
+ */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/**
+ * @param {string} label
+ * @param {() => unknown} action
+ * @param {?string} [style] The class: `strong`, `plain` or `danger`.
+ * @param {?string} [spoken] The accessible name, if the label alone is ambiguous.
+ * @returns {HTMLElement}
+ */
+export function button(label, action, style, spoken) {
+  const element = make('button', { type: 'button', class: style, 'aria-label': spoken }, label);
+  element.addEventListener('click', action);
+  return element;
+}
+
+/**
+ * Turns the parts of a text between backquotes into code.
+ * @param {string} text
+ * @returns {(Node | string)[]}
+ */
+export const quoted = (text) => text.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part));
+
+/**
+ * Shows a message in an element, or hides the element if the message is empty.
+ * @param {string} id
+ * @param {string} text
+ */
+export function report(id, text) {
+  say(byId(id), text);
+  byId(id).hidden = text === '';
+}
+
+/** @type {WeakMap<Element, string>} */
+const rendered = new WeakMap();
+
+/**
+ * Rebuilds an element's children only if `data` has changed, so that focus and selection survive.
+ * @param {Element} element
+ * @param {unknown} data
+ * @param {() => (Node | string | false | null)[]} build
+ */
+export function render(element, data, build) {
+  const key = JSON.stringify(data);
+  if (rendered.get(element) === key) return;
+  rendered.set(element, key);
+  element.replaceChildren(...build().flatMap((child) => child || []));
+}
+
+/**
+ * Returns a command or URL with a button that copies it.
+ * @param {string} text
+ * @returns {HTMLElement}
+ */
+export function copyable(text) {
+  const code = make('code', {}, text);
+  const copy = button('Copy', async () => {
+    try {
+      await navigator.clipboard.writeText(text);
+      say(copy, 'Copied');
+      setTimeout(() => say(copy, 'Copy'), 2000);
+    } catch {
+      // Browsers offer no clipboard over plain HTTP.
+      getSelection()?.selectAllChildren(code);
+    }
+  }, 'plain');
+  return make('div', { class: 'copyable' }, code, copy);
+}
+
+/**
+ * Makes the browser save a file.
+ * @param {string} name
+ * @param {Blob} content
+ */
+export function download(name, content) {
+  const href = URL.createObjectURL(content);
+  make('a', { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60000);
+}

@@ -1,0 +1,45 @@
+// Shows one view at a time. The URL's fragment names it, as in #/data.
+
+import { byId } from './dom.js';
+
+/** Anchors of the former single page, which may still be bookmarked.
+ * @type {Record<string, string>} */
+const ANCHORS = { '#bucket': 'data', '#ring': 'boards', '#boards': 'boards', '#scripts': 'automations' };
+const links = [...document.querySelectorAll('nav a')];
+let current = '';
+
+/**
+ * Returns whether somebody can see this view.
+ * @param {string} name
+ */
+export const isShown = (name) => current === name && !document.hidden;
+
+/** @param {string} name */
+export function go(name) {
+  history.pushState(null, '', `#/${name}`);
+  dispatchEvent(new Event('hashchange'));
+}
+
+/** @param {(name: string, title: string) => void} onShow */
+export function start(onShow) {
+  const show = () => {
+    // The link that skips to the content changes the fragment too.
+    if (current && location.hash === '#content') return;
+    const wanted = `#/${ANCHORS[location.hash] ?? location.hash.slice(2)}`;
+    const active = links.find((link) => link.getAttribute('href') === wanted) ?? links[0];
+    const isFirst = current === '';
+    for (const link of links) {
+      const name = String(link.getAttribute('href')).slice(2);
+      byId(`view-${name}`).classList.toggle('shown', link === active);
+      link.setAttribute('aria-current', link === active ? 'page' : 'false');
+      if (link === active) current = name;
+    }
+    document.body.dataset.view = current;
+    onShow(current, String(active.textContent));
+    if (isFirst) return;
+    byId('content').focus({ preventScroll: true });
+    scrollTo(0, 0);
+  };
+  addEventListener('hashchange', show);
+  show();
+}

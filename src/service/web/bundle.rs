@@ -1,0 +1,85 @@
+//! Joins the page's JavaScript modules into one file, and strips comments and indentation.
+//!
+//! A board serves each request over its own TLS connection, so one file loads much faster than
+//! twenty. Doing this at the first request keeps the project free of a build step.
+//!
+//! The modules use a subset of JavaScript's syntax: an import is one line, `import * as a from` or
+//! `import { a, b as c } from`; an export is a declaration at the start of a line; no string or
+//! comment that follows code spans lines; and a module comes after those that it imports.
+
+use std::fmt::Write;
+
+/// Returns one script that runs these modules, given by file name and text, in order.
+pub(super) fn link(modules: &[(&str, &str)]) -> String {
+    let mut script = String::from("const modules={};\n");
+    for (name, text) in modules {
+        let (mut body, mut exports) = (String::new(), Vec::new());
+        for line in code_lines(text) {
+            let declaration = line.strip_prefix("export ");
+            exports.extend(declaration.and_then(declared_name));
+            match line.strip_prefix("import ").and_then(rewrite_import) {
+                Some(binding) => body.push_str(&binding),
+                None => body.push_str(declaration.unwrap_or(line)),
+            }
+            body.push('\n');
+        }
+        let exports = exports.join(",");
+        writeln!(
+            script,
+            "modules['{name}']=(()=>{{\n{body}return{{{exports}}}}})();"
+        )
+        .expect("writing to a String cannot fail");
+    }
+    script
+}
+
+/// Returns a style sheet or a document without its indentation and its lines of comments.
+pub(super) fn strip(text: &str) -> String {
+    code_lines(text).flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Returns the trimmed lines that are neither blank nor part of a comment that begins a line.
+fn code_lines(text: &str) -> impl Iterator<Item = &str> {
+    let mut is_in_comment = false;
+    text.lines().map(str::trim).filter_map(move |mut line| {
+        if is_in_comment || line.starts_with("/*") {
+            let rest = line.split_once("*/").map(|(_, rest)| rest.trim_start());
+            is_in_comment = rest.is_none();
+            line = rest?;
+        }
+        (!line.is_empty() && !line.starts_with("//")).then_some(line)
+    })
+}
+
+fn declared_name(declaration: &str) -> Option<&str> {
+    let mut words = declaration.split([' ', '(']);
+    words.find(|word| !["async", "function", "const", "class"].contains(word))
+}
+
+fn rewrite_import(import: &str) -> Option<String> {
+    let (bindings, file) = import.split_once(" from './")?;
+    let bindings = match bindings.strip_prefix("* as ") {
+        Some(name) => name.to_owned(),
+        None => bindings.replace(" as ", ":").replace(' ', ""),
+    };
+    let file = file.strip_suffix("';")?;
+    Some(format!("const {bindings}=modules['{file}'];"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modules_get_their_own_scope_and_their_imports() {
+        let first = "// A.\n/** B\n * C */\nexport const a = 1;\nexport async function b() {}\n";
+        let second = "import * as m from './a.js';\nimport { a, b as c } from './a.js';\n  \
+                      /** @type {X} */ (m).b();\n";
+        assert_eq!(
+            link(&[("a.js", first), ("b.js", second)]),
+            "const modules={};\nmodules['a.js']=(()=>{\nconst a = 1;\nasync function b() {}\n\
+             return{a,b}})();\nmodules['b.js']=(()=>{\nconst m=modules['a.js'];\n\
+             const {a,b:c}=modules['a.js'];\n(m).b();\nreturn{}})();\n"
+        );
+    }
+}

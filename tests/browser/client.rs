@@ -1,0 +1,157 @@
+//! From a fresh SD card to working clients, with nothing but the page: a token for the command
+//! line, a webhook for a sensor, and a trigger that notifies a phone.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+
+use roundel_test_support::namespace::exclusive;
+use roundel_test_support::process;
+
+use crate::ROUNDEL;
+use crate::driver::Browser;
+use crate::process::DEADLINE;
+use crate::remote::RemoteBoard;
+
+const PASSWORD: &str = "correct horse";
+
+/// Starts a mock of a notification service on this host. It passes on each request.
+fn mock_phone() -> Receiver<String> {
+    let listener = TcpListener::bind("10.0.0.2:8080").expect("the port is free");
+    let (requests, received) = channel();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            let (mut request, mut buffer) = (String::new(), [0; 1_024]);
+            while let Ok(length @ 1..) = stream.read(&mut buffer) {
+                request += &String::from_utf8_lossy(&buffer[..length]);
+                if request
+                    .split_once("\r\n\r\n")
+                    .is_some_and(|it| !it.1.is_empty())
+                {
+                    break;
+                }
+            }
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+            let _ = requests.send(request);
+        }
+    });
+    received
+}
+
+/// Runs a command as it was copied from the page. Returns whether it succeeded, and its output.
+fn shell(line: &str) -> (bool, String) {
+    let script = format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {line} 2>&1");
+    let output = process::command("sh").args(["-c", &script]).output();
+    let output = output.expect("sh runs");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    (output.status.success(), printed)
+}
+
+/// Submits the open form, and returns the texts that the page then offers to copy.
+fn create(browser: &Browser, screenshot: &str) -> Vec<String> {
+    browser.click("#form-go");
+    browser.wait("the secret", "document.getElementById('notice').open");
+    browser.capture_viewport(screenshot);
+    let texts = "[...document.querySelectorAll('#notice code')].map((it) => it.textContent)";
+    let texts = serde_json::from_value(browser.run(&format!("return {texts}")));
+    browser.click("#notice-close");
+    browser.wait(
+        "it has left the page",
+        "!document.querySelector('#notice code')",
+    );
+    texts.expect("a list of texts")
+}
+
+/// Follows the guided set-up up to its last step, which opens the form for a token.
+fn set_up(browser: &Browser) {
+    let next_step = |label: &str| {
+        browser.wait_for_text("#setup button.strong", label);
+        browser.click("#setup button.strong");
+    };
+    browser.open("http://10.0.0.1:38400/");
+    browser.wait_for_text("#verdict", "Needs you");
+    browser.capture_page("set-up-1", None);
+    next_step("Set a password");
+    browser.click("#sure-go");
+    browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
+    browser.click("#details-button");
+    browser.click("#proceed-link");
+    browser.wait("the form", "document.getElementById('door')?.open");
+    browser.fill("#door-new", PASSWORD);
+    browser.fill("#door-again", PASSWORD);
+    browser.click("#door-go");
+    next_step("Use ");
+    browser.fill("#field-zone", "Europe/Berlin");
+    browser.save_form();
+    browser.wait_for_text("#setup button.strong", "Create a token");
+    browser.capture_page("set-up-2", None);
+    next_step("Create a token");
+}
+
+fn define_notification(browser: &Browser) {
+    browser.go("automations");
+    browser.click("#device-new");
+    browser.fill("#field-name", "phone");
+    browser.fill("#field-url", "http://10.0.0.2:8080/home");
+    browser.save_form();
+    browser.click("#script-new");
+    browser.fill("#script-name", "notify");
+    browser.click("#script-start option[value=phone]");
+    browser.click("#script-save");
+    browser.wait_for_text("#script-rows", "notify");
+    browser.click("#trigger-new");
+    browser.fill("#field-name", "attic-changed");
+    browser.fill("#field-prefix", "attic/");
+    browser.capture_viewport("trigger-form");
+    browser.save_form();
+}
+
+#[test]
+fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
+    exclusive(|| {
+        let _board = RemoteBoard::start();
+        let phone = mock_phone();
+        let browser = Browser::start_checking_certificates();
+        browser.resize(390, 844);
+        set_up(&browser);
+        assert!(!shell("roundel put lamp on --node 10.0.0.1").0);
+
+        browser.fill("#field-name", "laptop");
+        let token = create(&browser, "token");
+        let (_, printed) = shell(&token[1]);
+        assert!(printed.starts_with("stored lamp"), "{printed}");
+        assert!(shell(&token[2]).1.contains("\"acks\":1"));
+
+        define_notification(&browser);
+        browser.go("access");
+        browser.click("#hook-new");
+        browser.wait("the form", "document.getElementById('form').open");
+        browser.fill("#field-name", "thermometer");
+        browser.fill("#field-key", "attic/temperature");
+        let hook = create(&browser, "webhook");
+        browser.wait_for_text("#hook-rows", "not used");
+        assert!(shell(&hook[1]).1.ends_with("ok\n"));
+        let message = phone.recv_timeout(DEADLINE).expect("the phone is notified");
+        assert!(message.starts_with("POST /home "), "{message}");
+        assert!(message.ends_with("attic/temperature is 21.5"), "{message}");
+        browser.wait_for_text("#hook-rows", "used just now");
+
+        browser.capture_downloads();
+        browser.click("#key-download");
+        browser.click("#sure-go");
+        browser.wait("the file", "window.saved?.startsWith('roundel-key-1 ')");
+        for name in ["laptop", "thermometer"] {
+            browser.wait("no dialog", "!document.querySelector('dialog[open]')");
+            browser.click(&format!("[aria-label='Revoke {name}']"));
+            browser.click("#sure-go");
+        }
+        browser.wait(
+            "no webhook",
+            "!document.getElementById('hook-empty').hidden",
+        );
+        assert!(shell(&token[1]).1.contains("has been revoked"));
+        assert!(shell(&hook[1]).1.contains("no such webhook"));
+        browser.assert_console_clean();
+    });
+}
