@@ -95,7 +95,7 @@
 //! | the calls that a board accepts, their replies and errors | `base/call/` |
 //! | keys, values, versions, ring positions, hash trees | `base/{item,version,id,cell,tree}` |
 //! | messages between boards | `wire/frame`, `wire/peer/` |
-//! | client protocols | `wire/{jsonrpc,soap,gena,ssdp,mdns,zmtp,zre}` |
+//! | client protocols | `wire/{jsonrpc,form,soap,gena,ssdp,mdns,zmtp,zre}` |
 //! | discovery | `proto/{ssdp,mdns}`, `runtime/discovery/` |
 //! | authenticated and encrypted links | `proto/session/`, `proto/board/link/` |
 //! | cluster keys, pairing, the owner's password | `proto/{keyring,fingerprint,owner}` |
@@ -110,6 +110,8 @@
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
 //! | the typed entry: rights, limits, audit, triggers | `service/call/`, `service/quota/` |
 //! | HTTP routes and authentication | `service/http/` |
+//! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
+//! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
 //! | JSON-RPC and its table of methods | `service/rpc/`, `service/method/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |

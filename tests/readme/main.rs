@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 24] = [
+const PAGES: [(&str, &str); 26] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -48,6 +48,8 @@ const PAGES: [(&str, &str); 24] = [
     page!("web-page"),
     page!("upnp"),
     page!("json-rpc"),
+    page!("http"),
+    page!("recipes"),
     page!("strong-keys"),
     page!("scripts"),
     page!("devices"),
