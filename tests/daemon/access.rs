@@ -161,13 +161,11 @@ fn collect_all_output(board: &Daemon) -> Vec<u8> {
         for params in [serde_json::json!({}), serde_json::json!(["a"])] {
             let call = serde_json::json!({"jsonrpc": "2.0", "id": 1, "method": method.name,
                     "params": params});
-            printed.extend(
-                board
-                    .client()
-                    .post(call.to_string().as_bytes())
-                    .body
-                    .into_bytes(),
-            );
+            let answer = board.client().post(call.to_string().as_bytes()).body;
+            // This method exists to return the key. It still must not log it.
+            if method.name != "export_key" {
+                printed.extend(answer.into_bytes());
+            }
             call_count += 1;
         }
     }

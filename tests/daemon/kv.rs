@@ -93,6 +93,22 @@ fn body_is_stored_as_json_text_or_bytes_and_read_back() {
 }
 
 #[test]
+fn path_is_decoded_once_and_never_normalised() {
+    keyed(|board| {
+        for (path, key) in [
+            ("a//b", "a//b"),
+            ("/v9/", "/v9/"),
+            ("%252Fv9", "%2Fv9"),
+            ("%23a@b:c,d%3F", "#a@b:c,d?"),
+            ("a%C2%A0b", "a\u{a0}b"),
+        ] {
+            curl(board, &format!("PUT /kv/{path}"), &[], Some(b"1"));
+            assert_eq!(stored(board, key), Some(json!(1)), "{path}");
+        }
+    });
+}
+
+#[test]
 fn stored_value_never_becomes_a_page() {
     keyed(|board| {
         let html = ["-H", "Content-Type: text/html"];

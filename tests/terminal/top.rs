@@ -77,7 +77,7 @@ fn top_lists_voters_and_reports_lost_quorum() {
         top.wait_for_screen(&[
             "no quorum: too few are online",
             "Strong keys and locks are unavailable",
-            "roundel nodes --forget ID",
+            "roundel nodes --forget NAME",
         ]);
         let (_, state, _) = roundel(&["call", "get_strong_state"]);
         assert!(

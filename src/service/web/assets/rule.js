@@ -87,7 +87,7 @@ export const FORMS = {
   },
   device: {
     fields: (old) => [
-      { name: 'url', label: 'URL, or the USN of a UPnP device', value: old.url ?? old.usn, hint: 'For example `http://192.168.1.20/`. Hidden parts (…) stay as they are.' },
+      { name: 'url', label: 'URL, or the USN of a UPnP device', value: old.url ?? old.usn, hint: 'The URL begins with http or https. Hidden parts (…) stay as they are.' },
       { name: 'user', label: 'User (optional)', value: old.user, isOptional: true },
       { name: 'password', label: 'Password (optional)', type: 'password', value: old.password, isOptional: true },
       {
