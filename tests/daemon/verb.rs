@@ -16,7 +16,7 @@ use crate::process::DEADLINE;
 /// Verbs without a result: they print a file in another format.
 const WITHOUT_JSON: [&str; 2] = ["man", "completions"];
 
-/// What a command does on a single board with the default configuration.
+/// The expected behaviour of a command on a single board with the default configuration.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Outcome {
     /// Prints a result and exits.
