@@ -1,6 +1,9 @@
 //! `roundel lock` as a job of a shell: in the foreground, in the background and in a pipeline.
 
+use std::time::Duration;
+
 use roundel_test_support::namespace::isolated;
+use roundel_test_support::wait;
 
 use crate::ROUNDEL;
 use crate::board::Board;
@@ -30,9 +33,18 @@ fn answer_prompt(shell: &mut Pty) {
     shell.wait_for_output(&["got-hello"]);
 }
 
+/// Presses Ctrl-Z until it is refused. The SIGCONT that follows the handover of the terminal
+/// discards a SIGTSTP of the same moment, which is then ignored without the message.
 fn suspend(shell: &mut Pty) {
-    shell.type_text("\x1a");
-    shell.wait_for_output(&["cannot be suspended"]);
+    let refused = wait::poll(Duration::from_secs(30), Duration::from_millis(500), || {
+        let output = shell.output();
+        if output.contains("cannot be suspended") {
+            return Ok(());
+        }
+        shell.type_text("\x1a");
+        Err(output)
+    });
+    refused.expect("Ctrl-Z is refused");
 }
 
 #[test]
