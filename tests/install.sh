@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests need and is missing: Debian packages, and below target/ a foreign control point,
-# JSON-RPC libraries and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
+# JSON-RPC libraries, boto3 and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -43,6 +43,9 @@ buildah buildah
 valgrind valgrind
 npm npm
 javac default-jdk-headless
+restic restic
+rclone rclone
+s3cmd s3cmd
 LIST
 [ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"
 if [ "${1:-}" = --log-writes ]; then
@@ -87,6 +90,10 @@ if ! target/venv/bin/python -c 'import zmq, pyre' 2>/dev/null; then
 fi
 if ! target/venv/bin/python -c 'import jinja2, yaml' 2>/dev/null; then
     target/venv/bin/pip install --quiet jinja2 pyyaml
+fi
+if ! target/venv/bin/python -c 'import boto3' 2>/dev/null; then
+    # From 1.36 on, boto3 sends and verifies checksums by default.
+    target/venv/bin/pip install --quiet 'boto3>=1.36'
 fi
 if ! [ -d target/axe/node_modules/axe-core ]; then
     npm install --silent --no-audit --no-fund --prefix target/axe axe-core

@@ -1,7 +1,7 @@
-//! Third-party UPnP control points and JSON-RPC libraries against real boards, over a bridge and on
-//! `lo`: discovery, actions and events. Needs root. Uses the lab of `tests/lan`, so no traffic
-//! leaves through the host's interfaces. `./tests/run` installs the control points and runs these
-//! tests against the release binary. Measurements are printed, and asserted at five times the goal.
+//! Third-party UPnP control points, JSON-RPC libraries and S3 clients against real boards, over a
+//! bridge and on `lo`. Needs root. Uses the lab of `tests/lan`, so no traffic leaves through the
+//! host's interfaces. `./tests/run` installs the clients and runs these tests against the release
+//! binary. Measurements are printed, and asserted at five times the goal.
 
 mod action;
 mod client;
@@ -14,6 +14,7 @@ mod light;
 mod mdns;
 mod multicast;
 mod recipe;
+mod s3;
 mod search;
 mod timing;
 mod zeromq;

@@ -1,0 +1,6 @@
+//! Third-party S3 clients with their default settings, against a keyed ring of three boards. The
+//! clients run on a fourth host, with the variables that `roundel key s3` exports.
+
+mod boto3;
+mod program;
+mod site;
