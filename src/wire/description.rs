@@ -21,6 +21,7 @@ pub const RING_NODE: URN = URN::device("roundel-org", "RingNode", 1);
 pub const ROUND: URN = URN::device("cybergarage-org", "round", 1);
 
 const NAMESPACE: &str = "urn:schemas-upnp-org:device-1-0";
+const DLNA_NAMESPACE: &str = "urn:schemas-dlna-org:device-1-0";
 const MANUFACTURER: &str = "roundel";
 
 /// A service of a device.
@@ -161,13 +162,26 @@ impl Description {
 
     /// Encodes the description as XML.
     pub fn emit(&self) -> Vec<u8> {
+        self.emit_with(self.device.to_element())
+    }
+
+    /// Encodes the description of a DLNA device of this class, such as `DMS-1.50`.
+    pub fn emit_dlna(&self, class: &str) -> Vec<u8> {
+        // Televisions without a namespace parser look for exactly this prefix.
+        let mut marker = Element::new(NAMESPACE, "dlna:X_DLNADOC");
+        marker.text = class.to_owned();
+        let marker = marker.attribute("xmlns:dlna", DLNA_NAMESPACE);
+        self.emit_with(self.device.to_element().with(marker))
+    }
+
+    fn emit_with(&self, device: Element) -> Vec<u8> {
         let version = Element::new(NAMESPACE, "specVersion")
             .leaf("major", "1")
             .leaf("minor", "1");
         Element::new(NAMESPACE, "root")
             .attribute("configId", self.config_id.get())
             .with(version)
-            .with(self.device.to_element())
+            .with(device)
             .emit()
     }
 

@@ -15,6 +15,8 @@ pub enum DataType {
     Ui2,
     /// An unsigned number of 4 bytes.
     Ui4,
+    /// A signed number of 4 bytes.
+    I4,
     /// `1` or `0`; `true`, `yes`, `false` and `no` are accepted too.
     Boolean,
     /// Text.
@@ -29,6 +31,7 @@ impl DataType {
         match self {
             DataType::Ui2 => "ui2",
             DataType::Ui4 => "ui4",
+            DataType::I4 => "i4",
             DataType::Boolean => "boolean",
             DataType::String => "string",
             DataType::BinBase64 => "bin.base64",

@@ -151,6 +151,14 @@ impl Advertiser {
         }
     }
 
+    /// Creates an advertiser for another root device of the same board. Its messages have no vendor
+    /// fields, so no other board takes it for a board.
+    pub(super) fn for_device(&self, description: &Description, path: &str) -> Self {
+        let (server, port) = (self.profile.server.clone(), self.profile.http_port);
+        let profile = Profile::new(description, Vendor::default(), server, port, path);
+        Advertiser::new(profile, self.boot_id)
+    }
+
     /// Returns the current BOOTID.
     pub fn boot_id(&self) -> BootId {
         self.boot_id
@@ -238,6 +246,21 @@ impl Advertiser {
             let to = from;
             self.schedule(now + delay, Task::Answer { key, to, items });
         }
+    }
+
+    /// As [`Advertiser::handle_search`], within the rate limits of the board's first device.
+    pub(super) fn handle_search_beside(
+        &mut self,
+        first: &mut Advertiser,
+        now: Time,
+        socket: (LinkKey, Via),
+        from: SocketAddr,
+        search: &Search,
+        rng: &mut Rng,
+    ) {
+        std::mem::swap(&mut self.limiter, &mut first.limiter);
+        self.handle_search(now, socket, from, search, rng);
+        std::mem::swap(&mut self.limiter, &mut first.limiter);
     }
 
     /// Sends the advertisements and responses that are due.

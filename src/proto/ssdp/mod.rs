@@ -7,6 +7,9 @@
 //! treated as a hint, off-link sources are dropped, and every table is bounded.
 //! [`Ssdp::handle_stop`] sends `ssdp:byebye` on every link.
 //!
+//! Beside the board's own device, the machine can announce a *shared device*: a root device of the
+//! whole ring, which one board at a time announces under the same UDN.
+//!
 //! Polling order after each `handle_*`: [`Ssdp::poll_transmit`] and [`Ssdp::poll_event`] until
 //! empty, then [`Ssdp::poll_timeout`]. Source: UDA 2.0 §1.
 
@@ -28,6 +31,7 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
+use roundel_wire::description::Description;
 use roundel_wire::ssdp::{BootId, ByeBye, Location, Message, Text, Usn, Vendor};
 use searcher::Searcher;
 
@@ -103,6 +107,23 @@ pub struct FoundBoard {
     pub usn: Usn,
 }
 
+/// What a board does about the ring's shared device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SharedDevice {
+    /// This board announces the device.
+    Announced {
+        /// The device's description.
+        description: Box<Description>,
+        /// The path at which the board serves the description.
+        path: &'static str,
+    },
+    /// Another board announces the device. This one sends no `ssdp:byebye`, which could arrive
+    /// after the other's `ssdp:alive`.
+    HandedOver,
+    /// The device no longer exists.
+    Withdrawn,
+}
+
 /// The SSDP state of one board.
 #[derive(Debug)]
 pub struct Ssdp {
@@ -110,6 +131,8 @@ pub struct Ssdp {
     listens: bool,
     links: Links,
     advertiser: Option<Advertiser>,
+    /// The advertiser of the shared device. `None` if `advertiser` is.
+    shared: Option<Advertiser>,
     searcher: Searcher,
     cache: Cache,
     rng: Rng,
@@ -131,6 +154,7 @@ impl Ssdp {
             listens: settings.listens,
             links: Links::new(),
             advertiser,
+            shared: None,
             searcher: Searcher::new(settings.friendly_name, settings.user_agent),
             cache: Cache::default(),
             rng,
@@ -171,15 +195,17 @@ impl Ssdp {
             .copied()
             .partition(|key| stays(key, &self.links));
         for key in removed {
-            if let Some(advertiser) = &mut self.advertiser {
+            for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
                 advertiser.handle_link_down(key, &mut self.transmits);
             }
             self.searcher.handle_link_down(key);
             self.cache.handle_link_down(key);
         }
         self.links = links;
-        if let (Some(advertiser), Some(next)) = (&mut self.advertiser, boot_id) {
-            advertiser.handle_boot_id(next, &self.links, &staying, &mut self.transmits);
+        if let Some(next) = boot_id {
+            for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
+                advertiser.handle_boot_id(next, &self.links, &staying, &mut self.transmits);
+            }
         }
         let keys: Vec<_> = self.links.keys().copied().collect();
         for key in keys.into_iter().filter(|key| !staying.contains(key)) {
@@ -193,7 +219,7 @@ impl Ssdp {
         if !self.links.contains_key(&key) {
             return;
         }
-        if let Some(advertiser) = &mut self.advertiser {
+        for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
             advertiser.handle_link_up(now, key, &mut self.rng);
         }
         self.searcher.handle_link_up(now, key);
@@ -204,6 +230,30 @@ impl Ssdp {
     pub fn set_hint(&mut self, hint: Option<HintMac>) {
         if let Some(advertiser) = &mut self.advertiser {
             advertiser.set_hint(hint);
+        }
+    }
+
+    /// Starts or stops announcing the shared device. A board that is not announced itself never
+    /// announces it.
+    ///
+    /// The first advertisements follow an `ssdp:byebye`, so that control points drop the address of
+    /// the board that announced the device before.
+    pub fn handle_shared_device(&mut self, now: Time, device: &SharedDevice) {
+        if let Some(mut old) = self.shared.take()
+            && *device != SharedDevice::HandedOver
+        {
+            for key in self.links.keys().chain(self.links.keys()) {
+                old.handle_link_down(*key, &mut self.transmits);
+            }
+        }
+        if let (Some(own), SharedDevice::Announced { description, path }) =
+            (&self.advertiser, device)
+        {
+            let shared = self.shared.insert(own.for_device(description, path));
+            for key in self.links.keys() {
+                shared.handle_link_down(*key, &mut self.transmits);
+                shared.handle_link_up(now, *key, &mut self.rng);
+            }
         }
     }
 
@@ -237,7 +287,11 @@ impl Ssdp {
         match (message, via) {
             (Message::Search(search), _) => {
                 if let Some(advertiser) = &mut self.advertiser {
-                    advertiser.handle_search(now, socket, from, &search, &mut self.rng);
+                    let rng = &mut self.rng;
+                    advertiser.handle_search(now, socket, from, &search, rng);
+                    if let Some(shared) = &mut self.shared {
+                        shared.handle_search_beside(advertiser, now, socket, from, &search, rng);
+                    }
                     self.handle_timeout(now);
                 }
             }
@@ -287,7 +341,7 @@ impl Ssdp {
     /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         let out = &mut self.transmits;
-        if let Some(advertiser) = &mut self.advertiser {
+        for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
             advertiser.handle_timeout(now, &self.links, &mut self.rng, out);
         }
         let discovered = self.cache.len();
@@ -302,7 +356,7 @@ impl Ssdp {
     /// silent afterwards.
     pub fn handle_stop(&mut self) {
         let keys: Vec<_> = self.links.keys().copied().collect();
-        if let Some(advertiser) = &mut self.advertiser {
+        for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
             for key in keys.iter().chain(&keys) {
                 advertiser.handle_link_down(*key, &mut self.transmits);
             }
@@ -311,6 +365,7 @@ impl Ssdp {
             .for_each(|key| self.searcher.handle_link_down(*key));
         self.links.clear();
         self.advertiser = None;
+        self.shared = None;
     }
 
     /// Returns the next datagram to send.
@@ -330,6 +385,7 @@ impl Ssdp {
         let advertiser = self.advertiser.as_ref().and_then(Advertiser::poll_timeout);
         [
             advertiser,
+            self.shared.as_ref().and_then(Advertiser::poll_timeout),
             self.searcher.poll_timeout(),
             self.cache.poll_timeout(),
         ]
@@ -361,7 +417,7 @@ impl Ssdp {
 
     /// Panics if an invariant of the advertiser, searcher or cache is violated.
     pub fn check_invariants(&self) {
-        if let Some(advertiser) = &self.advertiser {
+        for advertiser in self.advertiser.iter().chain(&self.shared) {
             advertiser.check_invariants(&self.links);
         }
         self.searcher.check_invariants(&self.links);

@@ -29,7 +29,7 @@ use roundel_base::id::Id;
 use roundel_base::rng;
 use roundel_base::sync::lock;
 use roundel_proto::ssdp::advertiser::Profile;
-use roundel_proto::ssdp::{self, Ssdp};
+use roundel_proto::ssdp::{self, SharedDevice, Ssdp};
 use roundel_wire::description::{Description, PATH};
 use roundel_wire::ssdp::{BootId, Vendor};
 use worker::Worker;
@@ -97,6 +97,8 @@ pub struct DiscoveredBoard {
 #[derive(Debug)]
 enum Command {
     Search,
+    /// The machine has new datagrams to send, or a new deadline.
+    Flush,
     Stop(oneshot::Sender<()>),
 }
 
@@ -210,6 +212,14 @@ impl Discovery {
     /// Sets the hint about the cluster key that future announcements carry.
     pub fn set_hint(&self, hint: Option<HintMac>) {
         lock(&self.shared).ssdp.set_hint(hint);
+    }
+
+    /// Starts or stops announcing the device that the boards of the ring share.
+    pub fn set_shared_device(&self, device: &SharedDevice) {
+        let now = self.clock.now();
+        lock(&self.shared).ssdp.handle_shared_device(now, device);
+        // If the queue is full, the worker is about to wake up anyway.
+        let _ = self.commands.try_send(Command::Flush);
     }
 
     /// Returns the addresses in use.

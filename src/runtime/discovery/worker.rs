@@ -128,6 +128,7 @@ impl Worker {
         loop {
             match self.wait(&mut inbox).await {
                 Wakeup::Command(Some(Command::Search)) => self.search(),
+                Wakeup::Command(Some(Command::Flush)) => {}
                 Wakeup::Command(Some(Command::Stop(done))) => {
                     stopped = Some(done);
                     break;

@@ -22,6 +22,7 @@ use roundel::wire::ssdp::{Alive, BootId, Counters, Message, Target, Usn, Vendor}
 mod advertising;
 mod receiving;
 mod searching;
+mod shared_device;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
