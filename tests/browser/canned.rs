@@ -18,6 +18,8 @@ pub struct CannedState {
     cluster: Value,
     /// The result of `get_node_stats`.
     pub stats: Value,
+    /// The result of `get_file_state`.
+    pub files: Value,
     events: Value,
     /// Whether the ring changes at the feed's maximum rate, by about a hundred boards per second.
     pub busy: bool,
@@ -48,6 +50,7 @@ impl CannedState {
             node,
             cluster,
             stats,
+            files: json!({"raised": false, "bytes": 0}),
             events: json!({"events": []}),
             busy: false,
         }
@@ -92,6 +95,9 @@ impl CannedState {
             "scan_items" => json!({"items": [], "next": null, "degraded": false}),
             "get_program" => json!({"methods": [], "unreadable": 0, "older": []}),
             "_get_credentials" => json!({"tokens": [], "hooks": []}),
+            "_get_file_state" => self.files.clone(),
+            "_list_objects" => json!({"buckets": []}),
+            "_list_s3_keys" => json!({"keys": []}),
             other => panic!("the page asks {other}"),
         }
     }

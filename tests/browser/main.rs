@@ -9,6 +9,7 @@ mod bucket;
 mod canned;
 mod client;
 mod driver;
+mod file;
 mod first_hour;
 mod hostile;
 mod large;

@@ -6,8 +6,9 @@ use std::thread::{self, JoinHandle};
 
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::gettid;
+use roundel_test_support::client::Client;
 
-use crate::process::Ring;
+use crate::process::{DEADLINE, Ring};
 
 /// A board that runs from a fresh SD card in its own network namespace, until it is dropped.
 pub struct RemoteBoard {
@@ -51,6 +52,11 @@ impl RemoteBoard {
             running: Some(running),
             thread: Some(thread),
         }
+    }
+
+    /// Returns a client without credentials.
+    pub fn client() -> Client {
+        Client::new(([10, 0, 0, 1], 38_400).into(), DEADLINE)
     }
 }
 

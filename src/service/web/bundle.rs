@@ -53,7 +53,7 @@ fn code_lines(text: &str) -> impl Iterator<Item = &str> {
 
 fn declared_name(declaration: &str) -> Option<&str> {
     let mut words = declaration.split([' ', '(']);
-    words.find(|word| !["async", "function", "const", "class"].contains(word))
+    words.find(|word| !["async", "function", "function*", "const", "class"].contains(word))
 }
 
 fn rewrite_import(import: &str) -> Option<String> {
@@ -72,12 +72,12 @@ mod tests {
 
     #[test]
     fn modules_get_their_own_scope_and_their_imports() {
-        let first = "// A.\n/** B\n * C */\nexport const a = 1;\nexport async function b() {}\n";
+        let first = "// A.\n/** B\n * C */\nexport const a = 1;\nexport async function* b() {}\n";
         let second = "import * as m from './a.js';\nimport { a, b as c } from './a.js';\n  \
                       /** @type {X} */ (m).b();\n";
         assert_eq!(
             link(&[("a.js", first), ("b.js", second)]),
-            "const modules={};\nmodules['a.js']=(()=>{\nconst a = 1;\nasync function b() {}\n\
+            "const modules={};\nmodules['a.js']=(()=>{\nconst a = 1;\nasync function* b() {}\n\
              return{a,b}})();\nmodules['b.js']=(()=>{\nconst m=modules['a.js'];\n\
              const {a,b:c}=modules['a.js'];\n(m).b();\nreturn{}})();\n"
         );

@@ -1,4 +1,4 @@
-// The Access view: tokens, webhooks and the cluster key, each with a command to copy.
+// The Access view: tokens, S3 keys, webhooks and the cluster key, each with a command to copy.
 
 import { Failure, call, poll } from './wire.js';
 import { duration, keyText, make, moment } from './word.js';
@@ -18,6 +18,7 @@ let id = '';
 
 export function start() {
   byId('token-new').onclick = newToken;
+  byId('s3-new').onclick = () => newS3Key('');
   byId('hook-new').onclick = newHook;
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
@@ -32,6 +33,11 @@ export function show({ hash, addr, port }) {
   render(byId('key-command'), options, () => [copyable(`roundel status ${options}`)]);
   render(byId('private-command'), options, () => [copyable(`roundel key private on ${options}`)]);
 }
+
+/** Returns the start of URLs for other programs. Plain HTTP spares them the self-signed certificate. */
+export const origin = () => `${isPrivateRing() ? 'https' : 'http'}://${address}`;
+
+const isPrivateRing = () => /** @type {{private_ring?: boolean}} */ (owner.current()).private_ring === true;
 
 export async function load() {
   if (!owner.rules()) return;
@@ -48,6 +54,7 @@ export async function load() {
         : seconds < 60 ? 'used just now' : `used ${duration((seconds - (seconds % 60)) * 1000)} ago`;
       return [it.name, it.method ? `Runs ${it.method}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`, used];
     }));
+    listS3Keys((await call('_list_s3_keys', {})).keys);
     report('access-fault', '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
@@ -56,17 +63,67 @@ export async function load() {
 }
 
 /**
- * @param {string} kind `token` or `hook`.
+ * @param {string} kind `token`, `s3` or `hook`.
  * @param {string[][]} rows The name, then details.
+ * @param {(row: string[]) => Promise<unknown>} [remove] Revokes the credential of a row.
  */
-function list(kind, rows) {
+function list(kind, rows, remove = ([name]) => call(`_revoke_${kind}`, { name })) {
   byId(`${kind}-empty`).hidden = rows.length > 0;
-  /** @param {string} name */
-  const revoke = (name) => ask(`Revoke ${name}?`, ['It stops working on every board. This cannot be undone.'], 'Revoke',
-    () => call(`_revoke_${kind}`, { name }).then(load));
-  render(byId(`${kind}-rows`), rows, () => rows.map(([name, ...details]) => make('li', {},
+  /** @param {string[]} row */
+  const revoke = (row) => ask(`Revoke ${row[0]}?`, ['It stops working on every board. This cannot be undone.'], 'Revoke',
+    () => remove(row).then(load));
+  render(byId(`${kind}-rows`), rows, () => rows.map(([name, ...details], at) => make('li', {},
     make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.join(' · '))),
-    button('Revoke…', () => revoke(name), 'plain', `Revoke ${name}`))));
+    button('Revoke…', () => revoke(rows[at]), 'plain', `Revoke ${name}`))));
+}
+
+/** @param {{access_key: string, name: ?string, scope: string, bucket: ?string}[]} keys */
+function listS3Keys(keys) {
+  const rows = keys.map((it) => [it.name || it.access_key, it.scope === 'read' ? 'Read only' : 'Read and write',
+    it.bucket ? `bucket ${it.bucket}` : 'all buckets', it.access_key]);
+  list('s3', rows, (row) => call('_remove_s3_key', { access_key: row.at(-1) }));
+}
+
+/**
+ * Creates an S3 key, and shows the commands that connect restic and rclone with it.
+ * @param {string} proposed The bucket that the form proposes. Empty for all buckets.
+ */
+export function newS3Key(proposed) {
+  // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
+  const isKeyed = owner.current().access === 'keyed';
+  const when = () => isKeyed;
+  edit({
+    title: proposed ? 'Connect a backup program' : 'New S3 key',
+    word: isKeyed ? 'Create key' : 'Show commands',
+    fields: [{ ...NAME, when },
+      { name: 'bucket', label: 'Bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
+      { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when }],
+    async submit({ name, scope, ...values }) {
+      const bucket = values.bucket.trim() || undefined;
+      if (bucket) await call('_set_bucket', { bucket });
+      const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
+      reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
+        isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
+        ...s3Commands(key, bucket ?? 'backup', scope === 'read'),
+        'Reserve this board’s address in your router, so that the commands keep working.']);
+      load();
+    },
+  });
+}
+
+/**
+ * @param {{access_key: string, secret_key: string}} key
+ * @param {string} bucket
+ * @param {boolean} isRead
+ */
+function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead) {
+  const [restic, rclone] = isPrivateRing() ? ['restic --insecure-tls', 'rclone --no-check-certificate'] : ['restic', 'rclone'];
+  return ['With restic. The first line also sets up other S3 programs:',
+    copyable(`export AWS_ACCESS_KEY_ID=${access} AWS_SECRET_ACCESS_KEY=${secret} AWS_DEFAULT_REGION=roundel AWS_ENDPOINT_URL=${origin()}`),
+    copyable(`${restic} -r "s3:$AWS_ENDPOINT_URL/${bucket}" ${isRead ? '--no-lock snapshots' : 'init'}`),
+    'With rclone:',
+    copyable(`rclone config create roundel s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
+    copyable(`${rclone} ${isRead ? `ls roundel:${bucket}` : `copy Documents roundel:${bucket}/Documents`}`)];
 }
 
 export function newToken() {

@@ -1,11 +1,11 @@
 // The ring as a file and back, as `roundel export --all` writes it (cli/backup.rs).
 
-import { Failure, callText, elementsOf, membersOf } from './wire.js';
+import { Failure, callText, elementsOf, membersOf, poll } from './wire.js';
 import * as owner from './owner.js';
 import { download } from './dom.js';
 import { ask } from './dialog.js';
 import { ABOUT } from './script.js';
-import { find, many, say } from './word.js';
+import { bytes, find, many, say } from './word.js';
 
 const PAGE_ITEMS = 100;
 /** Items that are on their way to the ring at once. */
@@ -66,6 +66,8 @@ async function save() {
   const omitted = ['locks and the keys attached to them',
     "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     'pending delays, the message log and the script log'];
+  const files = await poll('_get_file_state');
+  if (files === null || files.bytes > 0) omitted.unshift(`${files ? `${bytes(files.bytes)} of` : 'any'} files (copy them with roundel cp -r)`);
   const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');
   const created = new Date().toISOString();
   const lines = [];

@@ -62,7 +62,7 @@ export function start() {
 /** Keeps the visible keys current. It takes at most a fifth of the time, however large they are. */
 async function refresh() {
   const start = performance.now();
-  if (router.isShown('data') && loading === 0) await load(undefined, true);
+  if (router.isShown('data') && !find('bucket').hidden && loading === 0) await load(undefined, true);
   setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - start)));
 }
 

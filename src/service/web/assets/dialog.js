@@ -55,7 +55,7 @@ function open(id, title, word, work) {
   const go = /** @type {HTMLButtonElement} */ (byId(`${id}-go`));
   say(byId(`${id}-title`), title);
   say(go, word);
-  go.classList.toggle('danger', /^(Remove|Revoke)$/.test(word));
+  go.classList.toggle('danger', /^(Remove|Replace|Revoke)$/.test(word));
   report(`${id}-fault`, '');
   byId(`${id}-cancel`).onclick = () => dialogOf(id).close();
   byId(`${id}-form`).onsubmit = async (event) => {
@@ -83,8 +83,33 @@ function open(id, title, word, work) {
  */
 export function ask(title, texts, word, work) {
   byId('sure-texts').replaceChildren(...texts.map((text) => make('p', {}, text)));
+  byId('sure-other').hidden = true;
   open('sure', title, word, work);
   byId('sure-cancel').focus();
+}
+
+/**
+ * Asks a question, after any confirmation that is open. Returns the label of the chosen button, or
+ * an empty string if the user cancels.
+ * @param {string} title
+ * @param {string[]} texts
+ * @param {string} word
+ * @param {string} [other] The label of a second answer.
+ * @returns {Promise<string>}
+ */
+export async function choose(title, texts, word, other) {
+  const dialog = dialogOf('sure');
+  const closed = () => new Promise((resolve) => { dialog.addEventListener('close', resolve, { once: true }); });
+  while (dialog.open) await closed();
+  let answer = '';
+  ask(title, texts, word, () => { answer = word; });
+  report('sure-other', other ?? '');
+  byId('sure-other').onclick = () => {
+    answer = other ?? '';
+    dialog.close();
+  };
+  await closed();
+  return answer;
 }
 
 /**

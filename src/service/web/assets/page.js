@@ -8,6 +8,7 @@ import * as backup from './backup.js';
 import * as board from './board.js';
 import * as bucket from './bucket.js';
 import * as cards from './cards.js';
+import * as file from './file.js';
 import * as health from './health.js';
 import * as image from './image.js';
 import * as key from './key.js';
@@ -20,12 +21,13 @@ import * as router from './router.js';
 import * as run from './run.js';
 import * as script from './script.js';
 import * as setup from './setup.js';
+import * as space from './space.js';
 import * as verdict from './verdict.js';
 import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: setup.load, data: bucket.load, automations: script.load, boards: board.ask, access: access.load, settings: zone.load,
+  overview: setup.load, data: loadData, automations: script.load, boards: board.ask, access: access.load, settings: zone.load,
 };
 const state = { node: null, cluster: null, stats: null };
 let clusterAt = 0;
@@ -45,6 +47,12 @@ function showAll() {
   setup.show();
 }
 
+function loadData() {
+  find('bucket').hidden = file.isOpen();
+  find('file-tab').hidden = !file.isOpen();
+  (file.isOpen() ? file : bucket).load();
+}
+
 function choose(hash) {
   ring.choose(hash);
   board.choose(hash);
@@ -56,6 +64,7 @@ function refresh() {
   privacy.show(owner.current());
   backup.show();
   key.look();
+  space.load();
   LOADERS[view.name]();
   showAll();
 }
@@ -65,7 +74,8 @@ if (!owner.isLocked) {
   ring.start(choose);
   privacy.start(owner.look);
   key.start(showAll);
-  for (const part of [lookup, board, bucket, backup, activity, image, message, script, access]) part.start();
+  space.start(showAll);
+  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, access]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

@@ -1,4 +1,5 @@
-// Shows one view at a time. The URL's fragment names it, as in #/data.
+// Shows one view at a time. The URL's fragment names it, as in #/data, and may continue with a
+// path within the view, as in #/data/files/photos/.
 
 import { byId } from './dom.js';
 
@@ -7,12 +8,16 @@ import { byId } from './dom.js';
 const ANCHORS = { '#bucket': 'data', '#ring': 'boards', '#boards': 'boards', '#scripts': 'automations' };
 const links = [...document.querySelectorAll('nav a')];
 let current = '';
+let rest = '';
 
 /**
  * Returns whether somebody can see this view.
  * @param {string} name
  */
 export const isShown = (name) => current === name && !document.hidden;
+
+/** Returns the part of the route after the view's name and its slash. */
+export const subpath = () => rest;
 
 /** @param {string} name */
 export function go(name) {
@@ -25,7 +30,9 @@ export function start(onShow) {
   const show = () => {
     // The link that skips to the content changes the fragment too.
     if (current && location.hash === '#content') return;
-    const wanted = `#/${ANCHORS[location.hash] ?? location.hash.slice(2)}`;
+    const [view, ...segments] = (ANCHORS[location.hash] ?? location.hash.slice(2)).split('/');
+    const wanted = `#/${view}`;
+    rest = segments.join('/');
     const active = links.find((link) => link.getAttribute('href') === wanted) ?? links[0];
     const isFirst = current === '';
     for (const link of links) {

@@ -4,6 +4,7 @@ import { called, icon, make, many, say } from './word.js';
 import { button, byId, quoted, render } from './dom.js';
 import * as key from './key.js';
 import * as router from './router.js';
+import * as space from './space.js';
 
 /**
  * @typedef {{node: any, cluster: any, stats: any}} State The latest messages of the feed.
@@ -40,6 +41,7 @@ function findings({ node, cluster, stats }) {
   for (const board of boards.filter((it) => it.standing === 'diskless').slice(0, 3)) {
     all.push({ tone: 'bad', text: `${called(board)} has no working storage. Check its SD card.`, actions: SHOW_BOARDS });
   }
+  all.push(...space.findings());
   if (all.length) return all;
   if (boards.length <= 1) {
     return [{ tone: 'warn', canWait: true, text: 'This board is alone, so nothing is replicated. Plug a second board into the same network.' }];

@@ -35,9 +35,11 @@ export async function callText(method, params, dest, isDry) {
       + 'Load the page again.', 0);
   }
   if (members.result !== undefined) return members.result;
-  const error = JSON.parse(members.error ?? '{}');
-  throw new Failure(spoken(error), error.code, error.data);
+  throw failureOf(JSON.parse(members.error ?? '{}'));
 }
+
+/** Converts a JSON-RPC error object. */
+export const failureOf = (error) => new Failure(spoken(error), error.code, error.data);
 
 /** Calls a method and answers its result as a value. */
 export async function call(method, params, dest, isDry) {

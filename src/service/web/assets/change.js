@@ -1,0 +1,184 @@
+// The dialogs that create, rename, remove and share files, folders and buckets.
+
+import { Failure, call } from './wire.js';
+import { bytes, many, moment, say } from './word.js';
+import { byId, copyable } from './dom.js';
+import { ask, choose, edit, reveal } from './dialog.js';
+import { each, run } from './job.js';
+import { LIST_ENTRIES_MAX, listFirst, pagesOf, routeOf, titleOf } from './object.js';
+import * as access from './access.js';
+import * as router from './router.js';
+
+/** @typedef {import('./object.js').Place} Place */
+
+const CALLS_AT_ONCE = 4;
+const FINAL = 'This cannot be undone.';
+/** @type {() => void} */
+let reload = () => {};
+
+/** @param {() => unknown} onChange Called after each change. */
+export function start(onChange) {
+  reload = onChange;
+}
+
+/** @param {string} outcome */
+function finish(outcome) {
+  say(byId('file-done'), outcome);
+  reload();
+}
+
+export function newBucket() {
+  edit({
+    title: 'New bucket',
+    word: 'Create',
+    fields: [{ name: 'bucket', label: 'Name', hint: '3 to 63 lower-case letters, digits, hyphens and dots, such as `photos`.' }],
+    async submit(values) {
+      const bucket = values.bucket.trim();
+      await call('_set_bucket', { bucket });
+      router.go(routeOf({ bucket, key: '' }));
+    },
+  });
+}
+
+/** @param {Place} parent */
+export function newFolder({ bucket, key }) {
+  edit({
+    title: 'New folder',
+    word: 'Open',
+    fields: [{ name: 'name', label: 'Name', hint: 'The folder is kept once you upload a file to it.' }],
+    submit: async ({ name }) => router.go(routeOf({ bucket, key: key + withSlash(name) })),
+  });
+}
+
+/** @param {string} path */
+const withSlash = (path) => (path.endsWith('/') ? path : `${path}/`);
+
+/**
+ * @param {string} bucket
+ * @param {boolean} isPublic The new setting.
+ */
+export function setPublic(bucket, isPublic) {
+  const word = isPublic ? 'public' : 'private';
+  const effect = isPublic
+    ? 'Anybody who can reach a board will be able to list and download its files. Televisions will show its videos, music and pictures.'
+    : 'Reading its files will need your password, a token that may write, an S3 key or a share link.';
+  ask(`Make ${bucket} ${word}?`, [effect], `Make ${word}`, async () => {
+    await call('_set_bucket', { bucket, public: isPublic });
+    finish(`${bucket} is now ${word}.`);
+  });
+}
+
+/** @param {Place} file */
+export function share(file) {
+  edit({
+    title: `Share ${titleOf(file)}`,
+    word: 'Create link',
+    fields: [{ name: 'hours', label: 'The link expires', value: '168', options: [['1', 'After an hour'], ['24', 'After a day'], ['168', 'After a week'], ['720', 'After 30 days']] }],
+    async submit({ hours }) {
+      const { url } = await call('_share_object', { ...file, expires_s: hours * 3600 });
+      const until = moment(Date.now() + hours * 3600000).slice(0, -3);
+      reveal('Share link', [`Anybody who has this link and can reach this board can download ${titleOf(file)} until ${until}.`,
+        copyable(access.origin() + url), 'The link stops working when the file is changed, renamed or removed.']);
+    },
+  });
+}
+
+/**
+ * Moves a file within its bucket. The copy shares the blocks of the original, so no data moves.
+ * @param {Place} file
+ * @param {string} key
+ */
+async function move(file, key) {
+  await call('_copy_object', { ...file, to: `${file.bucket}/${key}` });
+  await call('_remove_object', file);
+}
+
+/**
+ * @param {Place} place
+ * @param {(to: Place) => Promise<void>} rename Called only with a key that differs.
+ * @param {(text: string) => string} [keyOf]
+ */
+function askForName(place, rename, keyOf = String) {
+  // A text field drops line breaks, which must not count as a change.
+  const value = place.key.replace(/[\r\n]/g, '');
+  edit({
+    title: `Rename ${titleOf(place)}`,
+    word: 'Rename',
+    fields: [{ name: 'key', label: `Path in ${place.bucket}`, value, hint: 'Change the folders in the path to move it.' }],
+    submit: async ({ key }) => keyOf(key) === value || rename({ bucket: place.bucket, key: keyOf(key) }),
+  });
+}
+
+/** @param {Place} file */
+export function renameFile(file) {
+  askForName(file, async (to) => {
+    // Of the keys with this prefix, the key itself is the first.
+    const isTaken = (await listFirst(to, 1)).objects[0]?.key === to.key;
+    if (isTaken && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, 'Replacing it cannot be undone.'], 'Replace')) {
+      throw new Failure('A file with this name exists. Choose another name.');
+    }
+    await move(file, to.key);
+    finish(`Renamed to ${titleOf(to)}.`);
+  });
+}
+
+/** @param {Place} folder */
+export function renameFolder(folder) {
+  askForName(folder, async (to) => {
+    if (to.key.startsWith(folder.key)) throw new Failure('A folder cannot be moved into itself. Choose another path.');
+    if ((await listFirst(to, 1)).objects.length > 0) throw new Failure('A folder with this name exists. Choose another name.');
+    run(`Rename ${titleOf(folder)}`, (job) => forEachFile(folder, job, `moved to ${titleOf(to)}`,
+      (file) => move(file, to.key + file.key.slice(folder.key.length))));
+  }, withSlash);
+}
+
+/** @param {Place} file */
+export function removeFile(file) {
+  ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${FINAL}`], 'Remove', async () => {
+    await call('_remove_object', file);
+    finish(`Removed ${titleOf(file)}.`);
+  });
+}
+
+/**
+ * Removes a folder with all its files, or a whole bucket if the key is empty.
+ * @param {Place} folder
+ */
+export async function removeFolder(folder) {
+  const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
+  const files = listing?.objects ?? [];
+  const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
+  const text = listing && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${FINAL}`;
+  ask(`Remove ${titleOf(folder)}?`, [text], 'Remove', () => {
+    run(`Remove ${titleOf(folder)}`, async (job) => {
+      const outcome = await forEachFile(folder, job, 'removed', (file) => call('_remove_object', file));
+      if (folder.key !== '' || job.signal.aborted) return outcome;
+      await call('_remove_bucket', { bucket: folder.bucket });
+      return `Removed the bucket ${folder.bucket}.`;
+    });
+  });
+}
+
+/**
+ * Calls `work` for each file below a folder. Returns a sentence that describes the outcome.
+ * @param {Place} folder
+ * @param {import('./job.js').Job} job
+ * @param {string} participle What has happened to a file after `work`.
+ * @param {(file: Place) => Promise<unknown>} work
+ */
+async function forEachFile(folder, job, participle, work) {
+  let done = 0;
+  const progress = () => `${many(done, 'file')} ${participle}`;
+  try {
+    for await (const entries of pagesOf(folder, job.signal)) {
+      await each(entries, CALLS_AT_ONCE, job.signal, async ({ key }) => {
+        await work({ bucket: folder.bucket, key });
+        done += 1;
+        job.report(`${progress()} …`);
+      });
+    }
+  } catch (error) {
+    throw error instanceof Failure && done > 0 ? new Failure(`Stopped with ${progress()}. ${error.message}`) : error;
+  }
+  return `${job.signal.aborted ? 'Cancelled: ' : ''}${progress()}.`;
+}

@@ -1,0 +1,85 @@
+// The space that files take and the state of their replicas, for the Files tab and the verdict.
+
+import { poll } from './wire.js';
+import { bytes, icon, make } from './word.js';
+import { byId, quoted, render } from './dom.js';
+import * as router from './router.js';
+
+/**
+ * @typedef {object} FileState The result of `get_file_state`.
+ * @property {boolean} raised
+ * @property {number} bytes
+ * @property {number} room_bytes
+ * @property {?string} limited_by
+ * @property {number} under_replicated_bytes
+ * @property {string[]} freeing_waits_for
+ * @property {string[]} damaged_buckets
+ */
+
+const REFRESH_MS = 5000;
+/** The owner is warned when less than this share of the space for files is left. */
+const ROOM_SHARE_MIN = 0.05;
+/** @type {import('./dom.js').Action[]} */
+const SHOW_FILES = [['Show files', () => router.go('data/files')]];
+/** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
+let state = null;
+let onChange = () => {};
+
+/** @param {() => void} showVerdict */
+export function start(showVerdict) {
+  onChange = showVerdict;
+  setInterval(() => document.hidden || load(), REFRESH_MS);
+}
+
+export async function load() {
+  /** @type {?FileState} */
+  const answer = await poll('_get_file_state');
+  if (answer === null) return;
+  state = answer.raised ? answer : null;
+  show();
+  onChange();
+}
+
+/** Returns the number of bytes that can still be stored with all their replicas. */
+export const roomBytes = () => state?.room_bytes ?? Infinity;
+
+/** @returns {import('./verdict.js').Finding[]} */
+export function findings() {
+  if (state === null) return [];
+  const { room_bytes: room, under_replicated_bytes: lacking, freeing_waits_for: awaited } = state;
+  /** @type {import('./verdict.js').Finding[]} */
+  const all = state.damaged_buckets.map((name) => ({
+    tone: 'bad',
+    text: `The bucket ${name} has damaged files. Plug in any board that is missing, or upload them again.`,
+    actions: SHOW_FILES,
+  }));
+  if (room < ROOM_SHARE_MIN * (state.bytes + room)) {
+    const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`;
+    all.push({ tone: 'warn', text, actions: SHOW_FILES });
+  }
+  if (lacking > 0) {
+    const text = `${bytes(lacking)} of files lack a replica. They are copied while all boards are online and have room.`;
+    all.push({ tone: 'warn', canWait: true, text });
+  }
+  if (awaited.length > 0 && state.bytes > 0) {
+    const text = `The space of removed files is not freed without ${awaited.join(', ')}. `
+      + 'If a board will not return, run `roundel nodes --forget` with its name.';
+    all.push({ tone: 'warn', canWait: true, text });
+  }
+  return all;
+}
+
+function show() {
+  const now = state;
+  render(byId('space-state'), now, () => {
+    if (now === null) return [make('p', {}, 'No files are stored yet.')];
+    const limit = now.limited_by ? `, limited by ${now.limited_by}` : '';
+    return [
+      make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`),
+      make('progress', { value: now.bytes / (now.bytes + now.room_bytes) || 0, 'aria-label': 'Space used by files' }),
+      make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
+      ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
+        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, ...quoted(text)))),
+    ];
+  });
+}

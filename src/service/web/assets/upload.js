@@ -1,0 +1,212 @@
+// Uploads files and folders that the user chose or dropped, and asks before it replaces any.
+
+import { Failure, failureOf } from './wire.js';
+import { bytes, count, duration, keyText, many } from './word.js';
+import { choose } from './dialog.js';
+import { each, run } from './job.js';
+import { pagesOf, titleOf, urlOf } from './object.js';
+import * as space from './space.js';
+
+/**
+ * @typedef {import('./object.js').Place} Place
+ * @typedef {import('./job.js').Job} Job
+ * @typedef {{path: string, file: File}} Source A local file, and its path below the target folder.
+ */
+
+/** A browser opens six connections to a board, and the rest of the page needs some of them. */
+const FILES_AT_ONCE = 3;
+/** An upload continues after a file has failed, until this many have. */
+const FAILURES_MAX = 3;
+/** The rate is the average over this time. */
+const RATE_WINDOW_MS = 10000;
+const REPORT_MS = 250;
+const NAMES_SHOWN_MAX = 5;
+/** @type {Promise<unknown>} Settles when all earlier uploads have ended. */
+let queue = Promise.resolve();
+
+/**
+ * Uploads the files of a file input.
+ * @param {Place} folder
+ * @param {File[]} files
+ */
+export function chosen(folder, files) {
+  enqueue(folder, async () => files.map((file) => ({ path: file.webkitRelativePath || file.name, file })));
+}
+
+/**
+ * Uploads the files and folders of a drop. Must be called during the event.
+ * @param {Place} folder
+ * @param {DataTransfer} transfer
+ */
+export function dropped(folder, transfer) {
+  const items = [...transfer.items].map((item) => item.webkitGetAsEntry() ?? item.getAsFile());
+  enqueue(folder, async (signal) => {
+    /** @type {Source[]} */
+    const sources = [];
+    for (const item of items) {
+      if (item instanceof File) sources.push({ path: item.name, file: item });
+      else if (item) await collect(item, sources, signal);
+    }
+    return sources;
+  });
+}
+
+/**
+ * Adds a dropped file, or all files below a dropped folder, to `sources`.
+ * @param {FileSystemEntry} entry
+ * @param {Source[]} sources
+ * @param {AbortSignal} signal
+ */
+async function collect(entry, sources, signal) {
+  const path = entry.fullPath.slice(1);
+  /** @type {<T>(begin: (resolve: (value: T) => void, reject: () => void) => void) => Promise<T>} */
+  const read = (begin) => new Promise((resolve, reject) => {
+    begin(resolve, () => reject(new Failure(`${keyText(path, 80)} cannot be read, so nothing was uploaded. Check its permissions.`)));
+  });
+  if (entry.isFile) {
+    sources.push({ path, file: await read((resolve, reject) => /** @type {FileSystemFileEntry} */ (entry).file(resolve, reject)) });
+    return;
+  }
+  const reader = /** @type {FileSystemDirectoryEntry} */ (entry).createReader();
+  while (!signal.aborted) {
+    /** @type {FileSystemEntry[]} A reader returns a folder's entries in portions. */
+    const children = await read((resolve, reject) => reader.readEntries(resolve, reject));
+    if (children.length === 0) return;
+    for (const child of children) await collect(child, sources, signal);
+  }
+}
+
+/**
+ * @param {Place} folder
+ * @param {(signal: AbortSignal) => Promise<Source[]>} find
+ */
+function enqueue(folder, find) {
+  const earlier = queue;
+  const ended = run(`Upload to ${titleOf(folder)}`, async (job) => {
+    job.report('Waiting for an earlier upload …');
+    await Promise.race([earlier, new Promise((resolve) => { job.signal.onabort = resolve; })]);
+    job.report('Preparing …');
+    const found = await find(job.signal);
+    if (found.length === 0 && !job.signal.aborted) throw new Failure('There are no files to upload. Empty folders are not stored.');
+    const sources = job.signal.aborted ? [] : await approved(folder, found, job.signal);
+    return sources.length === 0 ? 'Upload cancelled.' : sendAll(folder, sources, job);
+  });
+  queue = Promise.allSettled([earlier, ended]);
+}
+
+/**
+ * Returns the files to upload, after asking the user about those that exist already.
+ * @param {Place} folder
+ * @param {Source[]} sources
+ * @param {AbortSignal} signal
+ * @returns {Promise<Source[]>}
+ */
+async function approved(folder, sources, signal) {
+  /** @type {Set<string>} */
+  let taken;
+  try {
+    taken = await existing(folder, sources.map((it) => it.path), signal);
+  } catch (error) {
+    // With one of two boards offline, files can be written but not listed.
+    if (!(error instanceof Failure) || error.code !== -32003) throw error;
+    const texts = ['The folder cannot be listed now, so files with the same names would be replaced.', error.message];
+    return await choose('Upload anyway?', texts, 'Upload') ? sources : [];
+  }
+  if (signal.aborted) return [];
+  if (taken.size === 0) return sources;
+  const others = sources.filter((it) => !taken.has(it.path));
+  const names = [...taken].slice(0, NAMES_SHOWN_MAX).map((path) => keyText(path, 60)).join(', ');
+  const more = taken.size > NAMES_SHOWN_MAX ? ` and ${count(taken.size - NAMES_SHOWN_MAX)} more` : '';
+  const answer = await choose(`Replace ${many(taken.size, 'file')}?`,
+    [`${titleOf(folder)} already has ${names}${more}.`, 'Replacing a file cannot be undone.'],
+    'Replace', others.length > 0 ? 'Skip existing' : undefined);
+  return answer === 'Replace' ? sources : answer ? others : [];
+}
+
+/**
+ * Returns those of `paths` that exist in a folder. Lists only the prefix that they share.
+ * @param {Place} folder
+ * @param {string[]} paths
+ * @param {AbortSignal} signal
+ */
+async function existing({ bucket, key }, paths, signal) {
+  const shared = [...paths[0]];
+  for (const path of paths) while (!path.startsWith(shared.join(''))) shared.pop();
+  const prefix = shared.join('');
+  const delimiter = paths.some((path) => path.includes('/', prefix.length)) ? '' : '/';
+  const wanted = new Set(paths);
+  /** @type {Set<string>} */
+  const taken = new Set();
+  for await (const entries of pagesOf({ bucket, key: key + prefix }, signal, delimiter)) {
+    for (const path of entries.map((it) => it.key.slice(key.length))) if (wanted.has(path)) taken.add(path);
+  }
+  return taken;
+}
+
+/**
+ * @param {Place} folder
+ * @param {Source[]} sources
+ * @param {Job} job
+ */
+async function sendAll({ bucket, key }, sources, job) {
+  const total = sources.reduce((sum, it) => sum + it.file.size, 0);
+  /** @type {string[]} */
+  const failures = [];
+  let [sent, stored] = [0, 0];
+  const samples = [{ ms: performance.now(), sent }];
+  const timer = setInterval(() => {
+    const ms = performance.now();
+    samples.push({ ms, sent });
+    while (samples.length > 2 && ms - samples[0].ms > RATE_WINDOW_MS) samples.shift();
+    const perMs = (sent - samples[0].sent) / (ms - samples[0].ms);
+    const left = sent >= total ? 'storing' : perMs > 0 ? `${duration((total - sent) / perMs + 999)} left` : 'waiting for the board';
+    const files = sources.length > 1 ? `${count(stored)} of ${many(sources.length, 'file')}` : keyText(sources[0].path, 60);
+    job.report(`${files} · ${bytes(sent)} of ${bytes(total)} · ${bytes(perMs * 1000)}/s · ${left}`, sent / total || 0);
+  }, REPORT_MS);
+  await each(sources, FILES_AT_ONCE, job.signal, async ({ path, file }) => {
+    if (failures.length >= FAILURES_MAX) return;
+    try {
+      await send(urlOf({ bucket, key: key + path }), file, job.signal, (more) => { sent += more; });
+      stored += 1;
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+      if (!job.signal.aborted) failures.push(`${keyText(path, 60)}: ${error.message}`);
+    }
+  }).finally(() => clearInterval(timer));
+  if (stored === sources.length) return `Uploaded ${many(stored, 'file')} (${bytes(total)}).`;
+  const outcome = `${count(stored)} of ${many(sources.length, 'file')} uploaded.`;
+  if (failures.length > 0) throw new Failure(`${outcome} ${failures.join(' ')}`);
+  return `Upload cancelled: ${outcome}`;
+}
+
+/**
+ * Stores one file. Unlike `fetch`, XMLHttpRequest reports the progress of a request's body.
+ * @param {string} url
+ * @param {File} file
+ * @param {AbortSignal} signal
+ * @param {(bytes: number) => void} onSent Receives the bytes sent since its last call.
+ * @returns {Promise<void>}
+ */
+function send(url, file, signal, onSent) {
+  return new Promise((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    let reported = 0;
+    request.upload.onprogress = ({ loaded }) => {
+      onSent(loaded - reported);
+      reported = loaded;
+    };
+    request.onloadend = () => {
+      signal.removeEventListener('abort', abort);
+      if (request.status >= 200 && request.status < 300) resolve();
+      else if (request.response?.error) reject(failureOf(request.response.error));
+      // A browser may discard a refusal that arrives while it is still sending.
+      else if (file.size > space.roomBytes()) reject(new Failure(`Only ${bytes(space.roomBytes())} of room is left. Remove some files first.`));
+      else reject(new Failure('The transfer was interrupted. Check that the board is online and the file is readable, then try again.'));
+    };
+    signal.addEventListener('abort', abort);
+    request.open('PUT', url);
+    request.responseType = 'json';
+    request.send(file);
+  });
+}

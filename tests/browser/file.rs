@@ -1,0 +1,320 @@
+//! The Files tab: uploads, unusual names, sharing, S3 keys, and what a stored page may do.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use roundel_test_support::client::Response;
+use roundel_test_support::namespace::exclusive;
+use serde_json::{Value, json};
+
+use crate::canned::{CannedBoard, CannedState};
+use crate::driver::{Browser, ENTER};
+use crate::process::{Board, Ring};
+use crate::remote::RemoteBoard;
+
+const MARKUP: &str = "<img src=x onerror=window.hit=1>";
+
+/// Writes a file below `folder`, with its parent folders, and returns its path.
+fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+    let path = folder.join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, content).unwrap();
+    path
+}
+
+/// Drags local files and folders onto the page.
+fn drop_paths(browser: &Browser, paths: &[&Path]) {
+    let data = json!({"items": [], "files": paths, "dragOperationsMask": 1});
+    for kind in ["dragEnter", "dragOver", "drop"] {
+        let event = json!({"type": kind, "x": 200, "y": 300, "data": data});
+        browser.devtools("Input.dispatchDragEvent", event);
+    }
+}
+
+/// Chooses a file as the button *Upload files* does.
+fn choose(browser: &Browser, path: &Path) {
+    browser.fill("#file-upload-input", path.to_str().unwrap());
+}
+
+/// Activates the control with this accessible name by keyboard, once it is there.
+fn press(browser: &Browser, label: &str) {
+    let control = format!(
+        "document.querySelector({:?})",
+        format!("[aria-label='{label}']")
+    );
+    browser.wait(
+        label,
+        &format!("!document.querySelector('dialog[open]') && {control}"),
+    );
+    browser.run(&format!("{control}.focus()"));
+    browser.press(&[ENTER]);
+}
+
+/// Waits for a question that contains `text`, and clicks one of its buttons.
+fn answer(browser: &Browser, text: &str, button: &str) {
+    browser.wait_for_text("#sure[open]", text);
+    browser.click(button);
+}
+
+fn wait_for_rows(browser: &Browser, names: &[&str]) {
+    let shown = "[...document.querySelectorAll('#file-rows th')].map((it) => it.textContent)";
+    let expected = json!(names).to_string();
+    browser.wait(
+        &expected,
+        &format!("JSON.stringify({shown}) === {expected:?}"),
+    );
+}
+
+/// Returns what the link *Download* of a file leads to.
+fn download(browser: &Browser, name: &str) -> Value {
+    let link = format!("[aria-label='Download {name}']");
+    browser.run_async(&format!(
+        "fetch(document.querySelector({link:?}).href).then((it) => it.text()).then(arguments[0])"
+    ))
+}
+
+fn create_bucket(browser: &Browser, name: &str) {
+    browser.wait(
+        "the button",
+        "document.getElementById('file-new-bucket').checkVisibility()",
+    );
+    browser.click("#file-new-bucket");
+    browser.fill("#field-bucket", name);
+    browser.save_form();
+    browser.wait_for_text("#file-empty", "Drop files");
+}
+
+fn put(board: &Board, key: &str) {
+    let params = json!({"bucket": "photos", "key": key, "value_base64": "aGk="});
+    board.call("put_object", params).unwrap();
+}
+
+fn upload_and_replace(browser: &Browser, local: &Path) {
+    let large = "0123456789".repeat(150_000);
+    write(local, "trip/day 1/a+b (1)", &large);
+    write(local, "trip/Ünï", "");
+    let markup = write(local, MARKUP, "first");
+    drop_paths(browser, &[&local.join("trip"), &markup]);
+    browser.wait_for_text("#file-done", "Uploaded 3 files (1.5 MB)");
+    wait_for_rows(browser, &["trip/", MARKUP]);
+
+    fs::write(&markup, "second").unwrap();
+    choose(browser, &markup);
+    answer(browser, MARKUP, "#sure-cancel");
+    browser.wait_for_text("#file-done", "cancelled");
+    drop_paths(browser, &[&markup, &write(local, "50% #1?", "new")]);
+    answer(browser, "Replace 1 file?", "#sure-other");
+    wait_for_rows(browser, &["trip/", "50% #1?", MARKUP]);
+    assert_eq!(download(browser, MARKUP), "first");
+    choose(browser, &markup);
+    answer(browser, "Replace 1 file?", "#sure-go");
+    browser.wait_for_text("#file-done", "Uploaded 1 file (6 B)");
+    assert_eq!(download(browser, MARKUP), "second");
+
+    press(browser, "Rename trip/");
+    browser.fill("#field-key", "..");
+    browser.save_form();
+    browser.wait_for_text("#file-done", "2 files moved");
+    press(browser, "Open ../");
+    wait_for_rows(browser, &["day 1/", "Ünï"]);
+    press(browser, "Open day 1/");
+    wait_for_rows(browser, &["a+b (1)"]);
+    browser.command("POST", "/refresh", &json!({}));
+    wait_for_rows(browser, &["a+b (1)"]);
+    assert!(download(browser, "a+b (1)") == large.as_str());
+    browser.click("#file-crumbs li:nth-child(2) a");
+}
+
+fn cancel_slow_upload(browser: &Browser, local: &Path) {
+    let throttle = |bytes_per_s: i32| {
+        let conditions = json!({"offline": false, "latency": 0, "downloadThroughput": -1,
+            "uploadThroughput": bytes_per_s});
+        browser.devtools("Network.emulateNetworkConditions", conditions);
+    };
+    browser.devtools("Network.enable", json!({}));
+    throttle(100_000);
+    choose(browser, &write(local, "slow", vec![0; 8_000_000]));
+    for text in ["of 8 MB", "kB/s", " left"] {
+        browser.wait_for_text("#file-jobs", text);
+    }
+    browser.capture_viewport("files-upload");
+    press(browser, "Cancel: Upload to photos");
+    browser.wait_for_text("#file-done", "cancelled: 0 of 1 file");
+    throttle(-1);
+}
+
+#[test]
+fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
+    exclusive(|| {
+        let ring = Ring::open("calm-heron");
+        let board = &ring.boards()[0];
+        let local = tempfile::tempdir().unwrap();
+        let browser = Browser::start();
+        browser.open(&board.view("data"));
+        browser.click("a[href='#/data/files']");
+        create_bucket(&browser, "photos");
+        upload_and_replace(&browser, local.path());
+        cancel_slow_upload(&browser, local.path());
+
+        for key in ["a//b", "a/", ".."] {
+            put(board, key);
+        }
+        wait_for_rows(&browser, &["../", "a/", "..", "50% #1?", MARKUP]);
+        assert_eq!(download(&browser, ".."), "hi");
+        press(&browser, "Rename ..");
+        browser.fill("#field-key", "50% #1?");
+        browser.click("#form-go");
+        answer(&browser, "exists already", "#sure-go");
+        press(&browser, &format!("Remove {MARKUP}"));
+        answer(&browser, MARKUP, "#sure-go");
+        wait_for_rows(&browser, &["../", "a/", "50% #1?"]);
+        assert_eq!(download(&browser, "50% #1?"), "hi");
+        press(&browser, "Open a/");
+        wait_for_rows(&browser, &["/", "(no name)"]);
+        assert_eq!(download(&browser, "(no name)"), "hi");
+        press(&browser, "Open /");
+        wait_for_rows(&browser, &["b"]);
+        assert_eq!(download(&browser, "b"), "hi");
+
+        for number in 0..51 {
+            put(board, &format!("a//{number:02}"));
+        }
+        browser.wait_for_text("#file-range", "1 to 50, more follow");
+        browser.click("#file-on");
+        wait_for_rows(&browser, &["50", "b"]);
+
+        browser.capture_downloads();
+        browser.go("settings");
+        browser.click("#backup-save");
+        browser.wait_for_text("#backup-done", "MB of files (copy them with roundel cp -r)");
+
+        browser.open(&board.view("data/files"));
+        press(&browser, "Remove photos");
+        answer(&browser, "56 files (1.5 MB)", "#sure-go");
+        browser.wait_for_text("#file-empty", "No files are stored yet");
+        assert_eq!(
+            board.call("list_objects", json!({})).unwrap()["buckets"],
+            json!([])
+        );
+        assert_eq!(
+            browser.run("return window.hit ?? document.querySelector('img')"),
+            Value::Null
+        );
+        browser.assert_console_clean();
+    });
+}
+
+/// Sends a GET without credentials to the remote board.
+fn get_as_visitor(target: &str) -> Response {
+    RemoteBoard::client().get(target).unwrap()
+}
+
+/// Submits the open form, and returns the first text that the page then offers to copy.
+fn create_secret(browser: &Browser, screenshot: &str) -> String {
+    browser.click("#form-go");
+    browser.wait("the secret", "document.getElementById('notice').open");
+    browser.capture_viewport(screenshot);
+    let text = browser.text("#notice code");
+    browser.click("#notice-close");
+    text
+}
+
+/// Opens a stored page in the owner's session. Its script would create a token.
+fn assert_stored_page_is_powerless(browser: &Browser, local: &Path) {
+    let script = "window.hit = 1; fetch('/rpc', {method: 'POST', \
+        headers: {'Content-Type': 'application/json'}, body: JSON.stringify({jsonrpc: '2.0', \
+        id: 1, method: 'create_token', params: {name: 'stolen', scope: 'admin'}})})";
+    let page = format!("<!doctype html><h1>Stored</h1><script>{script}</script>");
+    choose(browser, &write(local, "page.html", page));
+    wait_for_rows(browser, &["page.html"]);
+    browser.open("https://10.0.0.1:38400/files/photos/page.html");
+    assert_eq!(browser.text("h1"), "Stored");
+    assert_eq!(
+        browser.run("return [window.hit ?? null, origin]"),
+        json!([null, "null"])
+    );
+    browser.open("https://10.0.0.1:38400/presentation#/access");
+    browser.wait_for_text("#s3-rows", "bucket photos");
+    assert_eq!(browser.text("#token-rows"), "");
+}
+
+#[test]
+fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
+    exclusive(|| {
+        let _board = RemoteBoard::start();
+        let local = tempfile::tempdir().unwrap();
+        let browser = Browser::start();
+        browser.resize(390, 844);
+        browser.open("https://10.0.0.1:38400/presentation?enter#/data/files");
+        browser.wait("the form", "document.getElementById('door').open");
+        browser.fill("#door-new", "correct horse");
+        browser.fill("#door-again", "correct horse");
+        browser.click("#door-go");
+        browser.wait("a keyed ring", "document.body.matches('.admin.keyed')");
+        create_bucket(&browser, "photos");
+
+        browser.click("#file-connect");
+        browser.fill("#field-name", "laptop");
+        let exports = create_secret(&browser, "files-s3-key");
+        assert!(
+            exports.ends_with("AWS_ENDPOINT_URL=http://10.0.0.1:38400"),
+            "{exports}"
+        );
+        assert_stored_page_is_powerless(&browser, local.path());
+        press(&browser, "Revoke laptop");
+        answer(&browser, "Revoke laptop?", "#sure-go");
+        browser.wait("no key", "!document.getElementById('s3-empty').hidden");
+
+        browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
+        press(&browser, "Share link page.html");
+        let link = create_secret(&browser, "files-share");
+        let target = link.strip_prefix("http://10.0.0.1:38400").unwrap();
+        assert!(get_as_visitor(target).body.contains("Stored"));
+        assert_eq!(get_as_visitor("/files/photos/page.html").status, 401);
+
+        // The session's cookie is not sent over plain HTTP.
+        let visit = || browser.open("http://10.0.0.1:38400/presentation#/data/files/photos/");
+        visit();
+        browser.wait(
+            "a hint",
+            "document.querySelector('#file-visitor .enter').checkVisibility()",
+        );
+        browser.capture_page("files-visitor", None);
+        browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
+        wait_for_rows(&browser, &["page.html"]);
+        browser.click("#file-public");
+        answer(&browser, "Make photos public?", "#sure-go");
+        browser.wait_for_text("#file-public", "Make private");
+        visit();
+        wait_for_rows(&browser, &["page.html"]);
+        assert_eq!(browser.text("#file-rows .acts"), "Download");
+    });
+}
+
+#[test]
+fn problems_of_files_are_part_of_the_verdict() {
+    exclusive(|| {
+        let mut state = CannedState::ring(3);
+        state.files = json!({"raised": true, "bytes": 30_000_000_000_u64, "room_bytes": 200_000_000,
+            "limited_by": "attic", "under_replicated_bytes": 5_000_000,
+            "freeing_waits_for": [MARKUP], "damaged_buckets": ["photos"]});
+        let canned = CannedBoard::serve(state);
+        let browser = Browser::start();
+        browser.open(&canned.page());
+        browser.go("overview");
+        browser.wait_for_text("#verdict", "Needs you");
+        for text in [
+            "photos has damaged files",
+            "Only 200 MB",
+            "5 MB of files lack",
+            MARKUP,
+        ] {
+            browser.wait_for_text("#banner", text);
+        }
+        browser.click("#banner button");
+        let usage = "30 GB stored · 200 MB of room left, limited by attic";
+        browser.wait_for_text("#space-state", usage);
+        browser.capture_page("files-problems", None);
+        browser.assert_console_clean();
+    });
+}
