@@ -54,8 +54,11 @@ length=$(stat -c %s "$root")
 [ "$length" -le $root_bytes_max ] ||
     fail "the root file system for the kernel $kernel has $length bytes; a slot holds $root_bytes_max"
 
-format=$(sed -n 's/^pub const STORE_FORMAT: u32 = \([0-9]*\);/\1/p' \
-    "$(dirname "$0")/../../src/runtime/store/format.rs")
+# store_format NAME: prints a constant of the store's format.
+store_format() {
+    sed -n "s/^pub const $1: u32 = \([0-9]*\);/\1/p" \
+        "$(dirname "$0")/../../src/runtime/store/format.rs"
+}
 update=$out/roundel-$(release BOARD)-$(release VERSION)-linux-$kernel.unsigned
 cat >"$update" <<HEADER
 roundel-update 1
@@ -64,7 +67,7 @@ version=$(release VERSION)
 commit=$(release COMMIT)
 built=$(release BUILT)
 kernel=$kernel
-store=$format-$format
+store=$(store_format STORE_FORMAT_UNRAISED)-$(store_format STORE_FORMAT)
 length=$length
 sha256=$(sha256sum <"$root" | cut -d' ' -f1)
 HEADER

@@ -1,5 +1,6 @@
 //! Keys, values and the records that hold them.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
@@ -14,14 +15,21 @@ use super::version::Version;
 ///
 /// The key's cell is computed once, because routing, serving and replicating an operation all need
 /// it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+///
+/// The boards keep their own records under *own keys*, which no client can name. In the store, on
+/// the wire and in hashes these begin with the byte 0xFF, which UTF-8 never has. They sort after
+/// all keys of clients.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
+    is_own: bool,
     text: std::sync::Arc<str>,
     cell: Cell,
 }
 
 impl Key {
+    /// The first byte of an own key.
+    pub const OWN_MARK: u8 = 0xff;
+
     /// Creates a key after checking its length.
     ///
     /// # Errors
@@ -31,12 +39,49 @@ impl Key {
             return Err(KeyError { got: text.len() });
         }
         Ok(Key {
+            is_own: false,
             text: text.into(),
             cell: Cell::of(&Id::of(text.as_bytes())),
         })
     }
 
-    /// Returns the key as a string.
+    /// Creates an own key from its text after the marker byte.
+    ///
+    /// # Errors
+    /// [`KeyError`] when the text is empty or too long.
+    pub fn own(text: &str) -> Result<Self, KeyError> {
+        if text.is_empty() || text.len() > limit::OWN_KEY_BYTES_MAX {
+            return Err(KeyError { got: text.len() });
+        }
+        Ok(Key {
+            is_own: true,
+            text: text.into(),
+            cell: Cell::of(&Id::of(&[&[Key::OWN_MARK], text.as_bytes()].concat())),
+        })
+    }
+
+    /// Parses the output of [`Key::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match bytes.strip_prefix(&[Key::OWN_MARK]) {
+            Some(text) => Key::own(std::str::from_utf8(text).ok()?).ok(),
+            None => Key::new(std::str::from_utf8(bytes).ok()?).ok(),
+        }
+    }
+
+    /// Returns the bytes of the key in the store and on the wire. They sort as the keys do.
+    pub fn to_bytes(&self) -> Cow<'_, [u8]> {
+        match self.is_own {
+            true => [&[Key::OWN_MARK], self.text.as_bytes()].concat().into(),
+            false => self.text.as_bytes().into(),
+        }
+    }
+
+    /// Returns whether this is one of the boards' own keys.
+    pub fn is_own(&self) -> bool {
+        self.is_own
+    }
+
+    /// Returns the key as a string; an own key without its marker byte.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -73,6 +118,27 @@ impl From<Key> for String {
     }
 }
 
+impl Serialize for Key {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.is_own {
+            true => serializer.serialize_bytes(&self.to_bytes()),
+            false => serializer.serialize_str(&self.text),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Key {
+    /// Only the binary layout between boards, in which text and bytes are alike, yields own keys.
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        use serde::de::Error;
+        match deserializer.is_human_readable() {
+            true => Key::new(&String::deserialize(deserializer)?).map_err(Error::custom),
+            false => Key::from_bytes(<&[u8]>::deserialize(deserializer)?)
+                .ok_or_else(|| Error::custom("not a key")),
+        }
+    }
+}
+
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
@@ -81,7 +147,8 @@ impl fmt::Display for Key {
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &self.text)
+        let mark = if self.is_own { "own " } else { "" };
+        write!(f, "{mark}{:?}", &self.text)
     }
 }
 

@@ -10,6 +10,8 @@ pub const NAME_BYTES_MAX: usize = 63;
 pub const VERSION_BYTES_MAX: usize = 32;
 /// Bytes of a key: fits a URL and an index block.
 pub const KEY_BYTES_MAX: usize = 1_024;
+/// Bytes of an own key after its marker: a letter, a bucket, a file's key and an upload's id.
+pub const OWN_KEY_BYTES_MAX: usize = 1_151;
 /// Bytes of a value: two of them and their envelope fit a frame.
 pub const VALUE_BYTES_MAX: usize = 512 * 1_024;
 /// Bytes of one uploaded part of an update: in base64 they fit a request.
@@ -340,6 +342,9 @@ pub const SUSPECT_FANOUT_MAX: usize = 128;
 
 /// Client operations in progress on one board; more are refused with -32003.
 pub const OPERATIONS_MAX: usize = 8_192;
+/// Blocks of files that a board reads or writes at the same time. Those of two boards and of a
+/// handoff together fit the queue of a link.
+pub const OBJECT_BLOCKS_MAX: usize = 6;
 /// Timeout of a client operation.
 pub const OPERATION_TIME_MAX: Duration = Duration::from_secs(5);
 /// A replica that has not replied after this is treated as offline for one operation.
@@ -419,6 +424,9 @@ pub const COMMIT_BYTES_MAX: usize = 64 * 1_024;
 pub const FREE_BYTES_PUT_MIN: u64 = 96 * 1_024 * 1_024;
 /// Upper bound of the 5 % that a disk keeps free: 5 % of a terabyte would be wasted.
 pub const FREE_BYTES_PUT_SHARE_MAX: u64 = 1_024 * 1_024 * 1_024;
+/// Blocks of files are refused this many bytes before other puts are, so that keys, locks and
+/// updates keep working when files have filled the disk.
+pub const FREE_BYTES_BLOCK_EXTRA: u64 = 256 * 1_024 * 1_024;
 /// Free bytes below which removes are refused as well.
 pub const FREE_BYTES_REMOVE_MIN: u64 = 32 * 1_024 * 1_024;
 /// Bytes of the disk that are reserved and never written. A board that starts on a full disk

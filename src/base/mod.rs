@@ -15,6 +15,7 @@ pub mod keys;
 pub mod limit;
 pub mod member;
 pub mod mount;
+pub mod object;
 pub mod owner;
 pub mod pointer;
 pub mod problem;

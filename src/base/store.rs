@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::cell::CellSet;
 use super::item::{Head, Item, Key, Record};
+use super::object::StoreUsage;
 use super::tree::Tree;
 use super::version::{Stamp, Version};
 
@@ -37,6 +38,11 @@ pub const META_DAMAGE: &str = "damage";
 /// Meta name of an empty marker which records that other boards store replicas too. It is stored
 /// outside the log, because a damaged log may end at a time when the board was still alone.
 pub const META_OTHERS: &str = "others";
+/// Meta name of an empty marker which records that the board is raised. Setting it changes the
+/// store to format 3, which may hold own keys. It is never removed.
+pub const META_RAISED: &str = "raised";
+/// Meta name of the removed boards that may return with files.
+pub const META_AWAITED: &str = "awaited";
 /// The damage marker of a store that lacks data but holds nothing stale: a table could not be read,
 /// or the store was emptied.
 pub const DAMAGE_EMPTIED: &[u8] = b"emptied";
@@ -78,6 +84,8 @@ pub enum Load {
     },
     /// The hash tree over every item, tombstones included.
     Tree,
+    /// The space that files take, and the space that is left for them.
+    Usage,
     /// Rows sorted by name. The page ends before it would exceed `bytes_max` bytes, but holds at
     /// least one row.
     Rows {
@@ -97,6 +105,10 @@ pub enum ItemFilter {
     Cells(CellSet),
     /// Only tombstones.
     Tombstones,
+    /// Only the keys of clients.
+    Client,
+    /// Only own keys. A page's prefix then applies to their text.
+    Own,
 }
 
 impl ItemFilter {
@@ -106,6 +118,17 @@ impl ItemFilter {
             ItemFilter::All => true,
             ItemFilter::Cells(cells) => cells.contains(key.cell()),
             ItemFilter::Tombstones => is_tombstone,
+            ItemFilter::Client => !key.is_own(),
+            ItemFilter::Own => key.is_own(),
+        }
+    }
+
+    /// Returns the filter for a listing that continues after `after`. It covers own keys if it
+    /// starts after one, and otherwise the keys of clients.
+    pub fn for_listing(after: Option<&Key>) -> Self {
+        match after.is_some_and(Key::is_own) {
+            true => ItemFilter::Own,
+            false => ItemFilter::Client,
         }
     }
 }
@@ -139,6 +162,8 @@ pub enum Loaded {
         /// The number of tombstones that have not been collected.
         tombstones: u64,
     },
+    /// For [`Load::Usage`].
+    Usage(StoreUsage),
     /// For [`Load::Rows`].
     Rows {
         /// The names and contents of the rows.

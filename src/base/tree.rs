@@ -37,8 +37,9 @@ pub type NodeDigest = [u8; 32];
 pub fn item_digest(key: &Key, version: Version) -> u128 {
     let mut hash = Sha256::new();
     hash.update([ITEM]);
-    hash.update((key.as_str().len() as u32).to_be_bytes());
-    hash.update(key.as_str());
+    let key = key.to_bytes();
+    hash.update((key.len() as u32).to_be_bytes());
+    hash.update(key);
     hash.update(version.stamp.0.to_be_bytes());
     hash.update(version.node.as_bytes());
     let digest: [u8; 32] = hash.finalize().into();

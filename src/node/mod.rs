@@ -154,7 +154,9 @@ fn create_board(
     };
     let rng = seeded(info.seed, 1);
     let board = Board::new(settings, Box::new(identity), clock.now(), rng);
-    let protocols = session::protocols(has_aes_instructions());
+    let mut protocols = session::protocols(has_aes_instructions());
+    // The board lists this protocol once it is told that its image is not on trial.
+    protocols.retain(|protocol| *protocol != session::VERSION_RAISED);
     Ok((board.with_protocols(protocols), clock))
 }
 
@@ -252,7 +254,7 @@ impl Node {
             ..start.store_options()
         };
         let (advisors, inbox) = strategy::advisors();
-        let (board, clock) = create_board(
+        let (mut board, clock) = create_board(
             &config,
             &info,
             start.identity,
@@ -260,6 +262,9 @@ impl Node {
             start.keys,
             &advisors,
         )?;
+        if !options.keep_format {
+            board.handle_trial_end();
+        }
         let owner = Keeper::new(start.directory.path(), config.owner_code.as_deref())
             .map_err(|_| RunError::NoEntropy)?;
         let alarm = Alarm::new().map_err(system("cannot create a timer"))?;
@@ -277,6 +282,9 @@ impl Node {
             keyring: keyring::path(&start.directory),
             owner: owner.clone(),
         });
+        if options.keep_format {
+            tokio::spawn(task::report_trial_end(images.clone(), handle.clone()));
+        }
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let publisher = gena::start(handle.clone(), handle.changes(), seeded(seed, 2));

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
@@ -15,8 +16,13 @@ use roundel_proto::keyring::hint_mac;
 use roundel_runtime::driver::Handle;
 use roundel_runtime::http;
 use roundel_runtime::udp::Udp;
+use roundel_runtime::update::Images;
 use roundel_service as service;
 use roundel_service::http::caller::Keys;
+use roundel_service::update::Installer;
+
+/// Interval at which an image on trial is checked for its confirmation.
+const TRIAL_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Passes the owner's stored credential to the board, at startup and at each change.
 pub(super) async fn sync_owner_credential(
@@ -30,6 +36,15 @@ pub(super) async fn sync_owner_credential(
             handle.set_owner(credential);
         }
     }
+}
+
+/// Tells the board when the trial of its image has ended. Until then it is not raised, because the
+/// previous image must still open the store.
+pub(super) async fn report_trial_end(images: Arc<Images>, handle: Handle) {
+    while images.image().is_some_and(|image| image.trial) {
+        tokio::time::sleep(TRIAL_POLL_INTERVAL).await;
+    }
+    handle.end_trial();
 }
 
 /// Returns the MAC with which announcements prove possession of the cluster key.

@@ -15,6 +15,7 @@ pub mod fingerprint;
 pub mod gena;
 pub mod keyring;
 pub mod mdns;
+pub mod object;
 pub mod owner;
 pub mod placement;
 pub mod program;

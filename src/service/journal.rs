@@ -13,6 +13,7 @@ use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Standing;
+use roundel_base::object;
 use roundel_base::strong::{RecoverySource, is_strong};
 use roundel_base::sync::lock;
 use roundel_base::text::counted;
@@ -187,6 +188,14 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
                 } else {
                     ""
                 }
+            ),
+        ),
+        Event::Conflict { key, .. } if key.is_own() => (
+            "conflict",
+            format!(
+                "A file in the bucket {:?} was written on both sides of a network partition; the \
+                 later write was kept.",
+                object::key::rest(key, object::key::BUCKETS).unwrap_or_default()
             ),
         ),
         Event::Conflict { key, .. } => {

@@ -137,6 +137,14 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
              refuses it. That board does not protect the values it still has. Update it, or run \
              `roundel key private off`."
         ),
+        HealthProblem::CannotStoreFiles(name) => format!(
+            "{name} runs an older release or is testing an update, so it cannot join this ring, \
+             which has the storage format for files. It keeps its data. Update it, and it will \
+             join."
+        ),
+        HealthProblem::ApartFromFiles(reason) => {
+            format!("This ring cannot merge with another one that stores files: {reason}.")
+        }
         HealthProblem::Clone(endpoint) => format!(
             "Another board with this board's identity answered at {endpoint} and has stopped: its \
              SD card is a clone of this one. Delete identity.pk8 and the rest of its data \

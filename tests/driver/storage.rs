@@ -7,6 +7,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use roundel_base::item::{Head, Item, Key, Record, Value};
+use roundel_base::object::StoreUsage;
 use roundel_base::owner::Credential;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, Outcome};
 use roundel_base::version::Stamp;
@@ -58,6 +59,14 @@ impl MemoryStore {
                 let matching = self.matching(after, &prefix, &filter);
                 let all = matching.map(|(key, record)| (key.clone(), Head::of(record, whole_max)));
                 heads(all, items_max)
+            }
+            Load::Usage => {
+                let own = self.items.iter().filter(|(key, _)| key.is_own());
+                let sizes = own.filter_map(|(_, it)| Some(it.value.as_ref()?.bytes().len() as u64));
+                Loaded::Usage(StoreUsage {
+                    bytes: sizes.sum(),
+                    room_bytes: 1 << 40,
+                })
             }
             Load::Tree => {
                 let records = self.items.iter();
@@ -128,7 +137,7 @@ impl MemoryStore {
             Loaded::Item(record) => record.as_ref().map_or(0, |it| bytes(&it.value)),
             Loaded::Page { items, .. } => items.iter().map(|it| bytes(&it.record.value)).sum(),
             Loaded::Heads { heads, .. } => heads.iter().map(|(_, it)| bytes(&it.value)).sum(),
-            Loaded::Head(_) | Loaded::Tree { .. } | Loaded::Rows { .. } => 0,
+            Loaded::Usage(_) | Loaded::Head(_) | Loaded::Tree { .. } | Loaded::Rows { .. } => 0,
         }
     }
 

@@ -16,6 +16,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use roundel_base::item::{Item, Key};
+use roundel_base::object::StoreUsage;
 use roundel_base::store::{
     Batch, Change, DAMAGE_EMPTIED, ItemFilter, Load, Loaded, META_DAMAGE, META_OTHERS, Outcome,
     StoreError, StoreId,
@@ -254,6 +255,10 @@ impl Store {
                     matching.map(|(key, stored)| (key.clone(), head(disk, stored, *whole_max)));
                 Ok(listing::heads(all, *items_max))
             }
+            Load::Usage => Ok(Loaded::Usage(StoreUsage {
+                bytes: 0,
+                room_bytes: if disk.full { 0 } else { u32::MAX.into() },
+            })),
             Load::Tree => {
                 let stored = self.index.iter();
                 let keys =

@@ -21,7 +21,7 @@ pub enum Consistency {
 pub struct PageRequest {
     /// Keys start with this; may be empty.
     pub prefix: String,
-    /// Keys come after this one.
+    /// Keys come after this one. The page lists own keys if this is one, and otherwise none.
     pub after: Option<Key>,
     /// The largest number of items, 1 to 1,000.
     pub limit: usize,

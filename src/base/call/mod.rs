@@ -32,6 +32,7 @@ use super::endpoint::SocketAddr;
 use super::id::Id;
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
+use super::object::{FileCall, FileReply};
 use super::program::delay::{Delay, DelayView};
 use super::program::firing::{RunOutcome, ScheduleView};
 use super::program::{Definition, Slot};
@@ -71,6 +72,8 @@ pub enum Call {
     },
     /// An operation that only strong keys support. Answered by [`Reply::Strong`].
     Strong(StrongCall),
+    /// A step of a procedure on files. Clients cannot make this call.
+    File(FileCall),
     /// Lists the items stored on this board. Answered by [`Reply::Page`].
     ListItems(PageRequest),
     /// Lists the items of the whole ring in key order. Answered by [`Reply::Page`].
@@ -252,6 +255,8 @@ pub enum Reply {
     },
     /// The reply to a call on strong keys.
     Strong(StrongReply),
+    /// The reply to a step of a procedure on files.
+    File(FileReply),
     /// The reply to a list or a scan. Tombstones are omitted.
     Page {
         /// The items in key order.

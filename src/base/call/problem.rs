@@ -99,6 +99,10 @@ pub enum HealthProblem {
     },
     /// The ring is private and refuses this board, whose software cannot encrypt links.
     Unencrypted(Name),
+    /// This board is raised, and refuses the board of this name, which cannot be raised.
+    CannotStoreFiles(Name),
+    /// This ring cannot be raised for this reason, so it stays apart from a raised one.
+    ApartFromFiles(String),
     /// A board with this board's identity responded at this address, and has stopped.
     Clone(SocketAddr),
     /// The roster could not be stored.

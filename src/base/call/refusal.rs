@@ -147,6 +147,37 @@ pub enum Unavailability {
     /// The voters did not answer a call on strong keys in time.
     #[error("{0}")]
     NoQuorum(Box<QuorumTimeout>),
+    /// The ring cannot be raised, because the boards of these names do not answer.
+    #[error(
+        "storing the first file upgrades the storage format, for which every board must be \
+         online. Offline: {}. Reconnect them, or remove them with `roundel nodes --forget ID`",
+        .0.join(", ")
+    )]
+    RaiseNeedsBoards(Vec<String>),
+    /// The ring cannot be raised, because the board of this name is not ready.
+    #[error(
+        "storing the first file upgrades the storage format, but {0} runs an older release or is \
+         still testing an update; update it, or wait until its update is confirmed"
+    )]
+    RaiseNeedsUpdate(String),
+    /// This board is not raised, and cannot rule out that other boards have files.
+    #[error(
+        "this board cannot tell whether the ring has files, because other boards are offline or \
+         it has just started; see `roundel status` and try again"
+    )]
+    FilesUnknown,
+    /// A transfer's blocks are no longer protected from being freed.
+    #[error(
+        "the transfer stalled for too long, or this board was removed from the ring meanwhile, so \
+         nothing was written; try again"
+    )]
+    HoldExpired,
+    /// Another writer took over the claim of a conditional write.
+    #[error(
+        "the conditional write took too long and may or may not be stored; read the file to find \
+         out"
+    )]
+    ClaimLost,
 }
 
 /// The cause of [`Unavailability::JoinFailed`].
@@ -181,6 +212,9 @@ pub enum Rejection {
     /// No board of the ring has this address.
     #[error("no board of this ring is at {0}; list the boards with `roundel nodes`")]
     UnknownAddress(SocketAddr),
+    /// Files need every board to know the whole roster.
+    #[error("files need a ring in mode \"full\"; this one runs in mode \"partial\"")]
+    FilesNeedFullMode,
     /// A put has no value.
     #[error("a put needs a value")]
     MissingValue,

@@ -1,6 +1,7 @@
 //! Dispatches each client call to the part that handles it.
 
 use super::Board;
+use super::own::uses_own_keys;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply};
 use roundel_base::id::Id;
 use roundel_base::strong::is_strong;
@@ -22,6 +23,10 @@ impl Board {
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         match call {
+            _ if !self.cx.files.is_raised && uses_own_keys(&call) => {
+                self.answer_without_files(&call).map(Some)
+            }
+            Call::File(call) => self.call_file(id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
             Call::Put { ref key, .. }
@@ -97,9 +102,13 @@ impl Board {
     }
 
     fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
-        let reply = match self.member.remove_board(&mut self.cx, id) {
-            // The board was already removed from the roster, but is still a voter.
-            Err(CallError::UnknownNode(_)) if self.strong.depends_on(id) => Reply::Done,
+        let removed = self.member.remove_board(&mut self.cx, id);
+        let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
+        let reply = match removed {
+            // The board was already removed from the roster, but is still waited for.
+            Err(CallError::UnknownNode(_)) if was_awaited || self.strong.depends_on(id) => {
+                Reply::Done
+            }
             removed => removed?,
         };
         self.strong.declare_lost(&mut self.cx, id);
@@ -118,7 +127,12 @@ impl Board {
                 key,
                 value,
                 consistency,
-            } => bucket.put(cx, id, key, Some(value), consistency),
+            } => {
+                if key.is_own() {
+                    self.files.note_write(cx, &key, &value);
+                }
+                bucket.put(cx, id, key, Some(value), consistency)
+            }
             Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
             Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),
             _ => Err(CallError::Internal(

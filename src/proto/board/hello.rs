@@ -11,7 +11,7 @@ use super::outbox::LinkId;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
 use crate::session::{
-    AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
+    self, AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
 };
 use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
@@ -45,9 +45,26 @@ impl Board {
         link.is_some_and(|link| matches!(link.state, State::Up(_)))
     }
 
+    /// Records that the running image is no longer on trial, so that the board may be raised.
+    pub fn handle_trial_end(&mut self) {
+        if !self.cx.protocols.contains(&session::VERSION_RAISED) {
+            self.cx.protocols.push(session::VERSION_RAISED);
+            self.cx.protocols.sort_unstable();
+        }
+    }
+
+    fn listed_protocols(&self) -> Vec<u8> {
+        let mut protocols = self.cx.protocols.clone();
+        if self.cx.files.is_raised {
+            protocols.retain(|it| *it > session::VERSION_RAISED);
+            protocols.insert(0, session::VERSION_RAISED);
+        }
+        protocols
+    }
+
     fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
         Handshake::new(Hello {
-            versions: self.cx.protocols.clone(),
+            versions: self.listed_protocols(),
             nonce: self.cx.rng.random(),
             public_key: self.signer.public_key().to_vec(),
             cluster_name: self.cx.settings.cluster_name.clone(),
@@ -143,6 +160,14 @@ impl Board {
             self.keys
                 .record_join_request(self.cx.now.time, hello, endpoint);
         }
+        // An older board hangs up before it proves anything, so its name is not verified.
+        if let (Err(HandshakeError::Versions { .. }), Some(hello)) = (&step, &hello)
+            && self.cx.files.is_raised
+            && hello.cluster_name == self.cx.settings.cluster_name
+        {
+            self.files
+                .note_unready(&self.cx, hello.contact.name.clone());
+        }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
         }
@@ -201,6 +226,16 @@ impl Board {
             return self.links.drop_link(&mut self.cx, id, true);
         }
         let up = keys.is_some();
+        let is_same_ring = hello
+            .cluster
+            .as_ref()
+            .is_some_and(|it| self.cx.is_own_ring(&it.id));
+        if up
+            && session::is_raised(&hello.versions)
+            && !self.files.follow(&mut self.cx, is_same_ring)
+        {
+            return self.links.drop_link(&mut self.cx, id, true);
+        }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.session = Some(LinkSession {
                 keys,
@@ -240,6 +275,7 @@ impl Board {
         self.send_key(id, unconfirmed);
         self.send_credential(id, &peer);
         self.program.compare_with(&mut self.cx, &peer);
+        self.files.send_awaited(&mut self.cx, peer);
     }
 
     fn on_link_up(&mut self, id: LinkId, hello: Hello) {

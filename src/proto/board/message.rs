@@ -63,6 +63,9 @@ impl Board {
                 }
             }
             Notice::DropLinks => self.links.drop_links(&mut self.cx),
+            Notice::Raised => self.links.drop_links_to_outsiders(&mut self.cx),
+            Notice::UploadsExpired(records) => self.bucket.expire(records),
+            Notice::RingAbandoned(boards) => self.files.await_former_ring(&mut self.cx, boards),
             Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),
             Notice::Acknowledged { by, stamp } => self.member.note_acknowledged(&by, stamp),
             Notice::VersionsDiffer { key, one, other } => {
@@ -81,6 +84,7 @@ impl Board {
             }
             Notice::ReplicaDown(id) => {
                 self.bucket.on_replica_down(&mut self.cx, &id);
+                self.files.on_peer_down(&mut self.cx, &id);
                 self.on_peer_failed(&id);
             }
             Notice::Discard => self.repair.discard_items(&mut self.cx),
@@ -95,6 +99,8 @@ impl Board {
             Notice::EntriesChanged => {
                 self.strong.handle_membership_change(&mut self.cx);
                 self.program.members_changed(&mut self.cx);
+                self.files
+                    .on_roster_changed(&mut self.cx, self.keys.revoked());
                 self.bucket.retry_operations(&mut self.cx);
                 self.members_changed();
             }
@@ -107,6 +113,7 @@ impl Board {
             Notice::ContactLearnt(contact) => self.routing.learn(*contact),
             Notice::PeerOnline(id) => {
                 self.strong.handle_membership_change(&mut self.cx);
+                self.files.note_garbage(&mut self.cx);
                 self.routing.note_alive(id)
             }
             Notice::RingFounded => self.found_ring(),
@@ -203,11 +210,15 @@ impl Board {
                 if kind == Message::STRONG {
                     self.strong.handle_unsupported(&mut self.cx, from);
                 }
+                if kind == Message::FILE {
+                    self.files.on_ready(&mut self.cx, from, false);
+                }
                 if kind == Message::PROGRAM {
                     self.program.refused_by(&mut self.cx, from);
                 }
             }
             Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
+            Message::File(message) => self.files.handle(&mut self.cx, from, message),
             Message::Program(message) => self.handle_program_message(from, message),
             Message::Swim { .. }
             | Message::Suspect(_)
@@ -441,6 +452,7 @@ impl Board {
         self.bucket.on_peer_failed(&mut self.cx, peer);
         self.strong.handle_offline(&mut self.cx, peer);
         self.program.on_peer_failed(&mut self.cx, peer);
+        self.files.on_peer_failed(&mut self.cx, peer);
     }
 
     /// Forwards a request to another board's service.

@@ -16,12 +16,13 @@
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
 //! | `strong` | strong keys: the voters, and client requests |
+//! | `file` | the raise, and the freeing of unused blocks of files |
 //! | `program` | the owner's definitions, replicated to every board |
 //! | `schedule` | timers and triggers: which board runs them, and when |
 //!
 //! A part never calls another part. It reads shared state from the `context::Context` and queues
 //! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
-//! `client` and `storage` dispatch client calls and store results, and `message` dispatches peer
+//! `client`, `own` and `storage` dispatch client calls and store results, and `message` does so for peer
 //! messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
 //! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`
 //! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
@@ -44,6 +45,7 @@
 mod bucket;
 mod call;
 mod context;
+mod file;
 mod link;
 mod member;
 mod program;
@@ -59,6 +61,7 @@ mod key;
 mod message;
 mod outbox;
 mod overview;
+mod own;
 mod owner;
 mod pointers;
 mod privacy;
@@ -100,8 +103,8 @@ use roundel_base::program::Program;
 use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
-    Batch, Load, LoadId, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_RECONCILED,
-    META_ROSTER, META_VOTE, StoreId,
+    Batch, Load, LoadId, META_AWAITED, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM,
+    META_RAISED, META_RECONCILED, META_ROSTER, META_VOTE, StoreId,
 };
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_base::version::Stamp;
@@ -131,6 +134,7 @@ pub struct Board {
     bucket: bucket::Bucket,
     repair: repair::Repair,
     strong: strong::Strong,
+    files: file::Files,
     program: program::ProgramReplica,
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
@@ -169,6 +173,7 @@ impl Board {
             bucket: bucket::Bucket::default(),
             repair: repair::Repair::default(),
             strong: strong::Strong::default(),
+            files: file::Files::default(),
             program: program::ProgramReplica::default(),
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
@@ -202,6 +207,9 @@ impl Board {
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
+        if metas.contains_key(META_RAISED) {
+            self.files.restore(&mut self.cx, metas.get(META_AWAITED));
+        }
         let vote = metas.remove(META_VOTE);
         let is_vote_lost = damage.is_some() && had_others;
         self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
@@ -222,6 +230,8 @@ impl Board {
             Ok(roster) => self.member.begin(&mut self.cx, roster, damage),
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
+        self.files
+            .on_roster_changed(&mut self.cx, self.keys.revoked());
         self.cx.arm(now.time + link::SWEEP_PERIOD, Timer::LinkIdle);
         self.cx.arm(now.time + SYNC_DELAY, Timer::AntiEntropy);
         self.settle();
@@ -364,6 +374,7 @@ impl Board {
                 Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),
                 Timer::Code => self.on_code_timer(),
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
+                Timer::Files => self.files.handle_timeout(&mut self.cx),
                 Timer::Program => self.program.handle_timeout(&mut self.cx),
                 Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
                 // Only a wake-up: `settle` loads the next page.
@@ -522,6 +533,7 @@ impl Board {
             self.settle_fingerprint();
             self.bucket.answer_delegated(&mut self.cx);
             self.bucket.finish_background(&mut self.cx);
+            self.bucket.start_blocks(&mut self.cx);
             self.strong.poll_scans(&mut self.cx);
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);

@@ -140,6 +140,7 @@ impl Board {
         problems.extend(self.member.diskless_problems(&self.cx, members));
         problems.extend(self.links.unreachable_problems(&self.cx));
         problems.extend(self.unencrypted_problem());
+        problems.extend(self.files.problem(&self.cx));
         let refused = self.member.membership.recent_refusal(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
         problems.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));

@@ -7,6 +7,7 @@ use roundel_base::time::Now;
 
 impl Board {
     /// Handles the result of a `Load`.
+    // Long function: one arm for each purpose.
     pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
         self.cx.now = now;
         let Some(purpose) = self.cx.loads.remove(&id) else {
@@ -62,12 +63,18 @@ impl Board {
             LoadPurpose::TombstonePage => self.repair.on_tombstone_page(&mut self.cx, result),
             LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(&mut self.cx, key, result),
             LoadPurpose::Sweep => self.scheduler.on_sweep_page(&mut self.cx, result),
+            LoadPurpose::Mark { leader, cycle } => {
+                self.files
+                    .on_mark_loaded(&mut self.cx, (leader, cycle), result)
+            }
+            LoadPurpose::Usage { from } => self.files.on_usage_loaded(&mut self.cx, from, result),
             LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
         }
         self.settle();
     }
 
     /// Handles the result of a `Batch`.
+    // Long function: one arm for each purpose.
     pub fn handle_stored(
         &mut self,
         now: Now,
@@ -116,6 +123,7 @@ impl Board {
             StorePurpose::Collected
             | StorePurpose::DamageMark
             | StorePurpose::StrongMeta
+            | StorePurpose::Awaited
             | StorePurpose::Schedule => {}
             StorePurpose::Strong(ticket) => {
                 self.strong
@@ -128,6 +136,11 @@ impl Board {
             StorePurpose::StrongFounded => self
                 .strong
                 .handle_group_stored(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Raise => self.files.on_raise_stored(&mut self.cx, outcome.err()),
+            StorePurpose::Mark { leader, cycle } => {
+                self.files
+                    .on_mark_stored(&mut self.cx, (leader, cycle), outcome.is_ok())
+            }
             StorePurpose::Program => self.program.on_stored(&mut self.cx, id, outcome.is_ok()),
         }
         self.settle();

@@ -5,6 +5,7 @@
 use super::{Board, CallPurpose};
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::id::Id;
+use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::pointer;
 use roundel_wire::peer::RingReply;
@@ -40,14 +41,31 @@ impl Board {
             self.continue_walk(id);
         } else {
             let others = self.cx.online_storage_peers();
-            let has_strong = self.strong.covers_page(call, &page);
+            let is_own = page.after.as_ref().is_some_and(Key::is_own);
+            let has_strong = !is_own && self.strong.covers_page(call, &page);
+            let spare = match is_own {
+                true => self.spare_boards(),
+                false => (!degraded).then_some(0),
+            };
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
-            bucket.start_scan(cx, id, call, &page, others, (degraded, has_strong));
+            bucket.start_scan(cx, id, call, &page, others, (spare, has_strong));
             if has_strong {
                 self.strong.scan_page(cx, id, page);
             }
         }
         Ok(None)
+    }
+
+    /// Returns how many more boards may fail before a scan could miss an acknowledged write, or
+    /// `None` if it already could. A board that is being resynchronised counts as missing.
+    fn spare_boards(&mut self) -> Option<usize> {
+        let mut emptied = self.cx.online_storage_peers();
+        emptied.retain(|id| self.member.membership.is_resyncing(id));
+        let missing = self.cx.offline_storage_peers().len()
+            + emptied.len()
+            + usize::from(self.cx.is_resyncing);
+        let spare = self.cx.missing_boards_max().checked_sub(missing);
+        spare.filter(|_| !self.cx.is_rejoining())
     }
 
     /// Requests the successors of the last board found.
@@ -107,7 +125,7 @@ impl Board {
                 walk.call,
                 &walk.page,
                 walk.boards,
-                (walk.degraded, false),
+                ((!walk.degraded).then_some(0), false),
             );
         }
     }

@@ -10,6 +10,9 @@
 //! if R replicas of each set report it **and** no other boards could have acknowledged a write
 //! meanwhile. An offline replica, together with enough other offline boards to store hints, may be
 //! the other side of a partition. The result is then *unavailable*.
+//!
+//! A value that never changes, such as a block of a file, is read from one board, and from all
+//! others if that one lacks it. Any copy of it will do.
 
 use std::collections::BTreeSet;
 
@@ -69,6 +72,7 @@ pub struct Read {
     boards: Table<Id, State>,
     offline: BTreeSet<Id>,
     widened: bool,
+    is_immutable: bool,
 }
 
 impl Read {
@@ -87,11 +91,31 @@ impl Read {
             boards: Table::new(),
             offline: absent,
             widened: false,
+            is_immutable: false,
+        }
+    }
+
+    /// Creates a read of a value that never changes. `boards` are all that may have it.
+    pub fn of_immutable(sets: Vec<Vec<Id>>, boards: Vec<Id>, absent: BTreeSet<Id>) -> Self {
+        Read {
+            is_immutable: true,
+            ..Read::new(sets, Consistency::One, boards, absent)
         }
     }
 
     /// Returns the boards to query first. Boards that were recently slow are chosen last.
     pub fn start(&mut self, me: &Id, is_slow: impl Fn(&Id) -> bool) -> Vec<Id> {
+        let online = self
+            .sets
+            .iter()
+            .flatten()
+            .filter(|id| !self.offline.contains(id));
+        if self.is_immutable
+            && let Some(&nearest) = online.min_by_key(|id| (*id != me, is_slow(id)))
+        {
+            self.boards.insert(nearest, State::Pending);
+            return vec![nearest];
+        }
         if self
             .sets
             .iter()
@@ -130,6 +154,14 @@ impl Read {
             }
         }
         targets
+    }
+
+    /// Returns all further boards if the value never changes and no reply has had it.
+    pub fn widen_if_missing(&mut self) -> Vec<Id> {
+        match self.is_immutable && self.newest().is_none() {
+            true => self.widen(),
+            false => Vec::new(),
+        }
     }
 
     /// Records a board's reply.
@@ -186,9 +218,9 @@ impl Read {
         self.boards.get(id) == Some(&State::Pending)
     }
 
-    /// Returns the current result.
-    pub fn verdict(&self) -> Verdict {
-        let quorum = self.sets.iter().all(|set| {
+    /// Returns whether enough replicas of each set have replied.
+    pub fn has_quorum(&self) -> bool {
+        self.sets.iter().all(|set| {
             let answers = set.iter().filter(|id| self.has_answered(id)).count();
             // Every acknowledged write is on at least one replica. If all have replied, those that
             // are behind count too.
@@ -196,7 +228,15 @@ impl Read {
                 .iter()
                 .all(|id| self.has_answered(id) || self.is_behind(id));
             all || answers >= needed(set.len(), self.consistency)
-        });
+        })
+    }
+
+    /// Returns the current result.
+    pub fn verdict(&self) -> Verdict {
+        if self.is_immutable {
+            return self.immutable_verdict();
+        }
+        let quorum = self.has_quorum();
         let outstanding = self.boards.values().any(|state| *state == State::Pending);
         // A widened read means that a replica is missing, and a hint may be newer than the quorum's
         // version.
@@ -225,6 +265,19 @@ impl Read {
                     .max()
                     .unwrap_or(1),
             },
+        }
+    }
+
+    fn immutable_verdict(&self) -> Verdict {
+        let is_any = |wanted: State| self.boards.values().any(|state| *state == wanted);
+        match self.newest() {
+            Some(record) => Verdict::Found {
+                record: record.clone(),
+                coverage: self.coverage(),
+            },
+            None if is_any(State::Pending) || !self.widened => Verdict::Waiting,
+            None if self.offline.is_empty() && !is_any(State::Failed) => Verdict::NotFound,
+            None => Verdict::Unavailable { acks: 0, needed: 1 },
         }
     }
 

@@ -28,13 +28,16 @@ use roundel_security::key::{ClusterKey, Keyring, Kid};
 use roundel_security::seal::Secret;
 use roundel_wire::peer::{Hello, Message};
 
-/// The protocols of unencrypted links, which every board lists: 2 authenticates every frame, 3 adds
+/// The protocols that a board lists until it is raised: 2 authenticates every frame, and 3 adds
 /// [`Message::Read`] without the value and [`RingCall::Differing`].
 ///
 /// [`RingCall::Differing`]: roundel_wire::peer::RingCall::Differing
 pub const VERSIONS: [u8; 2] = [2, VERSION_HEADS];
 /// The first protocol in which boards compare their items without sending values.
 pub const VERSION_HEADS: u8 = 3;
+/// Protocol 3 with own keys and files. A board lists it if it is raised or may be, and a raised board
+/// lists no older one.
+pub const VERSION_RAISED: u8 = 4;
 /// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
 pub const VERSION_ENCRYPTED: u8 = 5;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
@@ -47,8 +50,16 @@ const MAC_DOMAIN: &[u8] = b"roundel hello mac 2";
 /// Returns the protocol and feature numbers that this release lists in its hello.
 pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
     let aes = has_aes_instructions.then_some(FEATURE_AES);
-    let all = VERSIONS.into_iter().chain([VERSION_ENCRYPTED]).chain(aes);
+    let all = VERSIONS
+        .into_iter()
+        .chain([VERSION_RAISED, VERSION_ENCRYPTED])
+        .chain(aes);
     all.collect()
+}
+
+/// Returns whether the board that lists these protocols is raised.
+pub fn is_raised(protocols: &[u8]) -> bool {
+    protocols.contains(&VERSION_RAISED) && !protocols.iter().any(|it| VERSIONS.contains(it))
 }
 
 /// The reason why a session rejects a frame. The sender is not notified.
@@ -123,10 +134,7 @@ pub enum HandshakeError {
     #[error("a frame arrived before the handshake was complete")]
     Order,
     /// No common protocol version.
-    #[error(
-        "the peer supports protocol versions {got:?} and this board supports {VERSIONS:?}; update \
-         the older board"
-    )]
+    #[error("the peer supports only the protocol versions {got:?}; update the older board")]
     Versions {
         /// The peer's versions.
         got: Vec<u8>,
@@ -283,11 +291,8 @@ impl Handshake {
     }
 
     fn check(&self, theirs: &Hello) -> Result<(), HandshakeError> {
-        if !theirs
-            .versions
-            .iter()
-            .any(|version| VERSIONS.contains(version))
-        {
+        let mut base = VERSIONS.into_iter().chain([VERSION_RAISED]);
+        if !base.any(|version| self.is_common(theirs, version)) {
             return Err(HandshakeError::Versions {
                 got: theirs.versions.clone(),
             });

@@ -30,6 +30,7 @@ pub(super) enum Command {
     Endpoint(SocketAddr),
     Owner(Credential),
     ForwardedReply(u64, Option<Bytes>),
+    TrialEnded,
     Stop(Duration),
 }
 
@@ -76,6 +77,11 @@ impl Handle {
     /// Sets the board's new address.
     pub fn set_endpoint(&self, endpoint: SocketAddr) {
         let _ = self.commands.send(Command::Endpoint(endpoint));
+    }
+
+    /// Informs the board that its image is no longer on trial.
+    pub fn end_trial(&self) {
+        let _ = self.commands.send(Command::TrialEnded);
     }
 
     /// Informs the board of the owner credential that is stored locally.

@@ -414,6 +414,7 @@ impl Driver {
             Command::Owner(credential) if !self.owner.holds(&credential) => {}
             Command::Owner(credential) => self.board.handle_owner(now, credential),
             Command::ForwardedReply(token, answer) => self.board.handle_relayed(now, token, answer),
+            Command::TrialEnded => self.board.handle_trial_end(),
             Command::Stop(time_max) => self.board.handle_stop(now, time_max),
         }
     }

@@ -12,12 +12,13 @@ use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::limit;
-use roundel_base::store::{Batch, META_OTHERS, Outcome, StoreError, StoreId};
-use roundel_base::sync::{read_lock, write_lock};
+use roundel_base::store::{Batch, Change, META_OTHERS, META_RAISED, Outcome, StoreError, StoreId};
+use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
 
+use super::block_writer::{INTERNAL, Job};
 use super::db::{self, Db, OpenError};
-use super::format;
+use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
 use super::space::{Kind, Space};
 use super::{Opened, Options, Shared, State, StoreReply, salvage, start};
@@ -59,6 +60,8 @@ pub(super) struct Committer {
     rolled_back: bool,
     /// The `used` marker, which records that items were stored here, has been written.
     marked_used: bool,
+    /// The store has format 3.
+    is_raised: bool,
 }
 
 impl Committer {
@@ -85,6 +88,7 @@ impl Committer {
             measure_due: false,
             rolled_back: false,
             marked_used: false,
+            is_raised: false,
         }
     }
 
@@ -103,8 +107,21 @@ impl Committer {
         }
         // The reader starts serving loads only now.
         self.shared.opening_ended();
+        if self.is_raised {
+            self.shared.blocks.send(Job::Start);
+        }
         while let Some(batches) = self.next_batches() {
-            self.commit(batches);
+            let jobs = batches
+                .iter()
+                .flat_map(|(id, batch)| Job::after(*id, batch));
+            let jobs: Vec<Job> = jobs.collect();
+            let is_certain = self.commit(batches);
+            for mut job in jobs {
+                if let Job::Committed { may_unlink, .. } = &mut job {
+                    *may_unlink &= is_certain;
+                }
+                self.shared.blocks.send(job);
+            }
         }
         self.set_db(None);
     }
@@ -169,14 +186,16 @@ impl Committer {
         batch
     }
 
-    /// Commits a group and answers every batch, most of them after one fsync.
-    fn commit(&mut self, batches: Vec<(StoreId, Batch)>) {
+    /// Commits a group and answers every batch, most of them after one fsync. Returns false if the
+    /// outcome is unknown.
+    fn commit(&mut self, batches: Vec<(StoreId, Batch)>) -> bool {
         self.resume_if_space();
         let mut admitted = Vec::with_capacity(batches.len());
         for (id, batch) in batches {
             match self
                 .writable()
                 .and_then(|()| self.space.admit(group::kind(&batch)))
+                .and_then(|()| self.check_format(&batch))
             {
                 Ok(()) => admitted.push((id, batch)),
                 Err(error) => self.reply(StoreReply::Stored(id, Err(error))),
@@ -184,7 +203,7 @@ impl Committer {
         }
         self.gather_delay = Duration::ZERO;
         if admitted.is_empty() {
-            return;
+            return true;
         }
         let (count, began) = (admitted.len(), Instant::now());
         let (answers, change, failure) = self.write(admitted);
@@ -194,7 +213,28 @@ impl Committer {
         if count >= GATHER_BATCHES_MIN && self.carried.is_none() {
             self.gather_delay = (began.elapsed() / 2).min(limit::COMMIT_WAIT_MAX);
         }
+        let is_certain = failure.is_none();
         self.finish_group(answers, change, failure);
+        is_certain
+    }
+
+    /// Raises the store if the batch asks for that, and refuses own keys before.
+    fn check_format(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        for change in &batch.changes {
+            match change {
+                _ if self.is_raised => break,
+                Change::Meta { name, .. } if *name == META_RAISED => {
+                    start::raise(&self.path).map_err(|it| StoreError::ReadOnly(it.to_string()))?;
+                    self.is_raised = true;
+                }
+                Change::Merge(item) if item.key.is_own() => {
+                    let reason = "its format has not been upgraded for files yet";
+                    return Err(StoreError::ReadOnly(reason.to_owned()));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Computes a group and makes it durable.
@@ -256,9 +296,10 @@ impl Committer {
             self.failures_in_a_row = 0;
             self.space.record_written(change.bytes);
         }
+        let mut counts = *lock(&self.shared.counts);
+        counts.add(change.counts, 1);
+        self.shared.set_counts(counts);
         let mut status = self.shared.status();
-        status.items = status.items.saturating_add_signed(change.items);
-        status.tombstones = status.tombstones.saturating_add_signed(change.tombstones);
         status.batches += answers.iter().filter(|(_, answer)| answer.is_ok()).count() as u64;
         if change.dirty {
             status.groups += 1;
@@ -318,6 +359,7 @@ impl Committer {
     fn try_open(&mut self) -> Result<Opened, OpenError> {
         let db = start::open(&self.path, self.keep_format)?;
         self.rolled_back = db.is_newly_damaged;
+        self.is_raised = db.is_raised;
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,
@@ -330,20 +372,19 @@ impl Committer {
                 metas.push((name, Bytes::copy_from_slice(&value)));
             }
         }
+        metas.retain(|(name, _)| name != META_RAISED);
+        if db.is_raised {
+            metas.push((META_RAISED.to_owned(), Bytes::new()));
+        }
         if db.has_others() {
             metas.push((META_OTHERS.to_owned(), Bytes::new()));
         }
         let meta = db.meta(format::HIGH_WATER).map_err(damaged)?;
         let high_water = meta.and_then(|bytes| format::decode_u64(&bytes)).map(Stamp);
         let meta = db.meta(format::COUNTS).map_err(damaged)?;
-        let (items, tombstones) = match meta.and_then(|bytes| format::decode_counts(&bytes)) {
-            Some(counts) => counts,
-            None => db.count(),
-        };
-        let mut status = self.shared.status();
-        (status.items, status.tombstones) = (items, tombstones);
-        status.damaged |= self.rolled_back;
-        drop(status);
+        let counts = meta.and_then(|bytes| Counts::decode(&bytes));
+        self.shared.set_counts(counts.unwrap_or_else(|| db.count()));
+        self.shared.status().damaged |= self.rolled_back;
         *self.shared.tree() = db.tree().map_err(damaged)?;
         self.high_water = high_water;
         self.set_db(Some(db));
@@ -496,7 +537,8 @@ impl Committer {
         self.measure_due = false;
         self.measured = Some(Instant::now());
         let db = read_lock(&self.shared.db);
-        let disk_bytes = db.as_ref().map_or(0, Db::disk_bytes);
+        let [.., large_bytes] = lock(&self.shared.counts).totals();
+        let disk_bytes = db.as_ref().map_or(0, Db::disk_bytes) + large_bytes;
         drop(db);
         let free_bytes = self.space.free_bytes().unwrap_or(0);
         let put_bytes_min = self.space.put_bytes_min().unwrap_or(0);
@@ -506,8 +548,10 @@ impl Committer {
     }
 
     fn reply(&self, reply: StoreReply) {
-        // The driver may have stopped first.
-        let _ = self.replies.send(reply);
+        if !matches!(reply, StoreReply::Stored(INTERNAL, _)) {
+            // The driver may have stopped first.
+            let _ = self.replies.send(reply);
+        }
     }
 }
 

@@ -10,6 +10,7 @@
 //! others   marker: other boards hold replicas; a damaged journal may end before they joined
 //! reserve  space reserved for a start on a full disk (`space`)
 //! damage   describes damage that was found, until that is recorded in the database as a meta
+//! large/   format 3: the files of large blocks (`large`)
 //! db/      the fjall database
 //! db.new/  a database under construction; removed at the next start if a power cut left it
 //! ```
@@ -28,9 +29,9 @@ use std::time::Duration;
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
-use super::format::{self, STORE_FORMAT};
-use super::manifest;
+use super::format::{self, Counts, STORE_FORMAT};
 use super::space::RESERVE;
+use super::{large, manifest};
 use roundel_base::cell::Cell;
 use roundel_base::item::Key;
 use roundel_base::tree::Tree;
@@ -195,6 +196,8 @@ pub(super) struct Db {
     rows: OnceLock<Keyspace>,
     /// On opening, the journal was found damaged or part of the data was discarded.
     pub is_newly_damaged: bool,
+    /// The store has format 3.
+    pub is_raised: bool,
 }
 
 impl Db {
@@ -224,6 +227,7 @@ impl Db {
             database,
             path: path.to_owned(),
             is_newly_damaged: false,
+            is_raised: false,
         };
         if db.database.keyspace_exists(ROWS) {
             db.make_rows().map_err(fail)?;
@@ -309,7 +313,7 @@ impl Db {
         all.find_map(|guard| guard.into_inner().err())
     }
 
-    /// Returns the disk space used by the store's files, counted in blocks. fjall's own figure
+    /// Returns the disk space used by the store, without the files of large blocks. fjall's own figure
     /// omits the active journal, which is all there is on a new board.
     pub fn disk_bytes(&self) -> u64 {
         allocated_bytes(&self.path)
@@ -340,9 +344,7 @@ impl Db {
             let Ok((key, bytes)) = guard.into_inner() else {
                 break;
             };
-            let key = std::str::from_utf8(&key)
-                .ok()
-                .and_then(|k| Key::new(k).ok());
+            let key = Key::from_bytes(&key);
             let head = format::decode_head(&bytes).ok();
             if let (Some(key), Some(head)) = (key, head) {
                 tree.replace(&key, None, Some(head.version));
@@ -379,18 +381,16 @@ impl Db {
 
     /// Counts live items and tombstones by reading every record, up to the first unreadable block.
     /// Needed for a store whose counts are lost.
-    pub fn count(&self) -> (u64, u64) {
-        let (mut items, mut tombstones) = (0, 0);
+    pub fn count(&self) -> Counts {
+        let mut counts = Counts::default();
         for guard in self.items.iter() {
-            let Ok(bytes) = guard.value() else {
+            let Ok((name, bytes)) = guard.into_inner() else {
                 break;
             };
-            match format::decode_head(&bytes) {
-                Ok(head) if head.tombstone => tombstones += 1,
-                _ => items += 1,
-            }
+            let is_own = Key::from_bytes(&name).is_some_and(|key| key.is_own());
+            counts.add(Counts::of(is_own, format::decode_head(&bytes).ok()), 1);
         }
-        (items, tombstones)
+        counts
     }
 }
 
@@ -411,7 +411,7 @@ fn allocated_bytes(directory: &Path) -> u64 {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
-            if entry.file_name() == RESERVE {
+            if entry.file_name() == RESERVE || entry.file_name() == large::DIRECTORY {
                 continue;
             }
             bytes += metadata.blocks() * BLOCK_BYTES;

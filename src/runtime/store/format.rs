@@ -4,14 +4,14 @@
 //! and verifies it on each read from disk, so a second checksum would only add wear. This module
 //! only has to detect an unknown layout.
 //!
-//! A record, under the key's UTF-8 bytes in keyspace `items`:
+//! A record, under the key's bytes in keyspace `items`:
 //!
 //! ```text
 //! offset  0  format, 0x01
-//!         1  kind: 0 tombstone, 1 JSON, 2 bytes
+//!         1  kind: 0 tombstone, 1 JSON, 2 bytes, 3 a block in a file (`large`)
 //!         2  stamp, u64 big-endian
 //!        10  node id, 32 bytes
-//!        42  the value, to the end; a tombstone has none
+//!        42  the value, to the end; a tombstone has none; kind 3 has its length, u32 big-endian
 //! ```
 //!
 //! Keyspace `metas` holds the machines' values under their own names. The store's internal metas
@@ -22,7 +22,10 @@
 //! Keyspace `rows` holds a machine's rows unchanged. It is created with the first row, and a
 //! release that does not know it ignores it.
 //!
-//! Format 1 has no hash tree; the tree is added when such a store is opened.
+//! Format 1 has no hash tree; the tree is added when such a store is opened. Format 3 adds own
+//! keys, kind 3, and two more numbers in `.counts`: the bytes of files, and those of them outside
+//! the database. Own keys do not count as items. A store changes to format 3 only when its ring is
+//! raised, and never back.
 
 use bytes::Bytes;
 
@@ -31,9 +34,12 @@ use roundel_base::id::Id;
 use roundel_base::item::{self, Record, Value};
 use roundel_base::version::{Stamp, Version};
 
-/// The format version of everything in the store's directory. It is raised whenever an older
-/// release could not read the store.
-pub const STORE_FORMAT: u32 = 2;
+/// The newest format of everything in the store's directory: that of a raised board.
+pub const STORE_FORMAT: u32 = 3;
+/// The format of a store whose ring is not raised. Older releases read it.
+pub const STORE_FORMAT_UNRAISED: u32 = 2;
+/// The kind of a record whose value is a file.
+const KIND_LARGE: u8 = 3;
 /// First byte of a record.
 const RECORD_FORMAT: u8 = 0x01;
 /// Bytes before the value.
@@ -73,6 +79,81 @@ pub(super) enum FormatError {
 pub(super) struct Head {
     pub version: Version,
     pub tombstone: bool,
+    /// The length of the value in bytes.
+    pub size: usize,
+    /// The value is a file.
+    pub is_large: bool,
+}
+
+/// The totals of a store, or a change of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    /// Clients' keys with a value.
+    pub items: i64,
+    /// Keys that were removed.
+    pub tombstones: i64,
+    /// Bytes of the values of own keys.
+    pub file_bytes: i64,
+    /// Those of them that are outside the database.
+    pub large_bytes: i64,
+}
+
+impl Counts {
+    /// Returns what one record contributes. An unreadable one (`None`) counts as an empty value.
+    pub fn of(is_own: bool, head: Option<Head>) -> Self {
+        let is_tombstone = head.is_some_and(|it| it.tombstone);
+        let bytes = head.filter(|_| is_own).map_or(0, |it| it.size as i64);
+        Counts {
+            items: i64::from(!is_own && !is_tombstone),
+            tombstones: i64::from(is_tombstone),
+            file_bytes: bytes,
+            large_bytes: bytes * i64::from(head.is_some_and(|it| it.is_large)),
+        }
+    }
+
+    /// Adds `other`, or subtracts it if `sign` is -1.
+    pub fn add(&mut self, other: Counts, sign: i64) {
+        self.items += sign * other.items;
+        self.tombstones += sign * other.tombstones;
+        self.file_bytes += sign * other.file_bytes;
+        self.large_bytes += sign * other.large_bytes;
+    }
+
+    /// Returns the four numbers, none of them below zero.
+    pub fn totals(self) -> [u64; 4] {
+        [
+            self.items,
+            self.tombstones,
+            self.file_bytes,
+            self.large_bytes,
+        ]
+        .map(|it| it.max(0) as u64)
+    }
+
+    /// Encodes totals. Without files they have the length that format 2 prescribes.
+    pub fn encode(self) -> Vec<u8> {
+        let length = if self.file_bytes > 0 { 4 } else { 2 };
+        self.totals()[..length]
+            .iter()
+            .flat_map(|it| it.to_be_bytes())
+            .collect()
+    }
+
+    /// Decodes totals. Returns `None` if the length is wrong.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (numbers, _) = bytes.as_chunks();
+        let number = |at: usize| {
+            numbers
+                .get(at)
+                .map_or(0, |it| i64::from_be_bytes(*it).clamp(0, i64::MAX / 2))
+        };
+        [16, 32].contains(&bytes.len()).then(|| Counts {
+            items: number(0),
+            tombstones: number(1),
+            file_bytes: number(2),
+            large_bytes: number(3),
+        })
+    }
 }
 
 /// Encodes a record.
@@ -82,10 +163,19 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
         Some(Value::Json(bytes)) => (1, bytes),
         Some(Value::Binary(bytes)) => (2, bytes),
     };
+    encode_parts(kind, record.version, value)
+}
+
+/// Encodes the record of a block whose value of `size` bytes is a file.
+pub(super) fn encode_large(version: Version, size: usize) -> Vec<u8> {
+    encode_parts(KIND_LARGE, version, &(size as u32).to_be_bytes())
+}
+
+fn encode_parts(kind: u8, version: Version, value: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(RECORD_HEAD_BYTES + value.len());
     out.extend([RECORD_FORMAT, kind]);
-    out.extend(record.version.stamp.0.to_be_bytes());
-    out.extend(record.version.node.as_bytes());
+    out.extend(version.stamp.0.to_be_bytes());
+    out.extend(version.node.as_bytes());
     out.extend(value);
     out
 }
@@ -103,9 +193,11 @@ pub(super) fn decode_head(bytes: &[u8]) -> Result<Head, FormatError> {
     }
     let kind = bytes[1];
     let value_bytes = bytes.len() - RECORD_HEAD_BYTES;
-    if kind > 2 || (kind == 0 && value_bytes > 0) {
-        return Err(FormatError::Kind { kind, value_bytes });
-    }
+    let size = match (kind, &bytes[RECORD_HEAD_BYTES..]) {
+        (0, []) | (1 | 2, _) => value_bytes,
+        (KIND_LARGE, &[a, b, c, d]) => u32::from_be_bytes([a, b, c, d]) as usize,
+        _ => return Err(FormatError::Kind { kind, value_bytes }),
+    };
     let stamp = u64::from_be_bytes(bytes[2..10].try_into().expect("a slice of eight bytes"));
     let node = bytes[10..42].try_into().expect("a slice of 32 bytes");
     Ok(Head {
@@ -114,10 +206,12 @@ pub(super) fn decode_head(bytes: &[u8]) -> Result<Head, FormatError> {
             node: Id::from_bytes(node),
         },
         tombstone: kind == 0,
+        size,
+        is_large: kind == KIND_LARGE,
     })
 }
 
-/// Reads a whole record.
+/// Reads a whole record whose value is not a file.
 ///
 /// # Errors
 /// [`FormatError`] when the bytes are not a record.
@@ -129,7 +223,13 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Record, FormatError> {
         value: match bytes[1] {
             0 => None,
             1 => Some(Value::Json(value())),
-            _ => Some(Value::Binary(value())),
+            2 => Some(Value::Binary(value())),
+            kind => {
+                return Err(FormatError::Kind {
+                    kind,
+                    value_bytes: head.size,
+                });
+            }
         },
     })
 }
@@ -141,8 +241,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Record, FormatError> {
 /// [`FormatError`] when the bytes are not a record.
 pub(super) fn decode_in_part(bytes: &[u8], whole_max: usize) -> Result<item::Head, FormatError> {
     let head = decode_head(bytes)?;
-    let size = bytes.len() - RECORD_HEAD_BYTES;
-    let value = match size <= whole_max {
+    let size = head.size;
+    let value = match size <= whole_max && !head.is_large {
         true => decode(bytes)?.value,
         false => None,
     };
@@ -151,21 +251,6 @@ pub(super) fn decode_in_part(bytes: &[u8], whole_max: usize) -> Result<item::Hea
         size: (!head.tombstone).then_some(size),
         value,
     })
-}
-
-/// Encodes the counts of live items and tombstones.
-pub(super) fn encode_counts(items: u64, tombstones: u64) -> [u8; 16] {
-    let mut out = [0; 16];
-    out[..8].copy_from_slice(&items.to_be_bytes());
-    out[8..].copy_from_slice(&tombstones.to_be_bytes());
-    out
-}
-
-/// Decodes the counts. Returns `None` if the length is wrong.
-pub(super) fn decode_counts(bytes: &[u8]) -> Option<(u64, u64)> {
-    let bytes: &[u8; 16] = bytes.try_into().ok()?;
-    let (items, tombstones) = bytes.split_at(8);
-    Some((decode_u64(items)?, decode_u64(tombstones)?))
 }
 
 /// Returns the name of the meta that holds a cell's digest.

@@ -10,13 +10,16 @@ use bytes::Bytes;
 
 use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key};
+use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
+use roundel_base::sync::lock;
 use roundel_base::tree::item_digest;
 use roundel_base::version::{Stamp, Version};
 
 use super::db::Db;
+use super::format::Counts;
 use super::space::Kind;
-use super::{Shared, format};
+use super::{Shared, format, large};
 
 /// Returns the number of writes and of bytes in a batch.
 pub(super) fn size(batch: &Batch) -> (usize, usize) {
@@ -36,7 +39,11 @@ pub(super) fn size(batch: &Batch) -> (usize, usize) {
 pub(super) fn kind(batch: &Batch) -> Kind {
     let puts =
         |change: &Change| matches!(change, Change::Merge(item) if item.record.value.is_some());
-    if batch.changes.iter().any(puts) {
+    // A large block was admitted before its file was written.
+    let puts_small_block = |change: &Change| matches!(change, Change::Merge(item) if is_block(&item.key) && large::value_of(item).is_none());
+    if batch.changes.iter().any(puts_small_block) {
+        Kind::Block
+    } else if batch.changes.iter().any(puts) {
         Kind::Put
     } else {
         Kind::Remove
@@ -60,12 +67,12 @@ impl KeyState {
         }
     }
 
-    /// Returns the contribution to the counts: (items, tombstones).
-    fn counts(self) -> (i64, i64) {
+    /// Returns the key's contribution to the store's totals.
+    fn counts(self, key: &Key) -> Counts {
         match self {
-            KeyState::Nothing => (0, 0),
-            KeyState::Record(head) if head.tombstone => (0, 1),
-            KeyState::Unreadable | KeyState::Record(_) => (1, 0),
+            KeyState::Nothing => Counts::default(),
+            KeyState::Unreadable => Counts::of(key.is_own(), None),
+            KeyState::Record(head) => Counts::of(key.is_own(), Some(head)),
         }
     }
 }
@@ -85,10 +92,8 @@ pub(super) struct GroupChange {
     pub dirty: bool,
     /// Bytes of keys and records written.
     pub bytes: u64,
-    /// Change of the count of live items.
-    pub items: i64,
-    /// Change of the count of tombstones.
-    pub tombstones: i64,
+    /// The change of the store's totals.
+    pub counts: Counts,
     /// The high-water timestamp to persist with the group.
     pub high_water: Option<Stamp>,
     /// The changed cells of the hash tree, with their new digests.
@@ -121,8 +126,7 @@ impl<'a> Group<'a> {
             change: GroupChange {
                 dirty: false,
                 bytes: 0,
-                items: 0,
-                tombstones: 0,
+                counts: Counts::default(),
                 high_water,
                 cells: BTreeMap::new(),
                 others: None,
@@ -181,7 +185,7 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
-        let stored = match self.db.items.get(key.as_str()) {
+        let stored = match self.db.items.get(key.to_bytes()) {
             Ok(None) => KeyState::Nothing,
             Ok(Some(bytes)) => match format::decode_head(&bytes) {
                 Ok(head) => KeyState::Record(head),
@@ -221,11 +225,19 @@ impl<'a> Group<'a> {
             Some(stored) if stored == version => return Outcome::Stored,
             _ => {}
         }
+        // The file of a large block was written before its batch was queued.
+        let is_large = large::value_of(&item).is_some();
+        let size = item.record.value.as_ref().map_or(0, |it| it.bytes().len());
         slot.after = KeyState::Record(format::Head {
             version,
             tombstone: item.record.value.is_none(),
+            size,
+            is_large,
         });
-        slot.bytes = Some(format::encode(&item.record));
+        slot.bytes = Some(match is_large {
+            true => format::encode_large(version, size),
+            false => format::encode(&item.record),
+        });
         slot.changed = true;
         self.change.dirty = true;
         Outcome::Stored
@@ -292,17 +304,16 @@ impl<'a> Group<'a> {
             if !slot.changed {
                 continue;
             }
-            let (before, after) = (slot.before.counts(), slot.after.counts());
-            self.change.items += after.0 - before.0;
-            self.change.tombstones += after.1 - before.1;
+            self.change.counts.add(slot.after.counts(&key), 1);
+            self.change.counts.add(slot.before.counts(&key), -1);
             self.change.bytes += key.as_str().len() as u64;
             self.update_tree(&key, slot.before, slot.after);
             match slot.bytes {
                 Some(bytes) => {
                     self.change.bytes += bytes.len() as u64;
-                    batch.insert(&db.items, key.as_str(), bytes);
+                    batch.insert(&db.items, &*key.to_bytes(), bytes);
                 }
-                None => batch.remove(&db.items, key.as_str()),
+                None => batch.remove(&db.items, &*key.to_bytes()),
             }
         }
         for (name, value) in std::mem::take(&mut self.metas) {
@@ -330,18 +341,10 @@ impl<'a> Group<'a> {
         if let Some(high_water) = self.change.high_water {
             batch.insert(&db.metas, format::HIGH_WATER, high_water.0.to_be_bytes());
         }
-        let (items, tombstones) = {
-            let status = self.shared.status();
-            (
-                status.items.saturating_add_signed(self.change.items),
-                status
-                    .tombstones
-                    .saturating_add_signed(self.change.tombstones),
-            )
-        };
-        if (self.change.items, self.change.tombstones) != (0, 0) {
-            let counts = format::encode_counts(items, tombstones);
-            batch.insert(&db.metas, format::COUNTS, counts);
+        if self.change.counts != Counts::default() {
+            let mut totals = *lock(&self.shared.counts);
+            totals.add(self.change.counts, 1);
+            batch.insert(&db.metas, format::COUNTS, totals.encode());
         }
         batch.commit()
     }

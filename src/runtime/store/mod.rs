@@ -10,6 +10,7 @@
 //!   during the fsync, so a single client never waits for others. Batches that nobody waits for are
 //!   delayed a little longer. The reader serves loads concurrently. Without requests neither thread
 //!   wakes and nothing is written.
+//! - Files: in format 3 a third thread writes large blocks as files (`large`, `block_writer`).
 //! - Failure: as the disk fills up, first puts and then removes are refused before they reach the
 //!   database. A failed commit is never retried. Its batches are indeterminate; the database is
 //!   closed, reopened and probed, and the store reports `degraded` until a group succeeds. A second
@@ -31,17 +32,20 @@
 //! The store knows nothing about replicas, hints or the ring. Its contract is `base/store.rs`.
 //! Settings and thresholds come from measurements of fjall 3.1 on boards (see `db`, `space`).
 
+mod block_writer;
 mod committer;
 mod db;
 mod format;
 mod group;
 mod journal;
+mod large;
 mod manifest;
 mod reader;
 mod rescue;
 mod salvage;
 mod space;
 mod start;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
@@ -59,12 +63,15 @@ use roundel_base::sync::lock;
 use roundel_base::tree::Tree;
 use roundel_base::version::Stamp;
 
+use block_writer::{BlockThread, BlockWriter, Job};
 use committer::Committer;
 use db::Db;
 pub use db::OpenError;
-pub use format::STORE_FORMAT;
+use format::Counts;
+pub use format::{STORE_FORMAT, STORE_FORMAT_UNRAISED};
 use reader::Reader;
 pub use space::{FreeSpaceLevels, make_room};
+pub use start::format_in_use;
 
 /// A reply from the store to the driver.
 #[derive(Debug)]
@@ -173,7 +180,16 @@ impl Store {
         let (commits, commit_queue) = mpsc::channel();
         let (loads, load_queue) = mpsc::channel();
         let committer = Committer::new(path, options, shared.clone(), commit_queue, &replies);
-        let reader = Reader::new(path, shared.clone(), load_queue, replies.clone());
+        let levels = options.free_space;
+        let reader = Reader::new(path, levels, shared.clone(), load_queue, replies.clone());
+        let writer = BlockWriter::new(
+            path,
+            levels,
+            shared.clone(),
+            commits.clone(),
+            replies.clone(),
+        );
+        shared.blocks.prepare(writer);
         let start = |name: &str, run: Box<dyn FnOnce() + Send>| {
             thread::Builder::new()
                 .name(name.to_owned())
@@ -223,14 +239,22 @@ impl Store {
     }
 
     /// Queues a batch to be made durable; [`StoreReply::Stored`] follows. Batches take effect in
-    /// the order of these calls.
+    /// the order of these calls, except that one with a large block of a file may be overtaken.
     ///
     /// # Panics
     /// The committer thread panics if a meta's name begins with a dot: such names are reserved.
     pub fn commit(&self, id: StoreId, batch: Batch) {
         let (_, bytes) = group::size(&batch);
         let queued = self.commits.as_ref().is_some_and(|queue| {
-            self.shared.commits_waiting.try_reserve(bytes) && queue.send((id, batch)).is_ok()
+            self.shared.commits_waiting.try_reserve(bytes)
+                && match batch
+                    .changes
+                    .iter()
+                    .any(|it| large::merged_by(it).is_some())
+                {
+                    true => self.shared.blocks.send(Job::Write(id, batch)),
+                    false => queue.send((id, batch)).is_ok(),
+                }
         });
         if !queued {
             let error = self.shared.refusal();
@@ -257,6 +281,7 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
+        self.shared.blocks.close();
         self.commits = None;
         self.loads = None;
         for thread in self.threads.drain(..) {
@@ -281,6 +306,9 @@ struct Shared {
     tree: Mutex<Tree>,
     loads_waiting: QueueUsage,
     commits_waiting: QueueUsage,
+    /// The totals, as persisted.
+    counts: Mutex<Counts>,
+    blocks: BlockThread,
 }
 
 impl Shared {
@@ -290,6 +318,18 @@ impl Shared {
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
         lock(&self.tree)
+    }
+
+    fn set_counts(&self, counts: Counts) {
+        let [items, tombstones, file_bytes, large_bytes] = counts.totals();
+        *lock(&self.counts) = Counts {
+            items: items as i64,
+            tombstones: tombstones as i64,
+            file_bytes: file_bytes as i64,
+            large_bytes: large_bytes as i64,
+        };
+        let mut status = self.status();
+        (status.items, status.tombstones) = (items, tombstones);
     }
 
     /// Returns the error for a request that cannot be queued.

@@ -11,12 +11,17 @@ use bytes::Bytes;
 use fjall::Keyspace;
 use tokio::sync::mpsc::UnboundedSender;
 
-use roundel_base::item::{Item, Key};
+use roundel_base::item::{Item, Key, Record};
 use roundel_base::limit;
+use roundel_base::object::StoreUsage;
+use roundel_base::object::key::is_block;
 use roundel_base::store::{ItemFilter, Load, LoadId, Loaded, StoreError};
-use roundel_base::sync::read_lock;
+use roundel_base::sync::{lock, read_lock};
 
+use super::block_writer::Job;
 use super::format::FormatError;
+use super::large::{self, ReadError};
+use super::space::{FreeSpaceLevels, Space};
 use super::{Shared, StoreReply, format, salvage};
 
 /// The record filter of [`Load::Page`] and [`Load::Heads`].
@@ -30,15 +35,17 @@ impl Filter<'_> {
     /// Decides by the record's head, so that an unwanted value is not copied. An unreadable record
     /// matches; it is counted and omitted later.
     fn matches(&self, key: &Key, record: &[u8]) -> bool {
-        *self.which == ItemFilter::All
-            || format::decode_head(record)
-                .map_or(true, |head| self.which.wants(key, head.tombstone))
+        matches!(
+            self.which,
+            ItemFilter::All | ItemFilter::Client | ItemFilter::Own
+        ) || format::decode_head(record).map_or(true, |head| self.which.wants(key, head.tombstone))
     }
 }
 
 /// Serves loads until the handle is dropped.
 pub(super) struct Reader {
     path: PathBuf,
+    levels: FreeSpaceLevels,
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(LoadId, Load)>,
     replies: UnboundedSender<StoreReply>,
@@ -47,12 +54,14 @@ pub(super) struct Reader {
 impl Reader {
     pub fn new(
         path: &Path,
+        levels: FreeSpaceLevels,
         shared: Arc<Shared>,
         queue: mpsc::Receiver<(LoadId, Load)>,
         replies: UnboundedSender<StoreReply>,
     ) -> Self {
         Reader {
             path: path.to_owned(),
+            levels,
             shared,
             queue,
             replies,
@@ -75,6 +84,7 @@ impl Reader {
             return Err(StoreError::Closed(self.shared.status().reason.clone()));
         };
         match load {
+            Load::Item(key) if is_block(&key) => self.block(&db.items, &key).map(Loaded::Item),
             Load::Item(key) => {
                 let record = self.item(&db.items, &key, format::decode);
                 record.map(Loaded::Item)
@@ -115,7 +125,32 @@ impl Reader {
                 tree: self.shared.tree().clone(),
                 tombstones: self.shared.status().tombstones,
             }),
+            Load::Usage => {
+                let [_, _, bytes, _] = lock(&self.shared.counts).totals();
+                let room_bytes = Space::new(self.path.clone(), self.levels).block_room_bytes();
+                Ok(Loaded::Usage(StoreUsage { bytes, room_bytes }))
+            }
             Load::Rows { after, bytes_max } => self.rows(db.rows(), after, bytes_max),
+        }
+    }
+
+    /// Reads a block of a file. A damaged one is dropped, so that repair replaces it.
+    fn block(&self, items: &Keyspace, key: &Key) -> Result<Option<Record>, StoreError> {
+        let head = self.item(items, key, format::decode_head)?;
+        let Some(version) = head.filter(|it| it.is_large).map(|it| it.version) else {
+            return self.item(items, key, format::decode);
+        };
+        match large::read(&self.path, key) {
+            Ok(record) => Ok(Some(Record { version, ..record })),
+            // The block was dropped meanwhile.
+            Err(_) if self.item(items, key, format::decode_head)?.is_none() => Ok(None),
+            Err(error) => {
+                self.shared.report_corrupt(key, &error);
+                if matches!(error, ReadError::Damaged) {
+                    self.shared.blocks.send(Job::Damaged(key.clone(), version));
+                }
+                Err(StoreError::Corrupt(error.to_string()))
+            }
         }
     }
 
@@ -127,7 +162,7 @@ impl Reader {
         decode: impl Fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<Option<T>, StoreError> {
         let Some(bytes) = items
-            .get(key.as_str())
+            .get(key.to_bytes())
             .map_err(|error| self.unreadable(&error))?
         else {
             return Ok(None);
@@ -194,27 +229,30 @@ impl Reader {
         wanted: &Filter<'_>,
         mut take: impl FnMut(&Key, &[u8]) -> Result<bool, FormatError>,
     ) -> Result<Option<Key>, StoreError> {
-        let prefix = wanted.prefix;
-        let start = match wanted.after {
-            Some(after) if after.as_str() >= prefix => Bound::Excluded(after.as_str()),
-            _ => Bound::Included(prefix),
+        let own: &[u8] = &[Key::OWN_MARK];
+        let prefix = match wanted.which {
+            ItemFilter::Own => [own, wanted.prefix.as_bytes()].concat(),
+            _ => wanted.prefix.as_bytes().to_vec(),
+        };
+        let after = wanted.after.map(Key::to_bytes);
+        let start = match after.as_deref() {
+            Some(after) if after >= &prefix[..] => Bound::Excluded(after),
+            _ => Bound::Included(&prefix[..]),
         };
         let (mut last, mut examined) = (None, 0);
-        for guard in items.range::<&str, _>((start, Bound::Unbounded)) {
+        for guard in items.range::<&[u8], _>((start, Bound::Unbounded)) {
             let (name, record) = guard
                 .into_inner()
                 .map_err(|error| self.unreadable(&error))?;
-            if !name.starts_with(prefix.as_bytes()) {
+            let is_past = *wanted.which == ItemFilter::Client && name.starts_with(own);
+            if is_past || !name.starts_with(&prefix) {
                 break;
             }
             examined += 1;
-            let text = String::from_utf8_lossy(&name);
-            let key = match Key::new(&text) {
-                Ok(key) => key,
-                Err(error) => {
-                    self.shared.report_corrupt(&text, &error);
-                    continue;
-                }
+            let Some(key) = Key::from_bytes(&name) else {
+                self.shared
+                    .report_corrupt(&String::from_utf8_lossy(&name), &"not a valid key");
+                continue;
             };
             if !wanted.matches(&key, &record) {
                 if examined >= limit::PAGE_LOOKED_AT_MAX {
@@ -225,7 +263,7 @@ impl Reader {
             match take(&key, &record) {
                 Ok(true) => last = Some(key),
                 Ok(false) => return Ok(last),
-                Err(error) => self.shared.report_corrupt(&text, &error),
+                Err(error) => self.shared.report_corrupt(&key, &error),
             }
         }
         Ok(None)

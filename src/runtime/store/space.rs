@@ -77,6 +77,12 @@ impl FreeSpaceLevels {
         }
     }
 
+    /// Returns the bytes that must be free for a block of a file on a disk of this size.
+    fn block_bytes(&self, total_bytes: u64) -> u64 {
+        self.put_bytes(total_bytes)
+            .saturating_add(limit::FREE_BYTES_BLOCK_EXTRA)
+    }
+
     /// Returns the bytes that must be free for a put on a disk of this size.
     fn put_bytes(&self, total_bytes: u64) -> u64 {
         let share_bytes = total_bytes / 100 * self.put_percent_min;
@@ -100,6 +106,8 @@ impl Default for FreeSpaceLevels {
 /// The long-term effect of a batch on disk usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
+    /// The batch stores a block of a file.
+    Block,
     /// The batch stores values.
     Put,
     /// The batch has only tombstones, drops and metas.
@@ -179,6 +187,7 @@ impl Space {
         let levels = self.levels;
         let sample = self.sample()?;
         let needed_bytes = match kind {
+            Kind::Block => levels.block_bytes(sample.total_bytes),
             Kind::Put => levels.put_bytes(sample.total_bytes),
             Kind::Remove => levels.remove_bytes_min,
         };
@@ -194,6 +203,15 @@ impl Space {
     /// Returns the free bytes, or `None` if they cannot be queried.
     pub fn free_bytes(&mut self) -> Option<u64> {
         self.sample().ok().map(|sample| sample.free_bytes)
+    }
+
+    /// Returns the bytes of blocks that may still be written; 0 if the disk cannot be queried.
+    pub fn block_room_bytes(&mut self) -> u64 {
+        let levels = self.levels;
+        self.sample().map_or(0, |it| {
+            it.free_bytes
+                .saturating_sub(levels.block_bytes(it.total_bytes))
+        })
     }
 
     /// Returns the bytes that must be free for a put, or `None` if the disk cannot be queried.

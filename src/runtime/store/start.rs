@@ -16,8 +16,8 @@ use nix::fcntl::{Flock, FlockArg};
 use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
-use super::format::{self, STORE_FORMAT};
-use super::{journal, manifest, rescue, salvage};
+use super::format::{self, STORE_FORMAT, STORE_FORMAT_UNRAISED};
+use super::{journal, large, manifest, rescue, salvage};
 use roundel_base::store::META_DAMAGE;
 
 /// The log target of this module. It is fixed, because log filters refer to it.
@@ -43,7 +43,7 @@ pub(super) fn open(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
         return Err(OpenError::OtherDatabase { path, got });
     }
     let found = check_format(path)?;
-    let needs_no_upgrade = |got: &u32| [STORE_FORMAT, FORMAT_LOST].contains(got);
+    let needs_no_upgrade = |got: &u32| *got >= STORE_FORMAT_UNRAISED || *got == FORMAT_LOST;
     if let Some(got) = found.filter(|got| keep_format && !needs_no_upgrade(got)) {
         let path = path.to_owned();
         return Err(OpenError::OnTrial { path, got });
@@ -66,12 +66,41 @@ pub(super) fn open(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     if !db.is_newly_damaged {
         rescue::remove_damaged(path);
     }
-    if found.is_some_and(|format| format < STORE_FORMAT) {
+    let has_large = path.join(large::DIRECTORY).exists();
+    db.is_raised =
+        found == Some(STORE_FORMAT) || (has_large && found.is_none_or(|it| it == FORMAT_LOST));
+    if found.is_some_and(|format| format < STORE_FORMAT_UNRAISED) {
         let added = db.write_tree(&db.scan_tree());
         added.map_err(|error| database_error(path, error))?;
-        write_format(path)?;
+        write_format(
+            path,
+            if db.is_raised {
+                STORE_FORMAT
+            } else {
+                STORE_FORMAT_UNRAISED
+            },
+        )?;
+    }
+    if db.is_raised && !has_large {
+        large::create_directory(&path.join(large::DIRECTORY)).map_err(fail)?;
     }
     Ok(db)
+}
+
+/// Changes the store to format 3. The directory of the large blocks comes first, because it stands
+/// in for a format file that is lost.
+pub(super) fn raise(path: &Path) -> Result<(), OpenError> {
+    large::create_directory(&path.join(large::DIRECTORY)).map_err(|error| io_error(path, error))?;
+    write_format(path, STORE_FORMAT)
+}
+
+/// Returns the format of the store below `path`, for deciding which releases can open it.
+pub fn format_in_use(path: &Path) -> u32 {
+    match check_format(path) {
+        Ok(Some(format)) if format != FORMAT_LOST => format.max(STORE_FORMAT_UNRAISED),
+        _ if path.join(large::DIRECTORY).exists() => STORE_FORMAT,
+        _ => STORE_FORMAT_UNRAISED,
+    }
 }
 
 /// Records damage that shows only once the database is open: journals that end before the tables
@@ -199,7 +228,7 @@ fn create(path: &Path) -> Result<(), OpenError> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(fail(error)),
         _ => {}
     }
-    write_format(path)?;
+    write_format(path, format_in_use(path))?;
     drop(Db::open_database(path, &new)?);
     fs::rename(&new, path.join("db")).map_err(fail)?;
     fs::File::open(path)
@@ -207,8 +236,8 @@ fn create(path: &Path) -> Result<(), OpenError> {
         .map_err(fail)
 }
 
-fn write_format(path: &Path) -> Result<(), OpenError> {
-    let text = format!("{FORMAT_PREFIX}{STORE_FORMAT}\n");
+fn write_format(path: &Path, format: u32) -> Result<(), OpenError> {
+    let text = format!("{FORMAT_PREFIX}{format}\n");
     crate::datadir::write_atomically(&path.join("format"), text.as_bytes())
         .map_err(|error| io_error(path, error))
 }

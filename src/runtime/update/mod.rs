@@ -18,7 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::store::STORE_FORMAT;
+use super::store::{STORE_FORMAT_UNRAISED, format_in_use};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
@@ -38,6 +38,8 @@ const CARD: &str = "dev/.roundel-card";
 const TRIAL: &str = "dev/.roundel-trial";
 /// The outcome of the last update, written by root; see [`LastUpdate::parse`].
 const OUTCOME: &str = "data/update";
+/// The store of a board that runs an image.
+const STORE: &str = "data/roundel/store";
 /// Maximum number of bytes read from each of these files.
 const FILE_BYTES_MAX: u64 = 4_096;
 /// The file of an upload in progress, in the data directory.
@@ -78,7 +80,7 @@ impl RunningImage {
             version: image.version.parse().ok()?,
             built: value("BUILT")?.parse().ok()?,
             kernel: image.kernel.clone(),
-            store: STORE_FORMAT,
+            store: STORE_FORMAT_UNRAISED,
         };
         Some(RunningImage {
             image,
@@ -87,15 +89,20 @@ impl RunningImage {
         })
     }
 
-    /// Verifies that an update's head is signed with this image's key and fits the board.
-    fn admit(&self, head: &[u8], downgrade: bool) -> Result<Update, Refused> {
+    /// Verifies that an update's head is signed with this image's key and fits the board, whose
+    /// store has the format `store`.
+    fn admit(&self, head: &[u8], store: u32, downgrade: bool) -> Result<Update, Refused> {
         let key = self.public_key.as_ref().ok_or(Refused::NoKey)?;
         let signed = Signed::parse(head)?;
         let lines = signed.update.emit();
         if !identity::verify(key, lines.as_bytes(), &signed.signature) {
             return Err(Refused::Signature);
         }
-        signed.update.admit(&self.installed, downgrade)?;
+        let installed = Installed {
+            store,
+            ..self.installed.clone()
+        };
+        signed.update.admit(&installed, downgrade)?;
         Ok(signed.update)
     }
 }
@@ -154,7 +161,8 @@ impl Images {
         let mut upload = lock(&self.upload);
         match ask {
             UpdateRequest::Begin { head, downgrade } => {
-                let update = running.admit(&head, downgrade)?;
+                let store = format_in_use(&directory.join("store"));
+                let update = running.admit(&head, store, downgrade)?;
                 let busy = |upload: &Upload| upload.last_write.elapsed() < limit::UPDATE_IDLE_MAX;
                 if upload.as_ref().is_some_and(busy) {
                     return Err(Refused::Busy("another update is being uploaded"));
@@ -310,7 +318,8 @@ pub fn check(system: &Path, path: &Path) -> Result<Update, CheckError> {
     let mut head = vec![0; HEAD_BYTES];
     file.seek(SeekFrom::Start(head_at)).map_err(io_error)?;
     file.read_exact(&mut head).map_err(io_error)?;
-    let update = running.admit(&head, true).map_err(refuse)?;
+    let store = format_in_use(&system.join(STORE));
+    let update = running.admit(&head, store, true).map_err(refuse)?;
     file.seek(SeekFrom::Start(root_at)).map_err(io_error)?;
     let (mut hasher, mut left) = (Sha256::new(), update.length);
     let mut piece = vec![0; 64 * 1_024];

@@ -48,7 +48,7 @@ fn head(root: &[u8], key: &Identity, change: impl FnOnce(&mut Update)) -> Vec<u8
         commit: "ab".repeat(20),
         built: 1_000,
         kernel: "6.1".into(),
-        store: (STORE_FORMAT, STORE_FORMAT),
+        store: (STORE_FORMAT_UNRAISED, STORE_FORMAT_UNRAISED),
         length: root.len() as u64,
         sha256: Id::of(root),
     };

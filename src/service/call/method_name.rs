@@ -35,6 +35,7 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
         Call::Pause
+        | Call::File(_)
         | Call::Define(_)
         | Call::Touched { .. }
         | Call::Wrote { .. }

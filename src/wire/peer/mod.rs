@@ -5,14 +5,14 @@
 //!
 //! Only type 0x12 begins with a subtype. Subtype 0 has the digest of the sender's roster and its
 //! wall clock (each u64 big-endian), followed by a SWIM packet for `proto/detector`. Subtype 2 is a
-//! vote that a board is suspect. Types 0x01, 0x05 and 0x06 are reserved for deltas between sites
-//! and storage.
+//! vote that a board is suspect. Types 0x01 and 0x06 are reserved for deltas between sites.
 //!
 //! The message bodies are grouped by subject: `hello`, `ring`, `replica`, [`mark`]. Only the format
 //! of a message is checked here; `proto/session` and the machines above it decide whether it is
 //! trusted.
 
 mod digest;
+pub mod file;
 mod hello;
 pub mod mark;
 pub mod program;
@@ -44,6 +44,7 @@ use roundel_base::member::{Cluster, RingMode};
 const SYNC_REQUEST: u8 = 0x02;
 const SYNC_RESPONSE: u8 = 0x03;
 const STRONG: u8 = 0x04;
+const FILE: u8 = 0x05;
 const PROGRAM: u8 = 0x07;
 const READ_HEAD: u8 = 0x08;
 const PRIVACY: u8 = 0x09;
@@ -88,6 +89,8 @@ pub enum Message {
     },
     /// 0x04: a message about strong keys. A release without them replies with an error.
     Strong(strong::Strong),
+    /// 0x05: a message about files. A release without them replies with an error.
+    File(file::FileMessage),
     /// 0x07: a message about the program. A release without programs replies with an error.
     Program(program::Program),
     /// 0x09, from protocol 5 on: the sender's value of the setting "private".
@@ -232,6 +235,8 @@ pub enum EncodeError {
 impl Message {
     /// The frame type of messages about strong keys.
     pub const STRONG: u8 = STRONG;
+    /// The frame type of messages about files.
+    pub const FILE: u8 = FILE;
     /// The frame type of messages about the program.
     pub const PROGRAM: u8 = PROGRAM;
 
@@ -258,6 +263,7 @@ impl Message {
                 Message::SyncResponse { operation, body }
             }
             STRONG => Message::Strong(read(payload, kind)?),
+            FILE => Message::File(read(payload, kind)?),
             PROGRAM => Message::Program(read(payload, kind)?),
             PRIVACY => {
                 let (privacy, is_stored) = read(payload, kind)?;
@@ -360,6 +366,7 @@ impl Message {
             Message::SyncRequest { operation, body } => (SYNC_REQUEST, write(&(operation, body))),
             Message::SyncResponse { operation, body } => (SYNC_RESPONSE, write(&(operation, body))),
             Message::Strong(strong) => (STRONG, write(strong)),
+            Message::File(file) => (FILE, write(file)),
             Message::Program(program) => (PROGRAM, write(program)),
             Message::Privacy { privacy, is_stored } => (PRIVACY, write(&(privacy, is_stored))),
             Message::Hello(hello) => (HELLO, write(hello)),

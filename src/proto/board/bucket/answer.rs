@@ -57,7 +57,7 @@ impl Bucket {
             OperationKind::Restamp(restamp) => restamp.without_old(result),
             _ => result,
         };
-        let more = match result {
+        let mut more = match result {
             ReadResult::Found(record) => {
                 if let Some(record) = &record
                     && !cx
@@ -77,6 +77,7 @@ impl Bucket {
                 return;
             }
         };
+        more.extend(read.widen_if_missing());
         let key = operation.key.clone();
         self.send_reads(cx, id, &key, more);
         self.advance(cx, id);
@@ -135,6 +136,9 @@ impl Bucket {
                     self.on_stamp_accepted(cx, id);
                 }
                 Vec::new()
+            }
+            WriteResult::Newer(_) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
+                writing.write.failed(&from)
             }
             WriteResult::Newer(version) if writing.found.is_some() => {
                 // For a write-back, a replica that holds an even newer version counts as success.

@@ -1,5 +1,5 @@
 //! Background operations, which no client requested. They restamp an item (`restamp`) or look up a
-//! misplaced item in the ring (`stray`).
+//! misplaced item in the ring (`stray`), or remove an expired record of a multipart upload.
 //!
 //! Each is attempted once. After a failure, the next handoff pass that finds the item starts
 //! another.
@@ -10,11 +10,14 @@ use roundel_base::store::Batch;
 
 /// Maximum number of concurrent background operations, low enough not to slow down clients.
 const BACKGROUND_MAX: usize = 32;
+/// Maximum number of expired records that wait. The next freeing cycle finds the others again.
+const EXPIRED_MAX: usize = 4_096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BackgroundKind {
     Restamp,
     Stray,
+    Expiry,
 }
 
 #[derive(Debug)]
@@ -30,6 +33,8 @@ pub(super) struct Background {
     running: BTreeMap<CallId, BackgroundOp>,
     /// Keys whose items are being loaded for restamping.
     pub(super) loading: BTreeSet<Key>,
+    /// Expired records that wait to be removed.
+    expired: Vec<(Key, Version)>,
     /// A stray was dropped since the last handoff request.
     dropped: bool,
 }
@@ -63,8 +68,27 @@ impl Bucket {
         self.launch(cx, call, operation, key, Consistency::Quorum);
     }
 
-    /// Removes the replies to background operations from the outbox and handles them.
+    /// Queues the removal of expired records.
+    pub(in crate::board) fn expire(&mut self, records: Vec<(Key, Version)>) {
+        let expired = &mut self.operations.background.expired;
+        expired.extend(records);
+        expired.truncate(EXPIRED_MAX);
+    }
+
+    /// Starts queued removals, and handles the replies to background operations, which it takes out
+    /// of the outbox.
     pub(in crate::board) fn finish_background(&mut self, cx: &mut Context) {
+        while !self.operations.background.is_full()
+            && let Some((key, version)) = self.operations.background.expired.pop()
+        {
+            self.start_background(
+                cx,
+                BackgroundKind::Expiry,
+                OperationKind::Remove,
+                key,
+                version,
+            );
+        }
         let running = &mut self.operations.background.running;
         if running.is_empty() {
             return;

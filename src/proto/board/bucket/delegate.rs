@@ -63,7 +63,9 @@ impl Bucket {
             OperationKind::Get => wire::OperationKind::Get,
             OperationKind::Remove => wire::OperationKind::Remove,
             // Restamping starts only where the replicas are known, and fails once they are not.
-            OperationKind::Restamp(_) => return self.fail(cx, id, 0, 0),
+            OperationKind::Restamp(_)
+            | OperationKind::StrictRead
+            | OperationKind::StrictWrite(_) => return self.fail(cx, id, 0, 0),
         };
         operation.exposed += 1;
         let request = OperationRequest {

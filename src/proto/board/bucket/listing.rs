@@ -88,9 +88,9 @@ impl Bucket {
         peer_page: PeerPage,
     ) {
         let load = Load::Heads {
+            which: ItemFilter::for_listing(page.after.as_ref()),
             after: page.after,
             prefix: page.prefix,
-            which: ItemFilter::All,
             items_max: page.limit.clamp(1, limit::PAGE_ITEMS_MAX),
             whole_max: INLINE_BYTES_MAX,
         };

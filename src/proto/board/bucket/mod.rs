@@ -13,6 +13,7 @@
 mod answer;
 mod background;
 mod delegate;
+mod file;
 mod listing;
 mod outcome;
 mod replica;
@@ -39,6 +40,7 @@ use roundel_base::call::{
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record, Value};
 use roundel_base::limit;
+use roundel_base::object;
 use roundel_base::store::{Change, Load, Loaded, Outcome, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -94,6 +96,10 @@ enum OperationKind {
     Remove,
     /// A background operation that restamps an item.
     Restamp(Box<restamp::Restamp>),
+    /// A read that fails without a majority of the replicas, and returns tombstones too.
+    StrictRead,
+    /// A write of a given version, for which hints do not count.
+    StrictWrite(Record),
 }
 
 #[derive(Debug)]
@@ -117,11 +123,29 @@ struct Operation {
     deadline: Time,
     hedged: bool,
     started: Time,
-    /// Size of the value of a put, in bytes.
+    /// Size of the value of a put, or of the block that is read, in bytes.
     bytes: usize,
+    /// The key is that of a block of a file.
+    is_block: bool,
 }
 
 impl Operation {
+    /// Starts another attempt to write an item. `found` is set for the write-back of a read.
+    fn begin_attempt(&mut self, item: Item, write: Write, found: Option<Coverage>) {
+        if found.is_none() && matches!(self.kind, OperationKind::Remove) {
+            self.tombstones.push(item.record.version);
+        }
+        self.attempt += 1;
+        self.step = Step::Writing(Box::new(Writing {
+            item,
+            write,
+            found,
+            future_ms: Vec::new(),
+            deferred_local: None,
+            saw_future: false,
+        }));
+    }
+
     /// Asserts that a record to be written back was read with its value.
     fn check_found(&self, found: Option<&Record>) {
         let is_remove = matches!(self.kind, OperationKind::Remove);
@@ -140,6 +164,7 @@ pub(super) struct Operations {
     slow: Table<Id, Time>,
     delegated: delegate::Delegated,
     background: background::Background,
+    blocks: file::BlockQueue,
 }
 
 /// The key-value part of a board: the operations that it coordinates, and other boards' requests to
@@ -229,11 +254,17 @@ impl Bucket {
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_ring()?;
-        if self.operations.running.len() >= limit::OPERATIONS_MAX {
+        if self.operations.running.len() + self.operations.blocks.len() >= limit::OPERATIONS_MAX {
             return Err(Unavailability::Busy.into());
         }
         cx.pace.note_client(cx.now.time);
-        self.launch(cx, call, kind, key, consistency);
+        match object::key::is_block(&key) {
+            true => self
+                .operations
+                .blocks
+                .push_back((call, kind, key, consistency)),
+            false => self.launch(cx, call, kind, key, consistency),
+        }
         Ok(None)
     }
 
@@ -246,8 +277,10 @@ impl Bucket {
         consistency: Consistency,
     ) {
         let id = cx.out.next_id();
+        let is_block = object::key::is_block(&key);
         let bytes = match &kind {
             OperationKind::Put(value) => value.bytes().len(),
+            OperationKind::Get if is_block => object::BLOCK_BYTES,
             _ => 0,
         };
         let extra_time = limit::OPERATION_TIME_PER_KIB * (bytes / 1_024) as u32;
@@ -266,6 +299,7 @@ impl Bucket {
             hedged: false,
             started: cx.now.time,
             bytes,
+            is_block,
         };
         self.operations.running.insert(id, operation);
         cx.arm(
@@ -297,9 +331,14 @@ impl Bucket {
                 let value = Some(value.clone());
                 self.start_write(cx, id, value, None);
             }
-            OperationKind::Get | OperationKind::Remove | OperationKind::Restamp(_) => {
-                self.start_read(cx, id)
+            OperationKind::StrictWrite(ref record) => {
+                let value = record.value.clone();
+                self.start_write(cx, id, value, None);
             }
+            OperationKind::StrictRead
+            | OperationKind::Get
+            | OperationKind::Remove
+            | OperationKind::Restamp(_) => self.start_read(cx, id),
         }
     }
 
@@ -321,11 +360,15 @@ impl Bucket {
         };
         let (key, consistency) = (operation.key.clone(), operation.consistency);
         let is_restamp = matches!(operation.kind, OperationKind::Restamp(_));
+        let is_block_read = operation.is_block && matches!(operation.kind, OperationKind::Get);
         let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
         let offline = cx.offline_storage_peers();
-        let mut read = Read::new(sets.sets, consistency, substitutes, offline);
+        let mut read = match is_block_read {
+            true => Read::of_immutable(sets.sets, cx.storage_member_ids(), offline),
+            false => Read::new(sets.sets, consistency, substitutes, offline),
+        };
         self.operations.slow.retain(|_, until| *until > cx.now.time);
         let mut targets = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
         if is_restamp {
@@ -384,6 +427,9 @@ impl Bucket {
     fn write_consistency(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
         let alone = cx.may_write_alone();
         match self.operations.running.get_mut(&id) {
+            Some(operation) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
+                Consistency::Quorum
+            }
             Some(operation) if operation.consistency == Consistency::One && !found => {
                 Consistency::One
             }
@@ -416,9 +462,18 @@ impl Bucket {
             return;
         }
         operation.check_found(found.as_ref().map(|(record, _)| record));
+        let strict = match &operation.kind {
+            OperationKind::StrictWrite(record) => Some(record.version),
+            _ => None,
+        };
         let consistency = self.write_consistency(cx, id, found.is_some());
         let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
+        };
+        let substitutes = if strict.is_some() {
+            Vec::new()
+        } else {
+            substitutes
         };
         let mut write = Write::new(sets.sets, consistency, substitutes);
         let (record, found) = match found {
@@ -435,7 +490,7 @@ impl Bucket {
                     self.schedule_retry(cx, id);
                     return;
                 }
-                let version = cx.next_version();
+                let version = strict.unwrap_or_else(|| cx.next_version());
                 (Record { version, value }, None)
             }
         };
@@ -448,21 +503,9 @@ impl Bucket {
                 .is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME)
         });
         let item = Item { key, record };
-        let is_own = found.is_none();
-        let writing = Writing {
-            item: item.clone(),
-            write,
-            found,
-            future_ms: Vec::new(),
-            deferred_local: None,
-            saw_future: false,
-        };
+
         if let Some(operation) = self.operations.running.get_mut(&id) {
-            operation.step = Step::Writing(Box::new(writing));
-            operation.attempt += 1;
-            if is_own && matches!(operation.kind, OperationKind::Remove) {
-                operation.tombstones.push(item.record.version);
-            }
+            operation.begin_attempt(item.clone(), write, found);
         }
         self.send_writes(cx, id, &item, targets);
         self.advance(cx, id);

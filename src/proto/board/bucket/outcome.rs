@@ -27,7 +27,7 @@ impl Bucket {
             }
             Step::Delegated { busy: true } => limit::COPY_ANSWER_TIME_MAX,
             Step::Reading(read) => {
-                if std::mem::replace(&mut operation.hedged, true) {
+                if std::mem::replace(&mut operation.hedged, true) && !operation.is_block {
                     read.give_up_waiting();
                 }
                 let more = read.widen();
@@ -113,6 +113,11 @@ impl Bucket {
             Step::Reading(read) => match read.verdict() {
                 read::Verdict::Waiting => {}
                 read::Verdict::Found { .. } | read::Verdict::NotFound
+                    if matches!(operation.kind, OperationKind::StrictRead) =>
+                {
+                    self.end_strict_read(cx, id);
+                }
+                read::Verdict::Found { .. } | read::Verdict::NotFound
                     if matches!(operation.kind, OperationKind::Restamp(_)) =>
                 {
                     let theirs = read.newest().cloned();
@@ -142,6 +147,12 @@ impl Bucket {
             },
             Step::Writing(writing) => match writing.write.verdict() {
                 write::Verdict::Waiting => {}
+                // A block keeps its slot for the slowest replica, unless that is overdue.
+                write::Verdict::Done(_)
+                    if operation.is_block
+                        && operation.call.is_some()
+                        && !operation.hedged
+                        && !writing.write.is_complete() => {}
                 write::Verdict::Done(coverage) => self.acknowledge_write(cx, id, coverage),
                 // The replica with the future timestamp is about to restamp that item.
                 write::Verdict::Failed(_) if writing.saw_future && operation.call.is_some() => {
@@ -294,6 +305,9 @@ impl Bucket {
         match &operation.step {
             Step::Writing(writing) => {
                 let coverage = match writing.write.verdict() {
+                    write::Verdict::Done(coverage) if operation.call.is_some() => {
+                        return self.acknowledge_write(cx, id, coverage);
+                    }
                     write::Verdict::Done(coverage) | write::Verdict::Failed(coverage) => coverage,
                     write::Verdict::Waiting => Coverage::default(),
                 };
@@ -333,7 +347,7 @@ impl Bucket {
     pub(super) fn outcome_of(&self, id: u64) -> Option<WriteOutcome> {
         let operation = self.operations.running.get(&id)?;
         match (&operation.kind, operation.exposed > 0) {
-            (OperationKind::Get, _) => None,
+            (OperationKind::Get | OperationKind::StrictRead, _) => None,
             (_, true) => Some(WriteOutcome::Unknown),
             (_, false) => Some(WriteOutcome::NotWritten),
         }
@@ -379,6 +393,7 @@ impl Bucket {
 
     /// Fails an operation for lack of replies. The error names the offline boards and suggests
     /// remedies.
+    // Long function: the message has a variant for each cause.
     pub(super) fn fail(&mut self, cx: &mut Context, id: u64, acks: usize, hinted: usize) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
@@ -416,6 +431,7 @@ impl Bucket {
         };
         let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
+            false if key.is_own() => format!("offline: {}. Reconnect them", names.join(", ")),
             false => format!(
                 "offline: {}. Wait until enough boards are back, use consistency \"one\", or \
                  permanently remove an offline board with `roundel nodes --forget ID`",

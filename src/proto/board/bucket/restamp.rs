@@ -125,7 +125,9 @@ impl Bucket {
         let unknown = |it: &Record| it.version.stamp > restamp.known || it.version >= fresh;
         let record = match theirs.filter(unknown) {
             Some(theirs) => {
-                if theirs.value != old.value {
+                if theirs.value != old.value
+                    && let Some(key) = object::key::shown_in_conflict(&key)
+                {
                     let (kept, lost) = (theirs.version, old.version);
                     cx.counters.count("conflicts");
                     let event = Event::Conflict { key, kept, lost };

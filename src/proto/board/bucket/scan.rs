@@ -4,7 +4,7 @@
 //! pages. The newest version of a key wins, and tombstones hide the values that they removed. The
 //! merged page ends where the shortest reply ends, so that no key is skipped. An offline board
 //! makes the page `degraded`. With N replicas of each item, nothing is missed while fewer than N
-//! boards are offline.
+//! boards are offline. A page of own keys is `degraded` only if it could miss an acknowledged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,8 @@ struct Scan {
     newest: BTreeMap<Key, Item>,
     /// Every reply is complete up to this key. `None` means to the end.
     horizon: Option<Key>,
-    degraded: bool,
+    /// The boards that may still fail before the page is degraded; `None` if it is.
+    spare: Option<usize>,
     /// Strong keys come from the voters. Ordinary items under such names are stale, unless the
     /// voters list them as ordinary.
     has_strong: bool,
@@ -51,7 +52,7 @@ pub(super) fn page_load(request: &PageRequest) -> Load {
     Load::Page {
         after: request.after.clone(),
         prefix: request.prefix.clone(),
-        which: ItemFilter::All,
+        which: ItemFilter::for_listing(request.after.as_ref()),
         items_max: request.limit.clamp(1, limit::PAGE_ITEMS_MAX),
         bytes_max: limit::PAGE_BYTES_MAX,
     }
@@ -106,7 +107,7 @@ impl Bucket {
         call: CallId,
         page: &PageRequest,
         others: Vec<Id>,
-        (degraded, has_strong): (bool, bool),
+        (spare, has_strong): (Option<usize>, bool),
     ) {
         let voters = has_strong.then_some(VOTERS);
         let scan = Scan {
@@ -121,7 +122,7 @@ impl Bucket {
             others,
             newest: BTreeMap::new(),
             horizon: None,
-            degraded,
+            spare,
             has_strong,
             old: BTreeMap::new(),
             ordinary: Vec::new(),
@@ -247,7 +248,7 @@ impl Bucket {
                     }
                 }
             }
-            None => scan.degraded = true,
+            None => scan.spare = scan.spare.and_then(|spare| spare.checked_sub(1)),
         }
         if scan.waiting.is_empty()
             && let Some(mut scan) = self.scans.running.remove(&id)
@@ -287,7 +288,7 @@ impl Scan {
         Reply::Page {
             items,
             next,
-            degraded: self.degraded,
+            degraded: self.spare.is_none(),
             leased: std::mem::take(&mut self.leased),
         }
     }

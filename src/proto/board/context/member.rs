@@ -115,7 +115,8 @@ impl Context {
     }
 
     /// Builds the batch that stores an item, for both local and remote coordinators.
-    pub(in crate::board) fn item_batch(&self, item: Item, defer_sync: bool) -> Batch {
+    pub(in crate::board) fn item_batch(&mut self, item: Item, defer_sync: bool) -> Batch {
+        self.files.note_item(&item.key, item.record.value.as_ref());
         Batch {
             changes: vec![Change::Merge(item)],
             high_water: Some(self.clock.high_water()),

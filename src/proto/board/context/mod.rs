@@ -6,6 +6,7 @@
 
 mod clock;
 mod counter;
+mod extent;
 mod member;
 mod notice;
 pub(in crate::board) mod pace;
@@ -137,6 +138,7 @@ pub(in crate::board) enum Timer {
     Code,
     CallBack,
     Strong,
+    Files,
     Program,
     Schedule,
     Sweep,
@@ -196,6 +198,14 @@ pub(in crate::board) enum LoadPurpose {
     /// An item whose timestamp is too far in the future.
     Restamp(Key),
     StrongRows,
+    /// A page of records or blocks for a freeing cycle.
+    Mark {
+        leader: Id,
+        cycle: u64,
+    },
+    Usage {
+        from: Id,
+    },
     /// A page of keys for triggers.
     Sweep,
 }
@@ -236,6 +246,13 @@ pub(in crate::board) enum StorePurpose {
     /// The grant that allows the given board to found the voter group.
     StrongGrant(Id),
     StrongFounded,
+    Raise,
+    Awaited,
+    /// A step of a freeing cycle.
+    Mark {
+        leader: Id,
+        cycle: u64,
+    },
     Program,
     /// The progress of long timers.
     Schedule,
@@ -339,6 +356,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) loads: BTreeMap<LoadId, LoadPurpose>,
     pub(in crate::board) stores: BTreeMap<StoreId, StorePurpose>,
     pub(in crate::board) pace: Pacer,
+    pub(in crate::board) files: extent::FileState,
     pub(in crate::board) counters: Counters,
     /// Notices between parts that await dispatch.
     pub(in crate::board) notices: VecDeque<Notice>,
@@ -393,6 +411,7 @@ impl Context {
             loads: BTreeMap::new(),
             stores: BTreeMap::new(),
             pace: Pacer::default(),
+            files: extent::FileState::default(),
             counters: Counters::default(),
             notices: VecDeque::new(),
         }

@@ -75,6 +75,8 @@ pub(in crate::board) enum Notice {
     Reached { id: Id, request: JoinRequest },
     /// Close every link.
     DropLinks,
+    /// This board is raised. Links to boards outside its ring must be opened again.
+    Raised,
     /// Close the links to this board.
     DropLinksTo(Id),
     /// The board has acknowledged that it stored a write with this timestamp.
@@ -147,6 +149,10 @@ pub(in crate::board) enum Notice {
     Scan { call: CallId, page: PageRequest },
     /// The strong keys for a scan's page, or `None` if no voter could provide them.
     StrongPage { scan: u64, page: Option<StrongPage> },
+    /// Remove these records of multipart uploads, which are too old.
+    UploadsExpired(Vec<(Key, Version)>),
+    /// This board left a ring with these other storage members, in order to merge into another.
+    RingAbandoned(Vec<Id>),
     /// A timer of this version has fired for the last time.
     TimerFinished { name: String, version: Version },
     /// This board, as the leader, has removed strong keys whose leases expired.

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use self::session::LinkSession;
 use super::context::{Context, LinkedPeer, Notice, Phase, Timer};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
-use crate::session::{Handshake, VERSION_HEADS};
+use crate::session::{Handshake, VERSION_HEADS, VERSION_RAISED};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -240,7 +240,9 @@ impl Links {
             link: id,
             remote,
             contact: hello.contact.clone(),
-            supports_heads: hello.versions.contains(&VERSION_HEADS),
+            supports_heads: [VERSION_HEADS, VERSION_RAISED]
+                .iter()
+                .any(|it| hello.versions.contains(it)),
             last_used: cx.now.time,
         };
         if let Some(other) = cx.linked.insert(peer, linked) {
@@ -413,6 +415,15 @@ impl Links {
         let to_peer = links.filter(|(_, l)| matches!(l.state, State::Up(id) if id == *peer));
         let ids: Vec<LinkId> = to_peer.map(|(id, _)| *id).collect();
         for id in ids {
+            self.drop_link(cx, id, true);
+        }
+    }
+
+    /// Closes every link that is not established with a member.
+    pub(super) fn drop_links_to_outsiders(&mut self, cx: &mut Context) {
+        let is_member = |link: &Link| matches!(link.state, State::Up(id) if cx.is_member(&id));
+        let others = self.links.iter().filter(|(_, link)| !is_member(link));
+        for id in Vec::from_iter(others.map(|(id, _)| *id)) {
             self.drop_link(cx, id, true);
         }
     }

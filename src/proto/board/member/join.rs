@@ -226,6 +226,10 @@ impl Member {
             contacts: admitted.state().contacts,
         };
         cx.roster = Some(admitted);
+        if let Some(former) = former.as_ref().filter(|_| ended.is_some()) {
+            let others = former.holders().map(|it| it.id).filter(|id| *id != cx.me);
+            cx.notify(Notice::RingAbandoned(others.collect()));
+        }
         cx.view = None;
         cx.phase = Phase::Joined;
         self.membership.establish(cx.now);

@@ -250,9 +250,11 @@ impl Member {
         if conflicts.len() >= CONFLICTS_MAX {
             conflicts.pop_first();
         }
-        if conflicts.insert((key.clone(), lost.stamp)) {
+        if let Some(shown) = roundel_base::object::key::shown_in_conflict(key)
+            && conflicts.insert((key.clone(), lost.stamp))
+        {
             cx.counters.count("conflicts");
-            let key = key.clone();
+            let key = shown;
             cx.out.events.push_back(Event::Conflict { key, kept, lost });
         }
     }

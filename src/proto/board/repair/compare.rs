@@ -204,6 +204,9 @@ impl Repair {
         let agreed = shared.filter(|shared| shared.agreement == *theirs);
         let body = match (agreed, result) {
             (None, _) => SyncResponse::OtherView,
+            _ if cx.files.is_freeing => {
+                SyncResponse::Failed("unused blocks are being freed".into())
+            }
             (Some(shared), Ok(Loaded::Tree { tree, .. })) => match body {
                 SyncRequest::Root { root, .. } => compare_roots(&tree, &shared.cells, root),
                 SyncRequest::Cells { repair, blocks, .. } => {
@@ -378,7 +381,7 @@ impl Repair {
         let wait_ms = interval(share).as_millis() as u64;
         let wait = cx.jitter_ms(wait_ms * 9 / 10, wait_ms);
         cx.rearm(cx.now.time + wait, Timer::AntiEntropy);
-        let active = cx.phase == Phase::Joined && !cx.is_diskless();
+        let active = cx.phase == Phase::Joined && !cx.is_diskless() && !cx.files.is_freeing;
         if view.is_none() || !active {
             self.anti_entropy.suspected = None;
             return;

@@ -2,7 +2,8 @@
 //! removed meanwhile must not reappear with it.
 //!
 //! Each page is loaded and dropped, and the next is loaded once the drop is durable. The discard
-//! ends when a walk from the first key to the last finds nothing.
+//! ends when a walk from the first key to the last finds nothing. The blocks of files stay: they
+//! cannot be outdated, and are visible only through a record.
 
 use super::*;
 
@@ -45,11 +46,13 @@ impl Repair {
         let Some(discard) = &mut self.handoff.discard else {
             return;
         };
-        let Ok(Loaded::Heads { heads, next }) = result else {
+        let Ok(Loaded::Heads { mut heads, next }) = result else {
             cx.rearm(cx.now.time + STALL_TIME, Timer::Discard);
             return;
         };
-        discard.after = next;
+        // Blocks sort last.
+        discard.after = next.filter(|next| !is_block(next));
+        heads.retain(|(key, _)| !is_block(key));
         if heads.is_empty() {
             self.on_page_discarded(cx, true);
             return;

@@ -49,6 +49,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record};
 use roundel_base::limit;
 use roundel_base::member::Standing;
+use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -59,6 +60,11 @@ use roundel_wire::peer::{Message, RangePage, ReplicaWrite, WriteResult};
 const DEBOUNCE_TIME: Duration = Duration::from_millis(30);
 /// A pass without progress for this long continues without the unresponsive boards.
 const STALL_TIME: Duration = Duration::from_secs(2);
+/// The same while blocks of files are in flight, which a slow SD card takes seconds to write.
+const BLOCK_STALL_TIME: Duration = Duration::from_secs(15);
+/// Blocks of files are charged this fraction of their size: four are in flight, at 8 MiB/s while
+/// clients are served. Their files are written beside the commits of clients, and not before them.
+const BLOCK_DISCOUNT: usize = 16;
 /// Initial delay before a pass is repeated that left work undone with online boards.
 const RETRY_TIME: Duration = Duration::from_millis(500);
 /// Delay before a pass is repeated after a roster mismatch, while the rosters are exchanged. It
@@ -92,9 +98,13 @@ struct OfferedItem {
 }
 
 impl OfferedItem {
-    /// Returns the size of the key and the value in bytes.
+    /// Returns the bytes that the item is charged in the window and the rate limit.
     fn bytes(&self) -> usize {
-        self.key.as_str().len() + self.head.size.unwrap_or(0)
+        let bytes = self.key.as_str().len() + self.head.size.unwrap_or(0);
+        match is_block(&self.key) {
+            true => bytes.div_ceil(BLOCK_DISCOUNT),
+            false => bytes,
+        }
     }
 
     /// Returns whether a displaced item may be dropped. If it is `old`, a quorum of confirmations
@@ -352,7 +362,16 @@ impl Repair {
             return;
         }
         if let Some(pass) = &self.handoff.pass {
-            if cx.now.time.since(pass.last_progress) >= STALL_TIME {
+            let has_blocks = pass
+                .pushes
+                .values()
+                .any(|(_, at)| is_block(&pass.page[*at].key));
+            let stall_time = if has_blocks {
+                BLOCK_STALL_TIME
+            } else {
+                STALL_TIME
+            };
+            if cx.now.time.since(pass.last_progress) >= stall_time {
                 let silent: BTreeSet<Id> = pass
                     .offers
                     .values()

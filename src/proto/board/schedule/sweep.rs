@@ -148,7 +148,7 @@ impl Sweep {
         let page = Load::Heads {
             after: task.after.clone(),
             prefix: task.prefix.clone(),
-            which: ItemFilter::All,
+            which: ItemFilter::Client,
             items_max: ITEMS_MAX,
             whole_max: 0,
         };

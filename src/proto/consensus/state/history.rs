@@ -28,7 +28,11 @@ impl Changes {
         }
     }
 
+    /// Records a change, unless it is of an own key, which nobody watches.
     pub(super) fn record(&mut self, revision: Revision, key: &Key) {
+        if key.is_own() {
+            return;
+        }
         self.bytes += key.as_str().len();
         self.list.push_back((revision, key.clone()));
         while self.list.len() > CHANGES_MAX || self.bytes > BYTES_MAX {

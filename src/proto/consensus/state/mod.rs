@@ -268,7 +268,8 @@ impl State {
         let mut bytes = 0;
         let mut items: Vec<(Key, Option<Value>, Revision)> = Vec::new();
         let mut next = None;
-        for (key, item) in rest.filter(|(key, _)| key.as_str().starts_with(prefix)) {
+        for (key, item) in rest.filter(|(key, _)| !key.is_own() && key.as_str().starts_with(prefix))
+        {
             bytes += item.bytes(key);
             if bytes > bytes_max && !items.is_empty() {
                 next = items.last().map(|(key, _, _)| key.clone());

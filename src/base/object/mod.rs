@@ -1,0 +1,43 @@
+//! Files, or *objects*: their names, the records that describe them, and the calls that serve them.
+//!
+//! Objects are made of ordinary items under [own keys](crate::item::Key::own), so placement,
+//! quorums, hints and repair apply to them unchanged. Each upload writes one *extent*: a random id,
+//! and blocks that are never rewritten. An object becomes visible when its record is written.
+//!
+//! | Own key | Value |
+//! |---|---|
+//! | `b` bucket | [`Bucket`] |
+//! | `m` bucket `/` key NUL upload | [`Upload`]: a multipart upload in progress |
+//! | `o` bucket `/` key | [`Object`] |
+//! | `p` upload, part number | [`UploadedPart`] |
+//! | `sc` bucket `/` key | a strong key: the claim of a conditional write |
+//! | `x` extent, block number | a block |
+//!
+//! Ids and numbers are lower-case hex of fixed width. Values are a layout byte, then postcard.
+
+mod call;
+mod filter;
+pub mod key;
+mod name;
+mod record;
+
+pub use call::{FileCall, FileReply, Hold, StoreUsage, Usage};
+pub use filter::ExtentFilter;
+pub use name::{BucketName, Extent, NameError, ObjectName, UploadId};
+pub use record::{
+    Bucket, Checksum, ChecksumAlgorithm, Content, Metadata, Object, Part, Stored, Upload,
+    UploadedPart, extents_of,
+};
+
+/// Bytes of a block. Only the last block of an extent is shorter.
+pub const BLOCK_BYTES: usize = crate::limit::VALUE_BYTES_MAX;
+/// An object of up to this many bytes is stored in its record, and has no blocks.
+pub const INLINE_BYTES_MAX: usize = 4 * 1_024;
+/// Bytes of the names and values of an object's metadata.
+pub const METADATA_BYTES_MAX: usize = 8 * 1_024;
+/// Bytes of an object's key within its bucket, as in S3.
+pub const KEY_BYTES_MAX: usize = 1_024;
+/// Parts of a multipart upload, as in S3.
+pub const PARTS_MAX: u16 = 10_000;
+/// Bytes of each part but the last, as in S3.
+pub const PART_BYTES_MIN: u64 = 5 * 1_024 * 1_024;

@@ -1,0 +1,65 @@
+//! The operations that only files need: flow control for blocks, and the strict read and write
+//! under a conditional write's claim.
+//!
+//! A board has few blocks under way, and each keeps its slot until every online replica has
+//! answered or is overdue. Otherwise two fast SD cards would overflow the link to a slow one.
+
+use std::collections::VecDeque;
+
+use super::*;
+use roundel_base::object::FileReply;
+
+/// Operations on blocks that wait for a slot.
+pub(super) type BlockQueue = VecDeque<(CallId, OperationKind, Key, Consistency)>;
+
+impl Bucket {
+    /// Reads the newest record from a majority of the replicas, without writing it back.
+    pub(in crate::board) fn read_strictly(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        key: Key,
+    ) -> Result<Option<Reply>, CallError> {
+        self.begin_operation(
+            cx,
+            call,
+            OperationKind::StrictRead,
+            key,
+            Consistency::Quorum,
+        )
+    }
+
+    /// Writes exactly this version to a majority of the replicas.
+    pub(in crate::board) fn write_strictly(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        item: Item,
+    ) -> Result<Option<Reply>, CallError> {
+        let kind = OperationKind::StrictWrite(item.record);
+        self.begin_operation(cx, call, kind, item.key, Consistency::Quorum)
+    }
+
+    /// Ends a strict read that has a verdict.
+    pub(super) fn end_strict_read(&mut self, cx: &mut Context, id: u64) {
+        let step = self.operations.running.get(&id).map(|it| &it.step);
+        match step {
+            Some(Step::Reading(read)) if read.has_quorum() => {
+                let reply = FileReply::Record(read.newest().cloned());
+                self.end(cx, id, Ok(Reply::File(reply)));
+            }
+            _ => self.fail(cx, id, 0, 0),
+        }
+    }
+
+    /// Starts waiting operations on blocks while slots are free.
+    pub(in crate::board) fn start_blocks(&mut self, cx: &mut Context) {
+        let has_slot = |it: &&Operation| it.is_block && it.call.is_some();
+        while !self.operations.blocks.is_empty()
+            && self.operations.running.values().filter(has_slot).count() < limit::OBJECT_BLOCKS_MAX
+            && let Some((call, kind, key, consistency)) = self.operations.blocks.pop_front()
+        {
+            self.launch(cx, call, kind, key, consistency);
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! This board's share in a freeing cycle (`cycle`).
+//!
+//! ```text
+//! Flushing ──earlier commits are done──▶ Scanning ──▶ Scanned ──Free──▶ Dropping
+//! ```
+//!
+//! The filter lives in the context, where every write notes its extents. It keeps growing while
+//! blocks are dropped, which protects the extents that began after the filters were collected. A
+//! mark whose filter was discarded can only end.
+//!
+//! The scan also ends multipart uploads and parts that are older than seven days.
+
+use std::time::Duration;
+
+use super::{Files, delay};
+use crate::board::context::{Context, LoadPurpose, Notice, Phase, StorePurpose};
+use roundel_base::id::Id;
+use roundel_base::item::{Item, Key};
+use roundel_base::limit;
+use roundel_base::object::{ExtentFilter, key};
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
+use roundel_base::time::Time;
+use roundel_wire::peer::PlacementDigest;
+use roundel_wire::peer::file::FileMessage;
+
+/// Cycles in which a board takes part at once. Each costs a filter.
+const MARKS_MAX: usize = 3;
+/// A mark ends when its leader has been silent for the delay and this much more.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The age at which a multipart upload or a part is removed.
+const UPLOAD_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The kinds of records that are scanned, in order.
+const LETTERS: [&str; 3] = [key::UPLOADS, key::OBJECTS, key::PARTS];
+/// Blocks that are examined, and at most dropped, in one step.
+const PAGE_BLOCKS: usize = 256;
+
+#[derive(Debug)]
+enum Step {
+    Flushing,
+    /// Holds an index into [`LETTERS`].
+    Scanning(usize),
+    Scanned,
+    /// Holds the key after which the next page begins; `None` after the last page.
+    Dropping(Option<Key>),
+}
+
+/// This board's state in one cycle.
+#[derive(Debug)]
+pub(super) struct Mark {
+    pub(super) cycle: u64,
+    roster: PlacementDigest,
+    step: Step,
+    began: Time,
+    last_heard: Time,
+}
+
+impl Files {
+    /// Returns whether this board can vouch for the extents in use under this roster.
+    pub(super) fn may_take_part(&self, cx: &Context, roster: PlacementDigest) -> bool {
+        cx.phase == Phase::Joined
+            && cx.placement_digest() == roster
+            && cx
+                .roster
+                .as_ref()
+                .is_some_and(|it| it.is_settled() && it.has(&cx.me))
+            && !(cx.is_behind() || cx.is_resyncing || cx.is_rejoining() || cx.is_discarding)
+            && self.awaited.active(cx).next().is_none()
+    }
+
+    /// Returns the mark of a leader's cycle, if it still has its filter.
+    fn mark(&mut self, cx: &Context, leader: &Id, cycle: u64) -> Option<&mut Mark> {
+        let mark = self
+            .marks
+            .get_mut(leader)
+            .filter(|mark| mark.cycle == cycle);
+        mark.filter(|_| cx.files.filters.contains_key(leader))
+    }
+
+    pub(super) fn begin_mark(
+        &mut self,
+        cx: &mut Context,
+        leader: Id,
+        cycle: u64,
+        roster: PlacementDigest,
+    ) {
+        if let Some(mark) = self.mark(cx, &leader, cycle) {
+            mark.last_heard = cx.now.time;
+            if matches!(mark.step, Step::Scanned) {
+                self.send(cx, leader, FileMessage::Scanned(cycle));
+            }
+            return;
+        }
+        let is_dropping = |mark: &Mark| matches!(mark.step, Step::Dropping(_));
+        if self.marks.get(&leader).is_some_and(is_dropping) {
+            // The leader repeats its request.
+            return;
+        }
+        self.end_mark(cx, &leader);
+        if self.marks.len() >= MARKS_MAX || !self.may_take_part(cx, roster) {
+            self.send_awaited(cx, leader);
+            return self.send(cx, leader, FileMessage::Abort(cycle));
+        }
+        let mark = Mark {
+            cycle,
+            roster,
+            step: Step::Flushing,
+            began: cx.now.time,
+            last_heard: cx.now.time,
+        };
+        self.marks.insert(leader, mark);
+        cx.files.filters.insert(leader, ExtentFilter::new(cycle));
+        // An empty batch writes nothing, and is answered after those that the filter has missed.
+        cx.store(Batch::default(), StorePurpose::Mark { leader, cycle });
+        self.tick_soon(cx);
+    }
+
+    /// Continues after the flush, or after a page of blocks was dropped.
+    pub(in crate::board) fn on_mark_stored(
+        &mut self,
+        cx: &mut Context,
+        (leader, cycle): (Id, u64),
+        is_stored: bool,
+    ) {
+        let Some(mark) = self.mark(cx, &leader, cycle).filter(|_| is_stored) else {
+            return self.fail_mark(cx, leader, cycle);
+        };
+        match &mut mark.step {
+            Step::Flushing => {
+                mark.step = Step::Scanning(0);
+                load_records(cx, (leader, cycle), LETTERS[0], None);
+            }
+            Step::Dropping(next) => match next.take() {
+                Some(after) => load_blocks(cx, (leader, cycle), after),
+                None => {
+                    let began = mark.began;
+                    self.trigger.complete(cx, began);
+                    self.end_mark(cx, &leader);
+                }
+            },
+            Step::Scanning(_) | Step::Scanned => {}
+        }
+    }
+
+    /// Handles a page of records or of blocks.
+    pub(in crate::board) fn on_mark_loaded(
+        &mut self,
+        cx: &mut Context,
+        (leader, cycle): (Id, u64),
+        result: Result<Loaded, StoreError>,
+    ) {
+        let Some(mark) = self.mark(cx, &leader, cycle) else {
+            return self.fail_mark(cx, leader, cycle);
+        };
+        match (&mut mark.step, result) {
+            (Step::Scanning(letter), Ok(Loaded::Page { items, next })) => {
+                for item in &items {
+                    cx.files.note_item(&item.key, item.record.value.as_ref());
+                }
+                *letter += usize::from(next.is_none());
+                match LETTERS.get(*letter) {
+                    Some(letter) => load_records(cx, (leader, cycle), letter, next),
+                    None => {
+                        mark.step = Step::Scanned;
+                        self.send(cx, leader, FileMessage::Scanned(cycle));
+                    }
+                }
+                self.expire_uploads(cx, items);
+            }
+            (Step::Dropping(after), Ok(Loaded::Heads { heads, next })) => {
+                *after = next;
+                mark.last_heard = cx.now.time;
+                let in_use = cx.files.filters.get(&leader);
+                let is_unused = |key: &Key| {
+                    key::extent_of(key)
+                        .zip(in_use)
+                        .is_some_and(|(it, all)| !all.may_contain(it))
+                };
+                let unused = heads.into_iter().filter(|(key, _)| is_unused(key));
+                let changes = unused.map(|(key, head)| Change::Drop {
+                    key,
+                    version: head.version,
+                });
+                let batch = Batch {
+                    changes: changes.collect(),
+                    ..Batch::default()
+                };
+                cx.counters
+                    .count_many("blocks_freed", batch.changes.len() as u64);
+                cx.store(batch, StorePurpose::Mark { leader, cycle });
+            }
+            _ => self.fail_mark(cx, leader, cycle),
+        }
+    }
+
+    /// Removes the old uploads and parts among `items` of which this board is the primary.
+    fn expire_uploads(&mut self, cx: &mut Context, items: Vec<Item>) {
+        let (Some(view), Some(now_ms)) = (cx.view(), cx.clock.median_ms(cx.now, &cx.peer_clocks))
+        else {
+            return;
+        };
+        let is_expired = |Item { key, record }: &Item| {
+            let age = Duration::from_millis(now_ms.saturating_sub(record.version.stamp.wall_ms()));
+            age > UPLOAD_AGE_MAX
+                && record.value.is_some()
+                && key::rest(key, key::OBJECTS).is_none()
+                && view.target(&key.point()).first() == Some(&cx.me)
+        };
+        let expired = items.into_iter().filter(is_expired);
+        let expired: Vec<_> = expired
+            .map(|item| (item.key, item.record.version))
+            .collect();
+        if !expired.is_empty() {
+            cx.notify(Notice::UploadsExpired(expired));
+            self.note_garbage(cx);
+        }
+    }
+
+    pub(super) fn send_filter(&mut self, cx: &mut Context, leader: Id, cycle: u64) {
+        let mark = self.mark(cx, &leader, cycle);
+        let roster = mark
+            .filter(|it| matches!(it.step, Step::Scanned))
+            .map(|it| it.roster);
+        match (roster, cx.files.filters.get(&leader)) {
+            (Some(roster), Some(filter)) if self.may_take_part(cx, roster) => {
+                let filter = filter.to_bytes();
+                self.send(cx, leader, FileMessage::InUse { cycle, filter });
+            }
+            _ => self.fail_mark(cx, leader, cycle),
+        }
+    }
+
+    pub(super) fn begin_drop(&mut self, cx: &mut Context, leader: Id, cycle: u64, bits: &[u8]) {
+        if let Some(mark) = self.mark(cx, &leader, cycle)
+            && matches!(mark.step, Step::Scanned)
+            && cx
+                .files
+                .filters
+                .get_mut(&leader)
+                .is_some_and(|it| it.merge(bits))
+        {
+            (mark.step, mark.last_heard) = (Step::Dropping(None), cx.now.time);
+            cx.files.is_freeing = true;
+            load_blocks(cx, (leader, cycle), key::before(key::BLOCKS));
+        } else {
+            self.note_garbage(cx);
+        }
+    }
+
+    pub(super) fn tick_marks(&mut self, cx: &mut Context) {
+        let is_over = |(leader, mark): &(&Id, &Mark)| {
+            !cx.files.filters.contains_key(*leader)
+                || cx.now.time.since(mark.last_heard) > delay(cx) + SILENCE_MAX
+        };
+        let over = self.marks.iter().filter(is_over);
+        for (leader, cycle) in Vec::from_iter(over.map(|(leader, mark)| (*leader, mark.cycle))) {
+            self.fail_mark(cx, leader, cycle);
+        }
+    }
+
+    /// Ends this board's share in a cycle, and tells the leader. A later cycle does the work.
+    fn fail_mark(&mut self, cx: &mut Context, leader: Id, cycle: u64) {
+        if self
+            .marks
+            .get(&leader)
+            .is_some_and(|mark| mark.cycle == cycle)
+        {
+            self.end_mark(cx, &leader);
+            self.note_garbage(cx);
+        }
+        self.send(cx, leader, FileMessage::Abort(cycle));
+    }
+
+    pub(super) fn end_mark(&mut self, cx: &mut Context, leader: &Id) {
+        self.marks.remove(leader);
+        cx.files.filters.remove(leader);
+        let is_dropping = |mark: &Mark| matches!(mark.step, Step::Dropping(_));
+        cx.files.is_freeing = self.marks.values().any(is_dropping);
+    }
+}
+
+fn load_records(cx: &mut Context, (leader, cycle): (Id, u64), letter: &str, after: Option<Key>) {
+    let load = Load::Page {
+        after: after.or_else(|| Some(key::before(letter))),
+        prefix: letter.to_owned(),
+        which: ItemFilter::Own,
+        items_max: limit::PAGE_ITEMS_MAX,
+        bytes_max: limit::PAGE_BYTES_MAX,
+    };
+    cx.load(load, LoadPurpose::Mark { leader, cycle });
+}
+
+fn load_blocks(cx: &mut Context, (leader, cycle): (Id, u64), after: Key) {
+    let load = Load::Heads {
+        after: Some(after),
+        prefix: key::BLOCKS.to_owned(),
+        which: ItemFilter::Own,
+        items_max: PAGE_BLOCKS,
+        whole_max: 0,
+    };
+    cx.load(load, LoadPurpose::Mark { leader, cycle });
+}

@@ -1,0 +1,211 @@
+//! The board's share in files, beyond storing their records and blocks as items.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `raise` | changes the ring to the store format and protocol that own keys need |
+//! | `cycle` | decides, with all other boards, which extents are unused |
+//! | `mark` | this board's share in a cycle: finds the extents in use, and drops the others |
+//! | `awaited` | removed boards that may return with the only record of an object |
+//! | `usage` | the space that files take on all boards |
+//!
+//! A ring that is not raised has no timer here. A raised one that is idle wakes once an hour, and
+//! runs one cycle a day, which writes nothing unless it frees blocks.
+
+mod awaited;
+mod cycle;
+mod mark;
+mod raise;
+mod usage;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::context::{Context, Timer};
+use roundel_base::call::{CallError, Reply, Unavailability};
+use roundel_base::id::Id;
+use roundel_base::item::{Key, Value};
+use roundel_base::object::{Extent, FileReply, Hold, extents_of, key};
+use roundel_base::table::Table;
+use roundel_base::time::Time;
+use roundel_wire::peer::Message;
+use roundel_wire::peer::file::FileMessage;
+
+/// Interval of the timer while anything is in progress.
+const TICK: Duration = Duration::from_secs(1);
+/// Interval of the timer otherwise.
+const HOUR: Duration = Duration::from_secs(3_600);
+/// The shortest freeing delay, whatever the configured age of tombstones.
+const DELAY_MIN: Duration = Duration::from_secs(10);
+/// Extents whose transfers are tracked. A board runs far fewer transfers.
+const UNCOMMITTED_MAX: usize = 1_024;
+
+/// The state of the files part.
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    raise: raise::Raise,
+    trigger: cycle::Trigger,
+    /// The cycle that this board leads.
+    cycle: Option<cycle::Cycle>,
+    /// This board's share in each cycle, by the board that leads it.
+    marks: Table<Id, mark::Mark>,
+    awaited: awaited::Awaited,
+    usage: usage::Survey,
+    /// Extents that this board has written blocks of, but no record yet, with the time of the last
+    /// block.
+    uncommitted: BTreeMap<Extent, Time>,
+    /// The time for which the timer is armed.
+    next_tick: Option<Time>,
+}
+
+/// Returns the time between a cycle's scans and its decision. No message between boards is that
+/// old; the collection of tombstones rests on the same assumption.
+fn delay(cx: &Context) -> Duration {
+    cx.settings.tombstone_age.max(DELAY_MIN)
+}
+
+impl Files {
+    /// Handles a message about files from another board, or from this one.
+    pub(super) fn handle(&mut self, cx: &mut Context, from: Id, message: FileMessage) {
+        self.check_stall(cx);
+        match message {
+            FileMessage::Probe => {
+                let is_ready = raise::is_ready(cx);
+                self.send(cx, from, FileMessage::Ready(is_ready));
+            }
+            FileMessage::Ready(is_ready) => self.on_ready(cx, from, is_ready),
+            FileMessage::Raised => self.on_peer_raised(cx, from),
+            _ if !cx.files.is_raised || !cx.is_member(&from) => {}
+            FileMessage::Awaited(list) => self.merge_awaited(cx, from, list),
+            FileMessage::Begin { cycle, roster } => self.begin_mark(cx, from, cycle, roster),
+            FileMessage::Scanned(cycle) => self.on_scanned(cx, from, cycle),
+            FileMessage::Collect(cycle) => self.send_filter(cx, from, cycle),
+            FileMessage::InUse { cycle, filter } => self.on_filter(cx, from, cycle, &filter),
+            FileMessage::Free { cycle, filter } => self.begin_drop(cx, from, cycle, &filter),
+            FileMessage::Abort(cycle) => self.on_abort(cx, from, cycle),
+            FileMessage::AskUsage => usage::load(cx, from),
+            FileMessage::Usage(usage) => self.on_usage(cx, from, Some(usage)),
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context, to: Id, message: FileMessage) {
+        match to == cx.me {
+            true => self.handle(cx, to, message),
+            false => cx.send(&to, &Message::File(message)),
+        }
+    }
+
+    /// Renews the protection of a transfer's extents. Renewals are less than half the delay apart,
+    /// so every cycle that overlaps the transfer sees one.
+    pub(super) fn hold(
+        &mut self,
+        cx: &mut Context,
+        extents: &[Extent],
+        last: Option<Hold>,
+    ) -> Result<Reply, CallError> {
+        cx.check_ring()?;
+        let entry = cx.roster_entry(&cx.me).filter(|it| it.standing.belongs());
+        let (Some(entry), Some(ring)) = (entry, cx.ring_id()) else {
+            return Err(Unavailability::Searching.into());
+        };
+        let hold = Hold {
+            at: cx.now.time,
+            membership: u128::from_be_bytes(ring.0) as u64 ^ u64::from(entry.generation),
+        };
+        let has_expired = |last: Hold| {
+            last.membership != hold.membership || hold.at.since(last.at) >= delay(cx) / 2
+        };
+        if last.is_some_and(has_expired) {
+            return Err(Unavailability::HoldExpired.into());
+        }
+        cx.files.note_extents(extents);
+        Ok(Reply::File(FileReply::Held(hold)))
+    }
+
+    /// Notes a write of an own key that this board coordinates. Blocks that no record follows are
+    /// garbage.
+    pub(super) fn note_write(&mut self, cx: &mut Context, key: &Key, value: &Value) {
+        cx.files.note_item(key, Some(value));
+        match key::extent_of(key) {
+            Some(_) if self.uncommitted.len() >= UNCOMMITTED_MAX => self.note_garbage(cx),
+            Some(extent) => {
+                self.uncommitted.insert(extent, cx.now.time);
+                self.tick_soon(cx);
+            }
+            None if self.uncommitted.is_empty() => {}
+            None => {
+                for extent in extents_of(key, value).unwrap_or_default() {
+                    self.uncommitted.remove(&extent);
+                }
+            }
+        }
+    }
+
+    /// Handles a board that cannot be reached.
+    pub(super) fn on_peer_failed(&mut self, cx: &mut Context, peer: &Id) {
+        self.on_probe_failed(cx, peer);
+        self.on_usage(cx, *peer, None);
+    }
+
+    /// Handles a member that went offline. Nothing is freed without it.
+    pub(super) fn on_peer_down(&mut self, cx: &mut Context, peer: &Id) {
+        self.abort_cycle(cx);
+        self.end_mark(cx, peer);
+    }
+
+    /// Runs everything that is due.
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context) {
+        if self.next_tick.is_none_or(|at| cx.now.time < at) {
+            return;
+        }
+        self.check_stall(cx);
+        self.next_tick = None;
+        let (now, count) = (cx.now.time, self.uncommitted.len());
+        let idle_max = delay(cx) / 2;
+        self.uncommitted.retain(|_, at| now.since(*at) < idle_max);
+        if self.uncommitted.len() < count {
+            self.note_garbage(cx);
+        }
+        self.tick_raise(cx);
+        self.tick_usage(cx);
+        if cx.files.is_raised {
+            self.tick_awaited(cx);
+            self.tick_marks(cx);
+            self.tick_cycle(cx);
+        }
+        let is_busy = self.raise.is_busy()
+            || self.usage.is_busy()
+            || self.trigger.is_pending()
+            || self.cycle.is_some()
+            || !self.marks.is_empty()
+            || !self.uncommitted.is_empty();
+        if is_busy {
+            self.tick_soon(cx);
+        } else if cx.files.is_raised {
+            self.tick_at(cx, now + HOUR);
+        }
+    }
+
+    /// Ends all cycles if the process was suspended. It may hold old messages and replies, which
+    /// refer to extents that its filters lack.
+    fn check_stall(&mut self, cx: &mut Context) {
+        if self
+            .next_tick
+            .is_some_and(|at| cx.now.time.since(at) > delay(cx) / 4)
+        {
+            cx.files.filters.clear();
+        }
+    }
+
+    fn tick_soon(&mut self, cx: &mut Context) {
+        self.tick_at(cx, cx.now.time + TICK);
+    }
+
+    fn tick_at(&mut self, cx: &mut Context, at: Time) {
+        if self.next_tick.is_none_or(|next| at < next) {
+            if let Some(next) = self.next_tick.replace(at) {
+                cx.timers.remove(&(next, Timer::Files));
+            }
+            cx.arm(at, Timer::Files);
+        }
+    }
+}

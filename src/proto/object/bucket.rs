@@ -1,0 +1,117 @@
+//! Buckets. A bucket exists while it has a record or an object, so an object that is written while
+//! its bucket is deleted brings the bucket back and is never hidden.
+
+use std::collections::BTreeMap;
+
+use super::list::{Cursor, ListRequest};
+use super::{ObjectError, Objects, Ring, decode};
+use roundel_base::call::Consistency;
+use roundel_base::limit;
+use roundel_base::object::{Bucket, BucketName, Stored, key};
+
+/// The record of a bucket that exists only because it has objects.
+const UNRECORDED: Bucket = Bucket { time_ms: 0 };
+
+impl<R: Ring> Objects<R> {
+    /// Creates a bucket, and raises the ring first if needed. Returns false if the bucket existed.
+    ///
+    /// # Errors
+    /// As [`Objects::raise`], or if too few replicas answer.
+    pub async fn create_bucket(
+        &self,
+        name: &BucketName,
+        time_ms: u64,
+    ) -> Result<bool, ObjectError> {
+        self.raise().await?;
+        // In a ring of two with one board offline the read is uncertain, but the write succeeds.
+        let known = self
+            .read::<Bucket>(key::bucket(name), Consistency::Quorum)
+            .await;
+        if let Ok(Some(_)) = known {
+            return Ok(false);
+        }
+        self.write(key::bucket(name), Bucket { time_ms }.to_value())
+            .await?;
+        Ok(true)
+    }
+
+    /// Reads a bucket by quorum.
+    ///
+    /// # Errors
+    /// [`ObjectError::NoSuchBucket`] only if that is certain.
+    pub async fn bucket(&self, name: &BucketName) -> Result<Bucket, ObjectError> {
+        match self.read(key::bucket(name), Consistency::Quorum).await? {
+            Some(bucket) => Ok(bucket),
+            None if self.has_objects(name).await? => Ok(UNRECORDED),
+            None => Err(ObjectError::NoSuchBucket),
+        }
+    }
+
+    /// Checks that a bucket exists, usually without asking another board. A bucket that was deleted
+    /// a moment ago may pass.
+    ///
+    /// # Errors
+    /// As [`Objects::bucket`].
+    pub async fn check_bucket(&self, name: &BucketName) -> Result<(), ObjectError> {
+        match self.read_value(key::bucket(name), Consistency::One).await {
+            Ok(Some(_)) => Ok(()),
+            _ => self.bucket(name).await.map(drop),
+        }
+    }
+
+    /// Deletes an empty bucket, and aborts its multipart uploads.
+    ///
+    /// # Errors
+    /// [`ObjectError::BucketNotEmpty`], or as [`Objects::bucket`].
+    pub async fn delete_bucket(&self, name: &BucketName) -> Result<(), ObjectError> {
+        if self.has_objects(name).await? {
+            return Err(ObjectError::BucketNotEmpty);
+        }
+        let mut request = ListRequest::first(limit::PAGE_ITEMS_MAX);
+        loop {
+            let uploads = self.list_uploads(name, &request).await?;
+            for (object, id, _) in &uploads.entries {
+                self.end_upload(object, *id).await?;
+                self.note_garbage().await;
+            }
+            request.after = uploads.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        let removed = self.remove(key::bucket(name)).await?;
+        removed.map(drop).ok_or(ObjectError::NoSuchBucket)
+    }
+
+    /// Lists all buckets by name.
+    ///
+    /// # Errors
+    /// [`ObjectError::ListIncomplete`] if one could be missing.
+    pub async fn buckets(&self) -> Result<Vec<(BucketName, Bucket)>, ObjectError> {
+        let mut all = BTreeMap::new();
+        let mut records = Cursor::new(key::BUCKETS, "");
+        while let Some(page) = records.next_page(self, limit::PAGE_ITEMS_MAX).await? {
+            for (name, value) in page {
+                let bucket: Bucket = decode(&value)?;
+                all.extend(BucketName::new(&name).ok().map(|name| (name, bucket)));
+            }
+        }
+        let mut objects = Cursor::new(key::OBJECTS, "");
+        // More than one item, so that a run of tombstones does not take a scan each.
+        while let Some(page) = objects.next_page(self, 64).await? {
+            for (name, _) in &page {
+                let bucket = name.split('/').next().unwrap_or_default();
+                if let Ok(name) = BucketName::new(bucket) {
+                    all.entry(name).or_insert(UNRECORDED);
+                }
+                objects.skip_all(&format!("{bucket}/"));
+            }
+        }
+        Ok(all.into_iter().collect())
+    }
+
+    async fn has_objects(&self, name: &BucketName) -> Result<bool, ObjectError> {
+        let listing = self.list(name, &ListRequest::first(1)).await?;
+        Ok(!listing.entries.is_empty())
+    }
+}

@@ -1,0 +1,60 @@
+//! The reasons why a procedure on files fails.
+
+use roundel_base::call::CallError;
+use roundel_base::object::{METADATA_BYTES_MAX, PARTS_MAX};
+
+/// Why a procedure on files failed. Front ends translate it to codes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    /// The bucket does not exist.
+    #[error("this bucket does not exist; list the buckets with `roundel ls`")]
+    NoSuchBucket,
+    /// The object does not exist.
+    #[error("this file does not exist; list the bucket with `roundel ls`")]
+    NoSuchKey,
+    /// The multipart upload does not exist.
+    #[error("this upload was completed, aborted or never begun; begin a new one")]
+    NoSuchUpload,
+    /// The bucket to delete has objects.
+    #[error("this bucket is not empty; remove its files first")]
+    BucketNotEmpty,
+    /// The condition of a write does not hold. Nothing was written.
+    #[error("the file exists or has changed, so nothing was written; read it and try again")]
+    PreconditionFailed,
+    /// Other conditional writes of the same object kept this one waiting. Nothing was written.
+    #[error("other clients are writing this file, so nothing was written; try again")]
+    Conflict,
+    /// The part with this number is missing, or has another entity tag.
+    #[error("part {0} was not uploaded, or has another ETag; upload it again")]
+    InvalidPart(u16),
+    /// The list of parts is empty or not ascending, or a number is out of range.
+    #[error("part numbers must be 1 to {PARTS_MAX}, in ascending order; list at least one")]
+    InvalidPartOrder,
+    /// The part with this number is too small, and is not the last.
+    #[error("part {0} is smaller than 5 MiB, which only the last part may be; use larger parts")]
+    PartTooSmall(u16),
+    /// The metadata is too large.
+    #[error("the file's metadata exceeds {METADATA_BYTES_MAX} bytes; send fewer header fields")]
+    MetadataTooLarge,
+    /// A list could miss acknowledged objects. The client may retry.
+    #[error(
+        "too few boards answered to list every file; reconnect the offline boards (see `roundel \
+         status`) and try again"
+    )]
+    ListIncomplete,
+    /// Too few boards have room. Holds the name of the board with the least.
+    #[error("the ring has no room for this file: {0} is full; remove files, or use a larger disk")]
+    Full(String),
+    /// Every board answered, and none has a valid replica of a block.
+    #[error(
+        "a part of this file is damaged or missing on every board, or the file was deleted while \
+         it was read; upload it again"
+    )]
+    BlockLost,
+    /// A record cannot be decoded.
+    #[error("a newer release wrote this file's record; update this board")]
+    Unreadable,
+    /// The board could not serve a call, usually for lack of replicas. A write may have happened.
+    #[error(transparent)]
+    Ring(#[from] CallError),
+}

@@ -1,0 +1,306 @@
+//! The thread that writes and unlinks the files of large blocks (`large`), so that small commits
+//! never wait for them. It exists only in a store of format 3.
+//!
+//! A file is written under a temporary name, synced and renamed. Its directory is synced, and only
+//! then is its record committed. It is unlinked only after the commit that dropped its record. A
+//! dropped block may be stored again at once, so a file stays while a record or a pending commit
+//! refers to it. Only this thread changes the files, so no lock is needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread::{self, JoinHandle};
+
+use tokio::sync::mpsc::UnboundedSender;
+
+use roundel_base::item::Key;
+use roundel_base::store::{Batch, Change, StoreError, StoreId};
+use roundel_base::sync::{lock, read_lock};
+use roundel_base::version::Version;
+
+use super::space::{FreeSpaceLevels, Kind, Space};
+use super::sweep::Sweep;
+use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
+
+/// The id of the batches that the store commits for itself. They get no reply.
+pub(super) const INTERNAL: StoreId = StoreId(u64::MAX);
+/// Batches whose files are written before the first is synced.
+const GROUP_BATCHES_MAX: usize = 8;
+
+/// Work for the thread.
+pub(super) enum Job {
+    /// Write the files of a batch, then pass it to the committer.
+    Write(StoreId, Batch),
+    /// A commit that concerned this block has ended.
+    Committed {
+        block: Key,
+        /// The commit stored the block, as opposed to dropping it.
+        was_pending: bool,
+        /// Unlink the file if nothing refers to it.
+        may_unlink: bool,
+    },
+    /// The file of this version is damaged. Drop its record, so that repair replaces it.
+    Damaged(Key, Version),
+    /// Only starts the thread, for its sweep.
+    Start,
+}
+
+impl Job {
+    /// Returns the jobs that follow the commit of a batch. After a commit with an unknown outcome,
+    /// or one of the store's own, no file is unlinked.
+    pub(super) fn after(id: StoreId, batch: &Batch) -> impl Iterator<Item = Job> {
+        batch.changes.iter().filter_map(move |change| {
+            let (block, was_pending) = match change {
+                Change::Drop { key, .. } if roundel_base::object::key::is_block(key) => {
+                    (key, false)
+                }
+                change => (&large::merged_by(change)?.0.key, true),
+            };
+            Some(Job::Committed {
+                block: block.clone(),
+                was_pending,
+                may_unlink: id != INTERNAL,
+            })
+        })
+    }
+}
+
+/// The handle of the thread, which the first job starts.
+#[derive(Default)]
+pub(super) struct BlockThread(Mutex<ThreadState>);
+
+#[derive(Default)]
+enum ThreadState {
+    Unstarted(Box<BlockWriter>),
+    Running(mpsc::Sender<Job>, JoinHandle<()>),
+    #[default]
+    Closed,
+}
+
+impl BlockThread {
+    pub(super) fn prepare(&self, writer: BlockWriter) {
+        *lock(&self.0) = ThreadState::Unstarted(Box::new(writer));
+    }
+
+    /// Queues a job. Returns false if the store is closed, or no thread can be started.
+    pub(super) fn send(&self, job: Job) -> bool {
+        let mut state = lock(&self.0);
+        *state = match std::mem::take(&mut *state) {
+            ThreadState::Unstarted(writer) => {
+                let (jobs, queue) = mpsc::channel();
+                let builder = thread::Builder::new().name("store blocks".to_owned());
+                let started = builder
+                    .stack_size(THREAD_STACK_BYTES)
+                    .spawn(move || writer.run(&queue));
+                started.map_or(ThreadState::Closed, |it| ThreadState::Running(jobs, it))
+            }
+            other => other,
+        };
+        matches!(&*state, ThreadState::Running(jobs, _) if jobs.send(job).is_ok())
+    }
+
+    /// Finishes the queued jobs and ends the thread. A file that stays is found by a later sweep.
+    pub(super) fn close(&self) {
+        let state = std::mem::take(&mut *lock(&self.0));
+        if let ThreadState::Running(jobs, thread) = state {
+            drop(jobs);
+            let _ = thread.join();
+        }
+    }
+}
+
+/// The state of the thread.
+pub(super) struct BlockWriter {
+    pub(super) path: PathBuf,
+    pub(super) shared: Arc<Shared>,
+    space: Space,
+    commits: mpsc::Sender<(StoreId, Batch)>,
+    replies: UnboundedSender<StoreReply>,
+    /// The number of commits in progress that store each block.
+    pending: BTreeMap<Key, usize>,
+    /// The directories whose names are known to be durable.
+    directories: BTreeSet<PathBuf>,
+}
+
+/// A file that is written but not synced.
+struct Unsynced {
+    file: File,
+    temporary: PathBuf,
+    path: PathBuf,
+}
+
+impl BlockWriter {
+    pub(super) fn new(
+        path: &Path,
+        levels: FreeSpaceLevels,
+        shared: Arc<Shared>,
+        commits: mpsc::Sender<(StoreId, Batch)>,
+        replies: UnboundedSender<StoreReply>,
+    ) -> Self {
+        BlockWriter {
+            path: path.to_owned(),
+            shared,
+            space: Space::new(path.to_owned(), levels),
+            commits,
+            replies,
+            pending: BTreeMap::new(),
+            directories: BTreeSet::new(),
+        }
+    }
+
+    fn run(mut self, queue: &mpsc::Receiver<Job>) {
+        let mut sweep = Sweep::new();
+        loop {
+            let first = match queue.recv_timeout(sweep.pause()) {
+                Ok(job) => job,
+                Err(mpsc::RecvTimeoutError::Timeout) => {
+                    sweep.step(&mut self);
+                    continue;
+                }
+                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+            };
+            let mut writes = Vec::new();
+            for job in std::iter::once(first).chain(queue.try_iter()) {
+                match job {
+                    Job::Write(id, batch) => writes.push((id, batch)),
+                    Job::Committed {
+                        block,
+                        was_pending,
+                        may_unlink,
+                    } => self.on_committed(&block, was_pending, may_unlink),
+                    Job::Damaged(key, version) => self.commit_own(Change::Drop { key, version }),
+                    Job::Start => {}
+                }
+                if writes.len() == GROUP_BATCHES_MAX {
+                    break;
+                }
+            }
+            self.write_group(writes);
+        }
+    }
+
+    /// Writes the files of several batches. All are written before the first is synced, so that the
+    /// file system can combine the work.
+    fn write_group(&mut self, batches: Vec<(StoreId, Batch)>) {
+        let written = batches
+            .iter()
+            .enumerate()
+            .map(|(index, it)| self.write_files(&it.1, index));
+        let written: Vec<_> = written.collect();
+        let mut directories = BTreeSet::new();
+        let mut publish = |it: Unsynced| {
+            let renamed = it
+                .file
+                .sync_data()
+                .and_then(|()| fs::rename(&it.temporary, &it.path));
+            directories.extend(it.path.parent().map(Path::to_owned));
+            renamed
+                .inspect_err(|_| drop(fs::remove_file(&it.temporary)))
+                .map_err(refusal)
+        };
+        let results = written
+            .into_iter()
+            .map(|files| files?.into_iter().try_for_each(&mut publish));
+        let results: Vec<Result<(), StoreError>> = results.collect();
+        let synced = directories
+            .iter()
+            .try_for_each(|it| File::open(it)?.sync_all());
+        let synced = synced.map_err(refusal);
+        for ((id, mut batch), result) in batches.into_iter().zip(results) {
+            match result.and(synced.clone()) {
+                Ok(()) => {
+                    batch.patient = false;
+                    self.commit(id, batch);
+                }
+                Err(error) => {
+                    self.shared.commits_waiting.release(group::size(&batch).1);
+                    let _ = self.replies.send(StoreReply::Stored(id, Err(error)));
+                }
+            }
+        }
+    }
+
+    /// Writes a batch's files. `index` distinguishes them from the same blocks in another batch.
+    fn write_files(&mut self, batch: &Batch, index: usize) -> Result<Vec<Unsynced>, StoreError> {
+        let mut files = Vec::new();
+        for (item, value) in batch.changes.iter().filter_map(large::merged_by) {
+            self.space.admit(Kind::Block)?;
+            self.space.record_written(value.len() as u64);
+            let path = large::path(&self.path, &item.key);
+            let directory = path.parent().unwrap_or(&path);
+            if !self.directories.contains(directory) {
+                large::create_directory(directory).map_err(refusal)?;
+                self.directories.insert(directory.to_owned());
+            }
+            let temporary = path.with_extension(format!("{index}.{}", large::TEMPORARY));
+            let file = large::write(&temporary, item, value).map_err(|error| {
+                let _ = fs::remove_file(&temporary);
+                self.directories.clear();
+                refusal(error)
+            })?;
+            files.push(Unsynced {
+                file,
+                temporary,
+                path,
+            });
+        }
+        Ok(files)
+    }
+
+    fn commit(&mut self, id: StoreId, batch: Batch) {
+        for (item, _) in batch.changes.iter().filter_map(large::merged_by) {
+            *self.pending.entry(item.key.clone()).or_default() += 1;
+        }
+        // The committer runs until this thread has ended.
+        let _ = self.commits.send((id, batch));
+    }
+
+    /// Commits a change for the store itself, unless the committer is overloaded.
+    pub(super) fn commit_own(&mut self, change: Change) {
+        let batch = Batch {
+            changes: vec![change],
+            ..Batch::default()
+        };
+        if self
+            .shared
+            .commits_waiting
+            .try_reserve(group::size(&batch).1)
+        {
+            self.commit(INTERNAL, batch);
+        }
+    }
+
+    fn on_committed(&mut self, block: &Key, was_pending: bool, may_unlink: bool) {
+        if was_pending && let Some(count) = self.pending.get_mut(block) {
+            *count -= 1;
+            if *count == 0 {
+                self.pending.remove(block);
+            }
+        }
+        if may_unlink && self.is_orphan(block) {
+            // A small block has no file.
+            let _ = fs::remove_file(large::path(&self.path, block));
+        }
+    }
+
+    /// Returns whether commits of blocks are in progress.
+    pub(super) fn is_busy(&self) -> bool {
+        self.pending.len() >= GROUP_BATCHES_MAX
+    }
+
+    /// Returns whether it is certain that no record and no pending commit refers to a block.
+    pub(super) fn is_orphan(&self, block: &Key) -> bool {
+        let db = read_lock(&self.shared.db);
+        let record = db.as_ref().map(|db| db.items.get(block.to_bytes()));
+        !self.pending.contains_key(block) && matches!(record, Some(Ok(None)))
+    }
+}
+
+/// Converts the failure of a file. Its record was not committed, so the write is refused.
+fn refusal(error: io::Error) -> StoreError {
+    StoreError::ReadOnly(format!(
+        "cannot write a block of a file ({error}); check the disk"
+    ))
+}
