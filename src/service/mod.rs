@@ -43,6 +43,7 @@ mod context;
 mod dry_run;
 pub mod exchange;
 mod failure;
+mod file;
 pub mod http;
 pub mod journal;
 pub mod method;

@@ -22,7 +22,8 @@ pub enum Namespace {
     Route,
     /// Devices.
     Device,
-    /// Settings of the ring: its time zone, tokens, webhooks and the labels of boards.
+    /// Settings of the ring: its time zone, tokens, webhooks, the labels of boards, S3 keys and
+    /// the marks of public buckets.
     Setting,
 }
 
@@ -58,6 +59,10 @@ pub enum Kind {
     Hook,
     /// The display name of a board.
     Label,
+    /// An S3 key, with its secret.
+    S3Key,
+    /// The mark of a bucket that anybody may read.
+    PublicBucket,
 }
 
 /// The credential with which a definition was made.
@@ -162,6 +167,13 @@ pub enum When {
         each: bool,
         /// The trigger also runs when the lease of a key runs out.
         expired: bool,
+    },
+    /// A file was written or removed. Needs protocol 5.
+    Object {
+        /// The name of the bucket.
+        bucket: String,
+        /// The prefix of the keys within the bucket.
+        prefix: String,
     },
 }
 

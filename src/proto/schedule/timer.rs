@@ -218,7 +218,9 @@ impl Scheduler {
                     0
                 };
             }
-            When::Touched { .. } | When::Changed { .. } | When::Event(_) => return,
+            When::Touched { .. } | When::Changed { .. } | When::Object { .. } | When::Event(_) => {
+                return;
+            }
         }
         (countdown.is_synced, countdown.wall_ms) = (is_new, now.wall.0);
         match stored.filter(|_| countdown.is_persisted) {

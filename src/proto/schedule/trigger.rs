@@ -1,4 +1,4 @@
-//! The causes of trigger runs: keys that clients and scripts write, keys that expire, and events.
+//! The causes of trigger runs: keys and files that are written, keys that expire, and events.
 //!
 //! The board that sees a change notifies the first boards of the run's order (`order.rs`). The
 //! first of them runs the trigger, and the others stand by in case it fails. `hops` counts the runs
@@ -12,6 +12,7 @@ use super::{HOPS_MAX, MisfireReason, NOTIFIED_MAX, On, Output, Ring, Scheduler, 
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::object::{self, ObjectName};
 use roundel_base::program::firing::{Cause, Change};
 use roundel_base::time::Now;
 use roundel_base::version::Version;
@@ -244,21 +245,29 @@ impl Scheduler {
         }
     }
 
-    /// Returns the triggers that wait for this change of a key.
+    /// Returns the triggers that wait for this change of a key, or of the file that has this record.
     fn listeners(&self, key: &Key, change: Option<&Change>) -> Vec<Listener> {
+        let file = object::key::object_name(key);
+        let is_below = |prefix: &str| !key.is_own() && key.as_str().starts_with(prefix);
         let listeners = self.rules.iter().filter_map(|(name, rule)| {
-            let (prefix, each, expired) = match &rule.schedule.when {
-                When::Touched { prefix, .. } => (prefix, false, false),
+            let (matches, each, expired) = match &rule.schedule.when {
+                When::Touched { prefix, .. } => (is_below(prefix), false, false),
                 When::Changed {
                     prefix,
                     each,
                     expired,
                     ..
-                } => (prefix, *each, *expired),
+                } => (is_below(prefix), *each, *expired),
+                When::Object { bucket, prefix } => {
+                    let is_watched = |it: &ObjectName| {
+                        it.bucket().as_str() == bucket && it.key().starts_with(prefix)
+                    };
+                    (file.as_ref().is_some_and(is_watched), false, false)
+                }
                 _ => return None,
             };
             let is_wanted = expired || change != Some(&Change::Expired);
-            (is_wanted && key.as_str().starts_with(prefix)).then(|| Listener {
+            (matches && is_wanted).then(|| Listener {
                 name: name.clone(),
                 each,
             })

@@ -18,6 +18,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
+use roundel_base::object::BucketName;
 use roundel_base::strong::is_strong;
 use roundel_base::strong::request::Revision;
 use roundel_wire::jsonrpc::{Code, Json, Params, Request, nearest};
@@ -189,6 +190,24 @@ impl<'a> Args<'a> {
     /// As [`Args::key`]; -32602 when it is null.
     pub fn key_required(&self, name: &str) -> Result<Key, Failure> {
         self.key(name)?.ok_or_else(|| null_argument(name))
+    }
+
+    /// Returns an argument that names a bucket.
+    ///
+    /// # Errors
+    /// -32602 when it is something else.
+    pub(crate) fn bucket(&self, name: &str) -> Result<Option<BucketName>, Failure> {
+        let bucket = self.text_of(name)?.map(|text| BucketName::new(&text));
+        let refuse = |error| Failure::params(format!("parameter '{name}': {error}"));
+        bucket.transpose().map_err(refuse)
+    }
+
+    /// Returns a required argument that names a bucket.
+    ///
+    /// # Errors
+    /// As [`Args::bucket`]; -32602 when it is null.
+    pub(crate) fn bucket_required(&self, name: &str) -> Result<BucketName, Failure> {
+        self.bucket(name)?.ok_or_else(|| null_argument(name))
     }
 
     /// Returns an id argument.

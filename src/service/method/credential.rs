@@ -1,4 +1,4 @@
-//! The methods for tokens, webhooks, the cluster key file and the labels of boards.
+//! The methods for tokens, webhooks, S3 keys, the cluster key file and the labels of boards.
 //! `service/program` implements them.
 
 use roundel_base::program::Kind;
@@ -51,6 +51,34 @@ pub(super) const METHODS: &[Method] = &[
         "{tokens: [{name, scope, expires, valid}], hooks: [{name, key?, prefix?, method?, uses, \
          last_used_ago_s}]}",
         "Lists tokens and webhooks without their secrets, and each webhook's use on this board.",
+    ),
+    method(
+        "make_s3_key",
+        Scope::Admin,
+        ProgramMethod::MakeS3Key,
+        &[
+            Param::required("scope", "\"read\" or \"write\""),
+            Param::optional("bucket", "the only bucket that it may use; all by default"),
+            Param::optional("name", NAME.kind),
+        ],
+        "{access_key, secret_key}",
+        "Creates an S3 key, whose secret is shown only once. Only over TLS or on the board itself.",
+    ),
+    method(
+        "list_s3_keys",
+        Scope::Admin,
+        ProgramMethod::ListS3Keys,
+        &[],
+        "{keys: [{access_key, name, scope, bucket, time_ms}]}",
+        "Lists the S3 keys without their secrets.",
+    ),
+    method(
+        "remove_s3_key",
+        Scope::Admin,
+        ProgramMethod::RemoveS3Key,
+        &[Param::required("access_key", "text")],
+        "{access_key}",
+        "Revokes an S3 key.",
     ),
     method(
         "export_key",

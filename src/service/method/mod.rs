@@ -139,6 +139,7 @@ impl Method {
                         | ProgramMethod::ExportKey
                         | ProgramMethod::CreateToken
                         | ProgramMethod::CreateHook
+                        | ProgramMethod::MakeS3Key
                 )
             )
     }
@@ -154,6 +155,7 @@ impl Method {
                     | ProgramMethod::Log
                     | ProgramMethod::GetDelays
                     | ProgramMethod::GetCredentials
+                    | ProgramMethod::ListS3Keys
             )
         );
         self.scope > Scope::Read && !is_read_only

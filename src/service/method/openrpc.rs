@@ -12,19 +12,19 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 const TYPES: [(&str, &str); 7] = [
     (
         "string",
-        "after at base64 bytes_base64 certificate code cond consistency dest enc encoding event \
-         fingerprint grant group head_base64 id key kind label lang language method mode name node \
-         origin password peer prefix scope secret split sponsoring_node src text type url user usn \
-         value_base64 zone",
+        "access_key after at base64 bucket bytes_base64 certificate code cond consistency \
+         delimiter dest enc encoding event fingerprint grant group head_base64 id key kind label \
+         lang language method mode name node origin password peer prefix scope secret split \
+         sponsoring_node src text to type url user usn value_base64 zone",
     ),
     (
         "integer",
-        "duration held lease limit number offset since timeout ttl_s wait_s wrap",
+        "duration expires_s held lease limit number offset since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",
-        "downgrade dry each exact expired last loop on parallel paused replace retry sweep \
-         triggers",
+        "downgrade dry each exact expired last loop on parallel paused public replace retry \
+         sweep triggers",
     ),
     (
         "array",

@@ -46,6 +46,12 @@ pub enum ProgramMethod {
     ExportKey,
     /// Sets or removes the label of a board.
     SetLabel,
+    /// Creates an S3 key.
+    MakeS3Key,
+    /// Lists the S3 keys.
+    ListS3Keys,
+    /// Removes an S3 key.
+    RemoveS3Key,
 }
 
 pub(super) const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
@@ -180,8 +186,9 @@ pub(super) const METHODS: &[Method] = &[
             RETRY,
             SPLIT,
             PAUSED,
+            Param::optional("bucket", "a bucket: watch its files instead of keys"),
         ],
-        "Defines a trigger, which calls a method when keys change or an event occurs.",
+        "Defines a trigger, which calls a method when keys or files change or an event occurs.",
     ),
     remove(Kind::Trigger, "remove_trigger", "Removes a trigger."),
     set(

@@ -4,6 +4,7 @@
 //! when the program changes, not for each call.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -12,6 +13,7 @@ use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
 use roundel_base::id::Id;
+use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
@@ -59,6 +61,9 @@ pub(super) struct Rule {
     pub(super) again: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) prefix: Option<String>,
+    /// The trigger watches the files of this bucket, and no keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bucket: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) event: Option<String>,
     #[serde(default, skip_serializing_if = "is_false")]
@@ -207,6 +212,57 @@ pub(super) struct ListedToken {
     pub(super) expires: Option<u64>,
 }
 
+/// The definition of an S3 key. A signature can only be verified with the secret itself, so that is
+/// stored. The type has no `Debug`, which keeps the secret out of logs.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredS3Key {
+    pub(super) access_key: String,
+    pub(super) secret_key: String,
+    pub(super) scope: Scope,
+    /// The only bucket that the key may use; `None` for all.
+    pub(super) bucket: Option<String>,
+    pub(super) name: Option<Arc<str>>,
+    /// The time of its creation, in milliseconds since 1970.
+    pub(super) time_ms: u64,
+}
+
+/// An S3 key, as a request's signature is checked against it.
+#[derive(Clone)]
+pub(crate) struct S3Key {
+    /// The secret access key.
+    pub(crate) secret: String,
+    /// `Read` or `Write`.
+    pub(crate) scope: Scope,
+    /// The only bucket that the key may use; `None` for all.
+    pub(crate) bucket: Option<BucketName>,
+}
+
+impl S3Key {
+    /// Returns the access key and the key. A key with an invalid bucket is skipped, because it must
+    /// not get access to all.
+    fn entry(stored: StoredS3Key) -> Option<(String, S3Key)> {
+        let bucket = stored.bucket.as_deref().map(BucketName::new);
+        let key = S3Key {
+            secret: stored.secret_key,
+            scope: stored.scope,
+            bucket: bucket.transpose().ok()?,
+        };
+        Some((stored.access_key, key))
+    }
+}
+
+impl fmt::Debug for S3Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "S3Key({}, {:?})", self.scope, self.bucket)
+    }
+}
+
+/// The definition that makes a bucket public.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PublicBucket {
+    pub(super) bucket: String,
+}
+
 /// The time zone of the ring.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RingZone {
@@ -232,6 +288,11 @@ pub(super) struct Catalog {
     pub(super) tokens: BTreeSet<String>,
     /// The webhooks, by the hash of their secret.
     pub(super) hooks: BTreeMap<Id, Arc<Hook>>,
+    /// The S3 keys, by their access key.
+    pub(super) s3_keys: BTreeMap<String, S3Key>,
+    pub(super) public_buckets: BTreeSet<BucketName>,
+    /// The files that triggers watch, each as `BUCKET/PREFIX`.
+    file_prefixes: Vec<String>,
     /// The key prefixes that triggers watch.
     pub(super) prefixes: Vec<String>,
     /// The prefixes of triggers that run for every change.
@@ -264,11 +325,7 @@ impl Catalog {
                 }
                 Kind::Timer | Kind::Trigger => {
                     if let Some(rule) = read::<Rule>(text).filter(|it| !it.paused) {
-                        catalog.prefixes.extend(rule.prefix.clone());
-                        let each = rule.prefix.clone().filter(|_| rule.each);
-                        catalog.each_prefixes.extend(each);
-                        catalog.events.extend(rule.event.clone());
-                        catalog.rules.insert(rule.name.clone(), Arc::new(rule));
+                        catalog.add_rule(rule);
                     }
                 }
                 Kind::Route => {
@@ -293,6 +350,11 @@ impl Catalog {
                     catalog.hooks.extend(hook);
                 }
                 Kind::Label => {}
+                Kind::S3Key => catalog.s3_keys.extend(read(text).and_then(S3Key::entry)),
+                Kind::PublicBucket => {
+                    let name = read(text).map(|it: PublicBucket| BucketName::new(&it.bucket));
+                    catalog.public_buckets.extend(name.and_then(Result::ok));
+                }
                 Kind::Device => {
                     if let Some(device) = read::<Device>(text).filter(|it| !it.paused) {
                         catalog
@@ -303,6 +365,23 @@ impl Catalog {
             }
         }
         catalog
+    }
+
+    fn add_rule(&mut self, rule: Rule) {
+        match (&rule.bucket, &rule.prefix) {
+            (Some(bucket), Some(prefix)) => self.file_prefixes.push(format!("{bucket}/{prefix}")),
+            _ => self.prefixes.extend(rule.prefix.clone()),
+        }
+        self.each_prefixes
+            .extend(rule.prefix.clone().filter(|_| rule.each));
+        self.events.extend(rule.event.clone());
+        self.rules.insert(rule.name.clone(), Arc::new(rule));
+    }
+
+    /// Returns whether a trigger watches this file.
+    pub(super) fn is_file_watched(&self, name: &ObjectName) -> bool {
+        let mut prefixes = self.file_prefixes.iter();
+        prefixes.any(|prefix| name.to_string().starts_with(prefix.as_str()))
     }
 
     /// Returns whether a trigger watches this key.

@@ -1,7 +1,8 @@
-//! Notifies triggers of the keys that a call has changed.
+//! Notifies triggers of the keys and files that a call has changed.
 
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::{Key, Value};
+use roundel_base::object::{self, Object, ObjectName};
 use roundel_base::strong::request::{Answer, Outcome, Step};
 use roundel_base::version::Version;
 
@@ -53,6 +54,38 @@ impl<B: Backend> Service<B> {
             };
             // The write has succeeded even if the notification fails.
             let _ = self.board.call(call).await;
+        }
+    }
+
+    /// Notifies the triggers of a bucket that a client has written a file, or removed it if `object`
+    /// is `None`. Every front end calls this before it responds.
+    pub(crate) async fn notify_object(
+        &self,
+        name: &ObjectName,
+        object: Option<&Object>,
+        version: Version,
+    ) {
+        self.notify_file_triggers(name, object.is_none(), version, 0)
+            .await;
+    }
+
+    /// Like [`Service::notify_object`], for a change that `hops` script runs have led to.
+    pub(crate) async fn notify_file_triggers(
+        &self,
+        name: &ObjectName,
+        removed: bool,
+        version: Version,
+        hops: u8,
+    ) {
+        if self.catalog().is_some_and(|it| it.is_file_watched(name)) {
+            let touched = Call::Touched {
+                key: object::key::object(name),
+                version,
+                removed,
+                hops,
+            };
+            // The write has succeeded even if the notification fails.
+            let _ = self.board.call(touched).await;
         }
     }
 }

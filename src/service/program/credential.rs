@@ -81,8 +81,8 @@ impl<B: Backend> Service<B> {
         to_json(&json!({"key": self.confirmed_key()?.to_text()}))
     }
 
-    /// Stores the definition of a token or a webhook. An existing one is never replaced, because
-    /// that would silently lock its users out.
+    /// Stores the definition of a token, a webhook or an S3 key. An existing one is never replaced,
+    /// because that would silently lock its users out.
     pub(super) async fn add_credential(
         &self,
         kind: Kind,

@@ -11,6 +11,7 @@ use serde_json::{Value as JsonValue, json};
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::object::{self, Object, Stored};
 use roundel_base::program::firing::{Cause, Change, Firing, Misfire, MisfireReason, RunOutcome};
 use roundel_base::program::{Split, delay};
 use roundel_base::sync::lock;
@@ -42,6 +43,17 @@ fn value_to_json(value: &Value) -> Option<JsonValue> {
                 .encode(bytes)
                 .into(),
         ),
+    }
+}
+
+/// Adds a key's value to an event. For the record of a file, it adds the size and the entity tag.
+fn describe_value(event: &mut JsonValue, key: &Key, value: &Value, version: Version) {
+    event["version"] = version.to_string().into();
+    if !key.is_own() {
+        event["value"] = value_to_json(value).unwrap_or_default();
+    } else if let Some(object) = Object::from_value(value) {
+        event["size"] = object.size().into();
+        event["etag"] = object.etag().into();
     }
 }
 
@@ -290,7 +302,11 @@ impl<B: Backend> Service<B> {
         let name = public_name(rule);
         let mut event = json!({"cause": RunCause::from(&firing.cause), "name": name});
         if let Some((key, version)) = firing.cause.key() {
-            event["key"] = key.as_str().into();
+            let file = object::key::object_name(key);
+            event["key"] = file.as_ref().map_or(key.as_str(), |it| it.key()).into();
+            if let Some(file) = file {
+                event["bucket"] = file.bucket().as_str().into();
+            }
             event["version"] = version.to_string().into();
         }
         match &firing.cause {
@@ -302,8 +318,7 @@ impl<B: Backend> Service<B> {
             Cause::Removed { .. } | Cause::Expired { .. } | Cause::Changed { .. } => {}
             Cause::Written { key, version } | Cause::Sweep { key, version } => {
                 if let Some((value, version)) = self.read_at_least(key, *version).await {
-                    event["value"] = value;
-                    event["version"] = version.to_string().into();
+                    describe_value(&mut event, key, &value, version);
                 }
             }
             Cause::Event { board, .. } => {
@@ -319,14 +334,14 @@ impl<B: Backend> Service<B> {
     }
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.
-    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(JsonValue, Version)> {
+    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Value, Version)> {
         for consistency in [Consistency::One, Consistency::Quorum] {
             let key = key.clone();
             let found = self.board.call(Call::Get { key, consistency }).await;
             if let Ok(Reply::Value { value, version, .. }) = found
                 && version >= since
             {
-                return Some((value_to_json(&value)?, version));
+                return Some((value, version));
             }
         }
         None

@@ -116,6 +116,9 @@ impl<B: Backend> Service<B> {
                 ProgramMethod::GetCredentials => self.get_credentials(),
                 ProgramMethod::ExportKey => self.export_key(),
                 ProgramMethod::SetLabel => self.set_label(args, context).await,
+                ProgramMethod::MakeS3Key => self.make_s3_key(args, context).await,
+                ProgramMethod::ListS3Keys => self.list_s3_keys(),
+                ProgramMethod::RemoveS3Key => self.remove_s3_key(args, context).await,
                 ProgramMethod::SetRegistry => self.set_registry(args, context),
                 ProgramMethod::GetRegistry => self.get_registry(args, context),
                 ProgramMethod::RemoveRegistry => {

@@ -11,9 +11,10 @@
 //! are fixed when it starts (`run`). `device` gives scripts access to home devices. `expression`
 //! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
 //! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
-//! and the labels of boards in the program too.
+//! and the labels of boards in the program too, and `bucket` keeps S3 keys and public marks.
 
 mod alias;
+mod bucket;
 mod budget;
 mod call;
 mod catalog;
@@ -51,7 +52,7 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::HookTarget;
+pub(crate) use catalog::{HookTarget, S3Key};
 pub(crate) use route::params_of;
 
 use self::budget::Budgets;

@@ -94,9 +94,14 @@ impl<B: Backend> Service<B> {
                     false => Some(src),
                 }
             }
-            Kind::Method | Kind::Device | Kind::Zone | Kind::Token | Kind::Hook | Kind::Label => {
-                None
-            }
+            Kind::Method
+            | Kind::Device
+            | Kind::Zone
+            | Kind::Token
+            | Kind::Hook
+            | Kind::Label
+            | Kind::S3Key
+            | Kind::PublicBucket => None,
         };
         name.map(|name| name.chars().take(64).collect())
     }

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use roundel_base::access::Scope;
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
+use roundel_base::object::BucketName;
 use roundel_base::program::{Kind, Namespace, Schedule, Slot, When};
 use roundel_wire::jsonrpc::{Code, Dest};
 
@@ -43,6 +44,19 @@ pub(super) const ADDED: &[&str] = &[
     "get_credentials",
     "export_key",
     "set_label",
+    "raise_ring",
+    "get_file_state",
+    "set_bucket",
+    "remove_bucket",
+    "list_objects",
+    "get_object",
+    "put_object",
+    "remove_object",
+    "copy_object",
+    "share_object",
+    "make_s3_key",
+    "list_s3_keys",
+    "remove_s3_key",
 ];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
@@ -72,13 +86,17 @@ pub(super) fn slot(kind: Kind, name: &str) -> Slot {
     let namespace = match kind {
         Kind::Route => Namespace::Route,
         Kind::Device => Namespace::Device,
-        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label => Namespace::Setting,
+        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label | Kind::S3Key | Kind::PublicBucket => {
+            Namespace::Setting
+        }
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
     };
     let prefix = match kind {
         Kind::Token => "token/",
         Kind::Hook => "hook/",
         Kind::Label => "label/",
+        Kind::S3Key => "s3/",
+        Kind::PublicBucket => "public/",
         _ => "",
     };
     Slot {
@@ -104,9 +122,9 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, 
         Kind::Alias => alias(args, table),
         Kind::Device => device(args),
         Kind::Zone => ring_zone(args),
-        Kind::Token | Kind::Hook | Kind::Label => Err(Failure::params(
-            "tokens, webhooks and labels have their own methods; use those",
-        )),
+        Kind::Token | Kind::Hook | Kind::Label | Kind::S3Key | Kind::PublicBucket => Err(
+            Failure::params("credentials, labels and buckets have their own methods; use those"),
+        ),
     }
 }
 
@@ -307,6 +325,9 @@ fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
     rule.event = owned(args, "event")?.map(|event| event.trim_start_matches('_').to_owned());
     rule.each = flag(args, "each")?;
     rule.expired = flag(args, "expired")?;
+    if let Some(bucket) = args.bucket("bucket")? {
+        return bucket_trigger(&bucket, rule);
+    }
     let strong = roundel_base::strong::PREFIX;
     let can_expire = |prefix: &str| prefix.starts_with(strong) || strong.starts_with(prefix);
     match (&rule.prefix, &rule.event) {
@@ -333,9 +354,23 @@ fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
             EVENTS.join(", ")
         ))),
         _ => Err(Failure::params(
-            "a trigger needs either 'prefix' (of keys; \"\" for all) or 'event'; give one of them",
+            "a trigger needs either 'prefix' (of keys; \"\" for all) or 'event'; give one of them, \
+             or a 'bucket' for files",
         )),
     }
+}
+
+fn bucket_trigger(bucket: &BucketName, rule: &mut Rule) -> Result<When, Failure> {
+    if rule.event.is_some() || rule.sweep || rule.each || rule.expired {
+        return Err(Failure::params(
+            "a trigger on a bucket takes no 'event', 'sweep', 'each' or 'expired'; leave them out",
+        ));
+    }
+    rule.bucket = Some(bucket.to_string());
+    Ok(When::Object {
+        bucket: bucket.to_string(),
+        prefix: rule.prefix.get_or_insert_default().clone(),
+    })
 }
 
 /// The destination of a route: the boards and the method.

@@ -1,0 +1,144 @@
+//! S3 keys and the marks of public buckets.
+//!
+//! Both are definitions, so every board knows them without asking another, they outlive a rotation
+//! of the cluster key, and a board that joins brings none in.
+
+use serde_json::{Value, json};
+
+use roundel_base::access::Scope;
+use roundel_base::call::{Call, CallError};
+use roundel_base::limit;
+use roundel_base::object::{BucketName, FileCall};
+use roundel_base::program::{Definition, Kind};
+use roundel_security::hex;
+use roundel_wire::jsonrpc::Code;
+
+use super::catalog::{PublicBucket, S3Key, StoredS3Key, read};
+use super::define;
+use super::method::to_json;
+use crate::context::CallContext;
+use crate::method::{Args, Outcome};
+use crate::{Backend, Failure, Service};
+
+/// The random bytes of an access key. With its prefix it has 20 characters, as those of AWS.
+const ACCESS_KEY_BYTES: usize = 9;
+/// The random bytes of a secret. It has 40 characters, as those of AWS.
+const SECRET_BYTES: usize = 20;
+/// The number of S3 keys. They count as definitions, and must leave room for scripts.
+const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
+
+impl<B: Backend> Service<B> {
+    /// Returns the S3 key with this access key.
+    pub(crate) fn s3_key(&self, access_key: &str) -> Option<S3Key> {
+        self.catalog()?.s3_keys.get(access_key).cloned()
+    }
+
+    /// Returns whether the owner has made a bucket public.
+    pub(crate) fn is_bucket_marked(&self, bucket: &BucketName) -> bool {
+        let catalog = self.catalog();
+        catalog.is_some_and(|catalog| catalog.public_buckets.contains(bucket))
+    }
+
+    /// Returns the buckets that the owner has made public, in order. In an open ring, every bucket
+    /// is public without being listed here.
+    pub(crate) fn public_buckets(&self) -> Vec<BucketName> {
+        let catalog = self.catalog().unwrap_or_default();
+        catalog.public_buckets.iter().cloned().collect()
+    }
+
+    /// Checks that the ring can keep S3 keys and marks.
+    pub(crate) fn check_confirmed(&self) -> Result<(), Failure> {
+        self.confirmed_key().map(drop)
+    }
+
+    /// Makes a bucket public or private. The caller is an administrator.
+    pub(crate) async fn mark_bucket(
+        &self,
+        bucket: &BucketName,
+        is_public: bool,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        let bucket = bucket.to_string();
+        let slot = define::slot(Kind::PublicBucket, &bucket);
+        let definition = Definition {
+            kind: Kind::PublicBucket,
+            author: self.author(context)?,
+            text: to_json(&PublicBucket { bucket })?.get().to_owned(),
+            duty: None,
+        };
+        self.define(vec![(slot, is_public.then_some(definition))], context)
+            .await
+    }
+
+    /// Removes the mark of a bucket that is about to be removed.
+    pub(crate) async fn unmark_bucket(&self, bucket: &BucketName) -> Result<(), CallError> {
+        let slot = define::slot(Kind::PublicBucket, bucket.as_str());
+        self.board
+            .call(Call::Define(vec![(slot, None)]))
+            .await
+            .map(drop)
+    }
+
+    /// Implements `make_s3_key`.
+    pub(super) async fn make_s3_key(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let scope = args.text_of("scope")?.and_then(|it| Scope::from_word(&it));
+        let scope = scope.filter(|scope| *scope < Scope::Admin);
+        let scope = scope
+            .ok_or_else(|| Failure::params("parameter 'scope' must be \"read\" or \"write\""))?;
+        let name = args
+            .text_of("name")?
+            .map(|_| define::name(args))
+            .transpose()?;
+        let bucket = args.bucket("bucket")?;
+        self.check_confirmed()?;
+        if self
+            .catalog()
+            .is_some_and(|it| it.s3_keys.len() >= KEYS_MAX)
+        {
+            return Err(Failure::params(format!(
+                "the ring has {KEYS_MAX} S3 keys, which is the limit; reuse one, or see `roundel \
+                 key s3 --list` and remove some"
+            )));
+        }
+        if context.dry.is_none() {
+            self.board.call(Call::File(FileCall::Raise)).await?;
+        }
+        let id = hex::encode(&self.random_secret()[..ACCESS_KEY_BYTES]);
+        let key = StoredS3Key {
+            access_key: format!("RK{}", id.to_uppercase()),
+            secret_key: hex::encode(&self.random_secret()[..SECRET_BYTES]),
+            scope,
+            bucket: bucket.map(|bucket| bucket.to_string()),
+            name,
+            time_ms: self.now().wall.0,
+        };
+        self.add_credential(Kind::S3Key, &key.access_key, &key, context)
+            .await?;
+        to_json(&json!({"access_key": key.access_key, "secret_key": key.secret_key}))
+    }
+
+    /// Implements `list_s3_keys`.
+    pub(super) fn list_s3_keys(&self) -> Outcome {
+        let program = self.env().program.borrow().clone();
+        let own = program.definitions().filter(|it| it.1.kind == Kind::S3Key);
+        let keys = own.filter_map(|(_, it, _)| read::<StoredS3Key>(&it.text));
+        let rows = keys.map(|key| {
+            json!({"access_key": key.access_key, "name": key.name, "scope": key.scope,
+                "bucket": key.bucket, "time_ms": key.time_ms})
+        });
+        to_json(&json!({"keys": rows.collect::<Vec<Value>>()}))
+    }
+
+    /// Implements `remove_s3_key`.
+    pub(super) async fn remove_s3_key(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let access_key = args.text_of("access_key")?.unwrap_or_default();
+        if self.s3_key(&access_key).is_none() {
+            // The argument is not repeated, because it may be a secret that was given by mistake.
+            let reason = "no S3 key has this access key; list them with `roundel key s3 --list`";
+            return Err(Failure::new(Code::NotFound, reason));
+        }
+        let slot = define::slot(Kind::S3Key, &access_key);
+        self.define(vec![(slot, None)], context).await?;
+        to_json(&json!({"access_key": access_key}))
+    }
+}
