@@ -11,6 +11,7 @@ mod board;
 mod card;
 mod crash;
 mod crash_point;
+mod file;
 mod full;
 mod io_error;
 mod key_file;
@@ -18,6 +19,7 @@ mod log_writes;
 mod power;
 mod recording;
 mod repair;
+mod ring;
 mod write_log;
 
 /// The program that Cargo built for this target.

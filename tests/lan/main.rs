@@ -14,6 +14,7 @@ mod credential;
 mod diskless;
 mod failover;
 mod fault;
+mod file_crash;
 mod flood;
 mod forgery;
 mod forming;

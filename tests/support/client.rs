@@ -33,6 +33,11 @@ impl Client {
         }
     }
 
+    /// The address of the server.
+    pub fn address(&self) -> SocketAddr {
+        self.to
+    }
+
     /// Opens a connection.
     ///
     /// # Errors
