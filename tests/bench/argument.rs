@@ -48,4 +48,46 @@ pub struct Args {
     /// Cargo says so.
     #[arg(long, hide = true)]
     pub bench: bool,
+    #[command(flatten)]
+    pub files: FileArgs,
+}
+
+/// Sizes and programs of the rows on files.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Files")]
+pub struct FileArgs {
+    /// The program of Garage 2.2.
+    #[arg(long, value_name = "FILE", env = "GARAGE_BINARY")]
+    pub garage: Option<PathBuf>,
+    /// A roundel from before files, for row 43.
+    #[arg(long, value_name = "FILE")]
+    pub previous_binary: Option<PathBuf>,
+    /// The size of the large object in rows 31, 32, 37 to 39 and 41.
+    #[arg(long, value_name = "MB", default_value_t = 100,
+        value_parser = clap::value_parser!(u64).range(1..=5_000))]
+    pub object_mb: u64,
+    /// The number of objects that row 34 lists.
+    #[arg(long, value_name = "N", default_value_t = 10_000,
+        value_parser = clap::value_parser!(u64).range(1..))]
+    pub listed_objects: u64,
+    /// The size of the backup in row 35.
+    #[arg(long, value_name = "MB", default_value_t = 1_000,
+        value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub backup_mb: u64,
+    /// The size of each of the eight transfers in row 36. The disk needs 24 times as much.
+    #[arg(long, value_name = "MB", default_value_t = 1_000,
+        value_parser = clap::value_parser!(u64).range(1..=5_000))]
+    pub transfer_mb: u64,
+    /// The size of the huge object in row 42. The disk needs three times as much.
+    #[arg(long, value_name = "MB", default_value_t = 5_000,
+        value_parser = clap::value_parser!(u64).range(1..=5_000))]
+    pub huge_mb: u64,
+    /// The number of small objects in row 42.
+    #[arg(long, value_name = "N", default_value_t = 100_000,
+        value_parser = clap::value_parser!(u64).range(10..))]
+    pub small_objects: u64,
+    /// The boards' setting of this name, for which row 38 waits.
+    #[arg(long, value_name = "S", default_value_t = 600,
+        value_parser = clap::value_parser!(u64).range(30..=86_400))]
+    pub tombstone_age_s: u64,
 }

@@ -15,6 +15,7 @@ mod drawing;
 mod etcd;
 mod fault;
 mod figure;
+mod file;
 mod goal;
 mod lan;
 mod machine;

@@ -95,9 +95,9 @@ impl Panel<'_> {
             self.row,
             escaped(self.measure),
             escaped(self.unit),
-            match self.unit {
-                "/s" => "more",
-                _ => "less",
+            match self.unit.ends_with("/s") {
+                true => "more",
+                false => "less",
             }
         );
         let summaries = || {

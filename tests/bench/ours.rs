@@ -32,12 +32,23 @@ pub struct Ring {
     /// The cluster key, for clients that sign their requests.
     pub key: ClusterKey,
     // Declared after the processes, so that it is removed once they have exited.
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Ring {
     /// Starts one node for each of `ports`, without waiting for them.
     pub fn start(context: &Context, access: Access, ports: &[u16]) -> Result<Self, Fault> {
+        Ring::start_program(context, &context.binary, access, ports, "")
+    }
+
+    /// Like [`Ring::start`], with any roundel and more lines for its configuration file.
+    pub fn start_program(
+        context: &Context,
+        program: &Path,
+        access: Access,
+        ports: &[u16],
+        settings: &str,
+    ) -> Result<Self, Fault> {
         let dir = context.temp_dir("roundel-")?;
         let key = ClusterKey::new(0, random()?);
         let open = match access {
@@ -46,7 +57,7 @@ impl Ring {
         };
         fs::write(
             dir.path().join("roundel.toml"),
-            format!("on_terminate = \"stop\"\n{open}"),
+            format!("on_terminate = \"stop\"\n{open}{settings}"),
         )?;
         write_private(&dir.path().join("cluster.key"), &key.to_text())?;
         // A unique cluster name keeps this ring apart from those of other runs.
@@ -55,7 +66,7 @@ impl Ring {
         for (index, port) in ports.iter().enumerate() {
             let name = format!("node-{}", index + 1);
             let key_file = (access == Access::Keyed).then_some("cluster.key");
-            let launch = Launch::new(&context.binary, &name)
+            let launch = Launch::new(program, &name)
                 .cluster(&cluster)
                 .name(&name)
                 .interface("lo")
@@ -63,7 +74,7 @@ impl Ring {
                 .option("--config", "roundel.toml")
                 .optional("--key-file", key_file);
             let args = launch.arguments();
-            processes.push(Process::start(dir.path(), &name, &context.binary, args)?);
+            processes.push(Process::start(dir.path(), &name, program, args)?);
         }
         Ok(Ring {
             processes,
@@ -72,8 +83,13 @@ impl Ring {
                 .map(|port| SocketAddr::from(([127, 0, 0, 1], *port)))
                 .collect(),
             key,
-            _dir: dir,
+            dir,
         })
+    }
+
+    /// The directory that holds the nodes' data directories.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Starts three nodes and waits until they form one settled ring.

@@ -143,7 +143,7 @@ fn watch(
 }
 
 /// Waits until no process has written for `QUIET_TIME`.
-fn wait_until_quiet(sample: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>) -> Result<(), Fault> {
+pub fn wait_until_quiet(sample: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>) -> Result<(), Fault> {
     let start = Instant::now();
     let written = || -> Result<Vec<f64>, Fault> {
         Ok(sample()?

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::argument::Args;
+use crate::argument::{Args, FileArgs};
 use crate::fault::Fault;
 use crate::figure::Figure;
 use crate::goal::Goal;
 
 mod datagram;
+mod file;
 mod forming;
 mod gap;
 mod get;
@@ -59,6 +60,17 @@ pub const ROWS: &[Row] = &[
     start::ROW,
     parse::ROW,
     share::ROW,
+    file::transfer::LARGE,
+    file::small::PUTS_ROW,
+    file::small::LIST_ROW,
+    file::transfer::RESTIC,
+    file::memory::TRANSFERS_ROW,
+    file::disk::WRITES_ROW,
+    file::disk::ROOM_ROW,
+    file::small::BESIDE_ROW,
+    file::disk::RETURN_ROW,
+    file::memory::LIMITED_ROW,
+    file::absent::ROW,
 ];
 
 /// Settings and working directory shared by all rows.
@@ -73,6 +85,8 @@ pub struct Context {
     pub binary: PathBuf,
     /// The benchmark's own executable, which also provides the bare servers.
     pub bench_exe: PathBuf,
+    /// Sizes and programs of the rows on files.
+    pub files: FileArgs,
     data: TempDir,
 }
 
@@ -94,6 +108,7 @@ impl Context {
                 .canonicalize()
                 .map_err(|error| Fault::from(error).context(args.binary.display()))?,
             bench_exe: std::env::current_exe()?,
+            files: args.files.clone(),
             data,
         })
     }
