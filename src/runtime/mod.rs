@@ -20,6 +20,7 @@ pub mod interface;
 pub mod keyring;
 pub mod mdns;
 pub mod memorydir;
+mod offload;
 pub mod opening;
 pub mod owner;
 mod post;

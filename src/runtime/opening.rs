@@ -36,6 +36,11 @@ impl<S> Opened<S> {
             stream,
         }
     }
+
+    /// Returns the underlying stream.
+    pub(crate) fn get_ref(&self) -> &S {
+        &self.stream
+    }
 }
 
 /// Reads until the request head is complete. The caller applies the timeout.

@@ -317,6 +317,16 @@ pub enum Channel {
     Tls(Box<Opened<EstablishedTls>>),
 }
 
+impl Channel {
+    /// Returns the TCP socket, so that its options can be set.
+    pub(crate) fn socket(&self) -> &TcpStream {
+        match self {
+            Channel::Plain(stream) => stream.get_ref(),
+            Channel::Tls(stream) => stream.get_ref().get_ref().0.get_ref(),
+        }
+    }
+}
+
 impl AsyncRead for Channel {
     fn poll_read(
         self: Pinned<&mut Self>,

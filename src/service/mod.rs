@@ -27,6 +27,8 @@
 //! | `registry` | the in-memory key-value map for scripts |
 //! | `dry_run` | the changes that a dry run records instead of applying them |
 //! | [`exchange`] | HTTP requests and responses as plain values |
+//! | [`stream`] | HTTP requests and responses whose bodies come in pieces |
+//! | `file` | what the front ends for files share: rights, limits, uploads, downloads |
 //! | [`address`] | parsing of the addresses in requests |
 //! | `principal` | the authenticated sender of a request |
 //! | `context` | the context of a call: its caller, and the script runs that led to it |
@@ -54,6 +56,8 @@ pub mod quota;
 mod registry;
 pub mod relay;
 mod rpc;
+mod s3;
+pub mod stream;
 pub mod update;
 pub mod upnp;
 pub mod web;
@@ -203,6 +207,7 @@ struct Shared {
     admission: Mutex<Admission>,
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
+    files: file::FileState,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
 }
@@ -224,6 +229,7 @@ impl<B: Backend> Service<B> {
                 admission: Mutex::new(http::caller::admission(&env)),
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
+                files: file::FileState::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
                     .into(),

@@ -1,6 +1,7 @@
 //! Layer 1: wire formats. Parses bytes into valid types and encodes them again, without state or
 //! time.
 
+pub mod conditional;
 pub mod control;
 pub mod description;
 pub mod device;

@@ -1,7 +1,8 @@
 //! The HTTP server, with and without TLS.
 //!
 //! Each connection is a task (hyper: keep-alive, pipelining). A slow handshake, head or body, or an
-//! unread response, closes it. `service` interprets the requests.
+//! unread response, closes it. `service` interprets the requests. The bodies of files are
+//! streamed (`streamed`); all others are read whole (`body`).
 //!
 //! Source: RFC 9112; limits of `base/limit.rs`.
 
@@ -9,13 +10,16 @@ mod body;
 mod datagram;
 mod gate;
 mod outgoing;
+mod socket;
+mod streamed;
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -35,6 +39,8 @@ use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
 use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Fields, Post, Request, Transport};
+use roundel_service::http::streamed::is_streamed;
+use roundel_service::stream::AnswerBody;
 use roundel_telemetry as telemetry;
 
 use super::reception::{Client, Connections, Slot, canonical, stopped};
@@ -43,6 +49,7 @@ use super::{opening, post};
 
 use body::BodyError;
 use outgoing::Outbound;
+use socket::{Mode, Socket, UPLOAD_READ_BYTES_MAX};
 
 /// A body that is announced as larger than this is read only if the request may be from a member.
 const UNREAD_BODY_BYTES_MIN: u64 = 16 * 1_024;
@@ -169,45 +176,83 @@ async fn serve_http<B: Backend>(
     posts: Option<mpsc::Sender<Post>>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let idle_time_max = connections.options.idle_time_max;
-    let stop = shutdown.clone();
-    let exchange = service_fn(move |request| {
-        let (connections, posts, stop) = (connections.clone(), posts.clone(), stop.clone());
-        let slot = slot.clone();
+    let options = &connections.options;
+    let (mode, stop) = (Arc::new(Mode::default()), shutdown.clone());
+    let exchange = service_fn(|request: hyper::Request<Incoming>| {
+        let (connections, slot, mode) = (&*connections, &slot, &mode);
+        let (posts, stop) = (posts.clone(), stop.clone());
         async move {
             let _busy = slot.busy();
-            let (answer, fully_read) = exchange(request, info, &slot, &connections, posts).await;
-            let (answer, body) = match answer.feed {
-                false => (answer, None),
-                true => match open_feed(&connections, info.from.ip(), stop).await {
-                    Some(body) => (answer, Some(body)),
-                    None => (connections.service.refuse_with(503, FEED_IS_FULL), None),
-                },
+            mode.may_pause.store(false, Ordering::Relaxed);
+            let authorization = request.headers().get(AUTHORIZATION);
+            let authorization = authorization.and_then(|value| value.to_str().ok());
+            let target = request.uri().path_and_query().map_or("", |it| it.as_str());
+            let response = if is_streamed(authorization, target) {
+                Box::pin(exchange_streamed(request, info, (slot, mode), connections)).await
+            } else {
+                let (answer, fully_read) = exchange(request, info, slot, connections, posts).await;
+                let (answer, body) = match answer.feed {
+                    false => (answer, None),
+                    true => match open_feed(connections, info.from.ip(), stop).await {
+                        Some(body) => (answer, Some(body)),
+                        None => (connections.service.refuse_with(503, FEED_IS_FULL), None),
+                    },
+                };
+                response(answer, body, fully_read)
             };
-            telemetry::count_http(false, answer.status);
-            Ok::<_, Infallible>(response(answer, body, fully_read))
+            telemetry::count_http(false, response.status().as_u16());
+            Ok::<_, Infallible>(response)
         }
     });
-    let mut connection = std::pin::pin!(
-        http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(idle_time_max)
-            .max_headers(limit::HEADERS_MAX)
-            .max_buf_size(limit::HEAD_BYTES_MAX)
-            .title_case_headers(true)
-            .half_close(true)
-            .serve_connection(TokioIo::new(channel), exchange)
-    );
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = stopped(&mut shutdown) => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+    let mut socket = Socket::new(channel, &mode);
+    let ended = {
+        let mut connection = std::pin::pin!(
+            http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(options.idle_time_max)
+                .max_headers(limit::HEADERS_MAX)
+                .max_header_size(limit::HEAD_BYTES_MAX)
+                .max_buf_size(UPLOAD_READ_BYTES_MAX)
+                .title_case_headers(true)
+                .half_close(true)
+                .serve_connection(TokioIo::new(&mut socket), exchange)
+        );
+        tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = stopped(&mut shutdown) => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
         }
     };
-    if let Err(error) = ended {
-        tracing::trace!(from = %info.from, %error, "connection closed early");
+    match ended {
+        Ok(()) => socket.linger(options.header_time_max).await,
+        Err(error) => tracing::trace!(from = %info.from, %error, "connection closed early"),
     }
+}
+
+/// Handles one request for a file, a chunk or S3.
+async fn exchange_streamed<B: Backend>(
+    request: hyper::Request<Incoming>,
+    info: ConnectionInfo,
+    (slot, mode): (&Arc<Slot>, &Arc<Mode>),
+    connections: &Connections<B>,
+) -> hyper::Response<Outbound> {
+    let (head, body) = request.into_parts();
+    let (request, fields) = (request_of(&head, info), head.headers);
+    let exchange = streamed::exchange(request, fields, body, (slot, mode), connections);
+    let (answer, is_reusable) = exchange.await;
+    let body = match answer.body {
+        AnswerBody::Whole(bytes) => Outbound::whole(bytes),
+        AnswerBody::Pieces(pieces) => Outbound::pieces(pieces, slot.busy_owned()),
+    };
+    let mut response = bare_response(answer.status, body, is_reusable);
+    for (name, value) in answer.headers.iter() {
+        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) {
+            response.headers_mut().append(name, value);
+        }
+    }
+    response
 }
 
 /// Handles one request. Returns the response, and whether the request was read completely.
@@ -222,7 +267,8 @@ async fn exchange<B: Backend>(
     let is_head = head.method == hyper::Method::HEAD;
     let fields = head.headers.iter();
     let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
-    let mut request = request_of(head, info);
+    let mut request = request_of(&head, info);
+    drop(head);
     // Do not buffer a large body that cannot be from a member. Reading a short one keeps the
     // connection usable.
     let large = incoming.size_hint().upper() > Some(UNREAD_BODY_BYTES_MIN)
@@ -274,7 +320,7 @@ async fn exchange<B: Backend>(
 }
 
 /// Builds a request from its head, without the body.
-fn request_of(head: hyper::http::request::Parts, info: ConnectionInfo) -> Request {
+fn request_of(head: &hyper::http::request::Parts, info: ConnectionInfo) -> Request {
     let fields = head.headers.iter();
     let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
     // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
@@ -297,18 +343,25 @@ fn request_of(head: hyper::http::request::Parts, info: ConnectionInfo) -> Reques
 
 fn response(answer: Answer, body: Option<Outbound>, fully_read: bool) -> hyper::Response<Outbound> {
     let body = body.unwrap_or_else(|| Outbound::whole(answer.body));
-    let mut response = hyper::Response::new(body);
-    *response.status_mut() = hyper::StatusCode::from_u16(answer.status)
-        .expect("the service answers statuses from 100 to 599");
+    let mut response = bare_response(answer.status, body, fully_read);
     let headers = response.headers_mut();
     if !answer.content_type.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
     }
     for (name, value) in answer.headers {
-        if let (Ok(name), Ok(value)) = (name.parse::<hyper::header::HeaderName>(), value.parse()) {
+        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) {
             headers.insert(name, value);
         }
     }
+    response
+}
+
+/// Creates a response whose only header field says whether the connection stays open.
+fn bare_response(status: u16, body: Outbound, fully_read: bool) -> hyper::Response<Outbound> {
+    let mut response = hyper::Response::new(body);
+    *response.status_mut() =
+        hyper::StatusCode::from_u16(status).expect("the service answers statuses from 100 to 599");
+    let headers = response.headers_mut();
     if fully_read {
         headers.insert(KEEP_ALIVE, KEEP_ALIVE_VALUE.clone());
     } else {

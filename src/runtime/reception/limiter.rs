@@ -291,6 +291,12 @@ impl Slot {
         Busy(self)
     }
 
+    /// As [`Slot::busy`], for a response that outlives its request.
+    pub(crate) fn busy_owned(self: &Arc<Self>) -> OwnedBusy {
+        self.add_busy(1);
+        OwnedBusy(self.clone())
+    }
+
     fn add_busy(&self, change: i32) {
         if let Some(counted) = &self.0
             && let Some(group) = counted.shared.counts().group_of(counted.number)
@@ -351,6 +357,15 @@ impl Drop for Slot {
         if let Some(counted) = &self.0 {
             counted.remove_from_group(&mut counted.shared.counts());
         }
+    }
+}
+
+/// A guard for a response in progress.
+pub(crate) struct OwnedBusy(Arc<Slot>);
+
+impl Drop for OwnedBusy {
+    fn drop(&mut self) {
+        self.0.add_busy(-1);
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub(crate) use backlog::{Full, Queued};
+pub(crate) use limiter::OwnedBusy;
 pub use limiter::{ConnectionCounts, MemberSource, Slot};
 
 use limiter::ConnectionLimiter;
@@ -26,6 +27,7 @@ use roundel_service::http::charge::Arrival;
 use roundel_service::quota::{Class, RequestMemory, Source};
 use roundel_service::{Backend, Service};
 
+use super::offload::Offload;
 use super::tls::Terminator;
 use super::zre::PeerMessage;
 
@@ -114,6 +116,7 @@ pub(crate) struct Connections<B> {
     pub(crate) service: Service<B>,
     pub(crate) options: Options,
     pub(crate) limiter: ConnectionLimiter,
+    pub(crate) offload: Offload,
 }
 
 impl<B: Backend> Connections<B> {
@@ -121,6 +124,7 @@ impl<B: Backend> Connections<B> {
         Connections {
             service,
             limiter: ConnectionLimiter::new(&options),
+            offload: Offload::default(),
             options,
         }
     }

@@ -1,5 +1,104 @@
-//! What every front end for files shares.
+//! What every front end for files shares: access rules, limits, uploads and downloads.
+//!
+//! A front end authenticates its client and calls `Service::admit`. It then uses the procedures of
+//! `Service::objects`, and `begin_upload`, `store_body` or `answer_object` for content.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `access` | S3 keys, public buckets, share links, triggers |
+//! | `transfer` | work permits, transfer slots, and the window of blocks |
+//! | `upload` | stores content as it arrives |
+//! | `checksum` | computes checksums, on another thread for large content |
+//! | `download` | answers GET and HEAD |
+//! | `media_type` | the content type of a file, and the header fields that televisions need |
+//! | `damage` | remembers files whose blocks are lost |
+//! | `error` | the reasons why a transfer fails |
 
 mod access;
+pub(crate) mod checksum;
+mod damage;
+mod download;
+mod error;
+pub(crate) mod media_type;
+mod transfer;
+mod upload;
+
+use std::future::Future;
+use std::time::Duration;
+
+use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::object::BucketName;
+use roundel_base::rng::RngExt;
+use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
+pub(crate) use error::FileError;
+pub(crate) use transfer::Transfer;
+pub(crate) use upload::{Upload, UploadPlan, Uploaded, stored_headers, write_condition};
+
+use crate::{Backend, Service};
+
+/// The bucket of `/cas/chunks`. Other paths only read it, so that each name stays the hash of its
+/// content.
+pub(crate) const CHUNK_BUCKET: &str = "cas";
+
+/// The state of files on one board. It allocates nothing until files are used.
+#[derive(Default)]
+pub(crate) struct FileState {
+    slots: transfer::Slots,
+    damaged: damage::Damaged,
+}
+
+/// The board of a service, as the procedures on files see it.
+#[derive(Clone)]
+pub(crate) struct ServiceRing<B>(Service<B>);
+
+impl<B: Backend> Ring for ServiceRing<B> {
+    fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
+        self.0.board.call(call)
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        self.0.board.sleep(duration)
+    }
+
+    fn random(&self) -> [u8; 16] {
+        self.0.rng().random()
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// Returns the procedures on files. They check no rights.
+    pub(crate) fn objects(&self) -> Objects<ServiceRing<B>> {
+        Objects::new(ServiceRing(self.clone()))
+    }
+
+    /// Returns the ring's time in milliseconds since 1970, or `None` if no board's clock is set.
+    pub(crate) async fn ring_time_ms(&self) -> Option<u64> {
+        match (self.env().entrance.is_clock_set)() {
+            true => Some(self.own_time_ms()),
+            false => self.objects().peer_time_ms().await,
+        }
+    }
+
+    /// Returns the time for a new object or bucket: the ring's, or else this board's.
+    pub(crate) async fn write_time_ms(&self) -> u64 {
+        let time_ms = self.ring_time_ms().await;
+        time_ms.unwrap_or_else(|| self.own_time_ms())
+    }
+
+    fn own_time_ms(&self) -> u64 {
+        (self.env().entrance.now)().wall.0
+    }
+}
+
+/// Checks that clients may write to a bucket by a path other than `/cas/chunks`.
+///
+/// # Errors
+/// [`FileError::ReadOnly`].
+pub(crate) fn check_writable(bucket: &BucketName) -> Result<(), FileError> {
+    match bucket.as_str() {
+        CHUNK_BUCKET => Err(FileError::ReadOnly),
+        _ => Ok(()),
+    }
+}

@@ -181,7 +181,7 @@ impl<B: Backend> Service<B> {
         (!possible).then(|| self.refuse_with(401, INVALID_CREDENTIALS))
     }
 
-    fn principal(
+    pub(super) fn principal(
         &self,
         request: &Request,
         fields: &Fields,

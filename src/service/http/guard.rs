@@ -8,6 +8,7 @@
 
 use std::net::IpAddr;
 
+use roundel_base::object::BucketName;
 use roundel_wire::mdns::LABEL_BYTES_MAX;
 
 use super::notation::Notation;
@@ -20,6 +21,37 @@ pub(crate) fn check_head<'r>(
     env: &Environment,
     request: &'r Request,
 ) -> Result<&'r Fields, Refusal> {
+    check_head_for(request, &|host| is_own_host(env, request.local.ip(), host))
+}
+
+/// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket.
+pub(super) fn check_s3_head(
+    env: &Environment,
+    request: &Request,
+) -> Result<Option<BucketName>, Refusal> {
+    let is_own = |host: &str| is_own_host(env, request.local.ip(), host);
+    let bucket_of = |host: &str| {
+        let host = without_port(host).to_ascii_lowercase();
+        let host = host.strip_suffix('.').unwrap_or(&host);
+        let mut splits = host
+            .match_indices('.')
+            .map(|(at, _)| (&host[..at], &host[at + 1..]));
+        // A name of one label may be a top-level domain, in which anybody can register a name.
+        let (bucket, _) = splits.find(|(_, name)| {
+            let is_domain = name.contains('.') && name.parse::<IpAddr>().is_err();
+            (is_domain || *name == "localhost") && is_own(name)
+        })?;
+        BucketName::new(bucket).ok()
+    };
+    let fields = check_head_for(request, &|host| is_own(host) || bucket_of(host).is_some())?;
+    let host = fields.host.as_deref().filter(|host| !is_own(host));
+    Ok(host.and_then(bucket_of))
+}
+
+fn check_head_for<'r>(
+    request: &'r Request,
+    is_own: &dyn Fn(&str) -> bool,
+) -> Result<&'r Fields, Refusal> {
     let fields = match &request.fields {
         Ok(fields) => fields,
         Err(error) => return refuse(400, error.to_string()),
@@ -31,7 +63,7 @@ pub(crate) fn check_head<'r>(
         None if request.minor >= 1 => {
             return refuse(400, "an HTTP/1.1 request needs a Host header; add it");
         }
-        Some(host) if !is_own_host(env, request.local.ip(), host) => {
+        Some(host) if !is_own(host) => {
             let shown: String = host.chars().take(64).collect();
             return refuse(
                 421,

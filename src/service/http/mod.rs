@@ -11,6 +11,8 @@
 //! | `notation` | JSON or BSON |
 //! | `async_reply` | responses that are posted to a client's callback URL |
 //! | `kv` | keys as HTTP resources |
+//! | [`streamed`] | routes the requests whose bodies are streamed |
+//! | `file`, `chunk` | files and content-addressed chunks as HTTP resources |
 //! | `webhook` | requests from devices that can only call a URL |
 //! | `chord` | ring messages |
 //! | `zmq` | requests that arrive over ZeroMQ |
@@ -20,6 +22,8 @@ mod async_reply;
 pub mod caller;
 pub mod charge;
 mod chord;
+mod chunk;
+mod file;
 pub(crate) mod guard;
 mod health;
 mod kv;
@@ -28,5 +32,6 @@ mod notation;
 mod path;
 mod privacy;
 mod route;
+pub mod streamed;
 mod webhook;
 mod zmq;

@@ -14,10 +14,25 @@ pub(super) const CHORD: &str = "/chord";
 pub(super) const CHALLENGE: &str = "/rnd1";
 /// The start of every webhook's path.
 pub(super) const HOOK: &str = "/hook/";
+/// The path below which files are served.
+pub(super) const FILES: &str = "/files";
+/// The path below which content-addressed chunks are served.
+pub(super) const CHUNKS: &str = "/cas/chunks";
+
+/// Returns the rest of a path after `root` and a slash; empty for `root` itself.
+pub(super) fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
+    let rest = path.strip_prefix(root)?;
+    rest.strip_prefix('/').or(rest.is_empty().then_some(""))
+}
+
+/// Returns whether a path is that of a file or a chunk.
+pub(super) fn is_file_path(path: &str) -> bool {
+    below(FILES, path).or(below(CHUNKS, path)).is_some()
+}
 
 /// Returns the percent-encoded key in a path below `/kv`; empty for the listing.
 pub(super) fn kv_key(path: &str) -> Option<&str> {
-    path.strip_prefix("/kv/").or((path == "/kv").then_some(""))
+    below("/kv", path)
 }
 
 /// Returns whether a request carries a JSON-RPC document, which may have credentials in it.

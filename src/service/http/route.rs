@@ -10,7 +10,7 @@ use roundel_wire::jsonrpc::{Code, Message, Query};
 use super::caller::Entry;
 use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_page, kv_key};
+use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::rpc::{Dialect, RpcResponse};
@@ -20,8 +20,8 @@ use crate::{Backend, Failure, Service};
 
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
-const UNKNOWN_PATH: &str = "nothing is served at this path; try /presentation, /kv/, /jsonrpc, \
-     /rpc, /chord, /healthz, /metrics or /description.xml";
+const UNKNOWN_PATH: &str = "nothing is served at this path; try /presentation, /kv/, /files/, \
+     /jsonrpc, /rpc, /chord, /healthz, /metrics or /description.xml";
 /// The authentication schemes offered to a refused caller (RFC 9110 §11.6.1).
 const CHALLENGE_FIELD: (&str, &str) = ("WWW-Authenticate", "RND1, Bearer");
 
@@ -153,6 +153,10 @@ impl<B: Backend> Service<B> {
             CHALLENGE | "/healthz" | "/metrics" | "/description.xml" => {
                 Ok(self.not_allowed("GET, HEAD"))
             }
+            _ if is_file_path(path) => refuse(
+                400,
+                "files and chunks are streamed, which needs a connection; use HTTP over TCP",
+            ),
             _ if is_page(path) => Ok(self.handle_page(request, path, fields, caller).await),
             _ => {
                 let answer = self.handle_upnp(request, fields, path, caller).await;
@@ -212,7 +216,7 @@ impl<B: Backend> Service<B> {
 
     /// Redirects requests at port 80 to the board's own port, since users type a name without a
     /// port.
-    fn redirect_port_80(&self, request: &Request, fields: &Fields) -> Option<Answer> {
+    pub(super) fn redirect_port_80(&self, request: &Request, fields: &Fields) -> Option<Answer> {
         let port = self.env().endpoint.port();
         let is_own = request.local.port() != HTTP_PORT_DEFAULT || port == HTTP_PORT_DEFAULT;
         if is_own || request.transport == Transport::Udp {

@@ -1,0 +1,127 @@
+//! The socket of an HTTP connection, with the settings that change from request to request.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use roundel_base::limit;
+
+use crate::stream::prepare;
+use crate::tls::Channel;
+
+/// Bytes that are read at once during an upload.
+pub(super) const UPLOAD_READ_BYTES_MAX: usize = 64 * 1_024;
+/// Bytes of an unwanted body that are discarded, so that its sender gets to read the response.
+pub(super) const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
+/// Bytes that are read at once otherwise. hyper doubles its buffer whenever a read fills it.
+const READ_BYTES_MAX: u64 = limit::HEAD_BYTES_MAX as u64 - 1;
+/// A paused media player is disconnected after this time.
+const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
+/// Time for the response to reach a client that is still sending, before the connection is reset.
+const RESET_DELAY: Duration = Duration::from_millis(500);
+
+/// What the current request asks of its socket.
+#[derive(Debug, Default)]
+pub(super) struct Mode {
+    /// A large body is being read.
+    pub(super) is_upload: AtomicBool,
+    /// The client may stop reading the response for [`PAUSE_TIME_MAX`].
+    pub(super) may_pause: AtomicBool,
+    /// The response closes the connection, and the client may still be sending its body.
+    pub(super) has_unread_body: AtomicBool,
+}
+
+/// A channel that follows a [`Mode`].
+pub(super) struct Socket<'a> {
+    channel: Channel,
+    mode: &'a Mode,
+    /// The value of [`Mode::may_pause`] that the system knows.
+    may_pause: bool,
+}
+
+impl<'a> Socket<'a> {
+    pub(super) fn new(channel: Channel, mode: &'a Mode) -> Self {
+        Socket {
+            channel,
+            mode,
+            may_pause: false,
+        }
+    }
+
+    /// Discards the rest of a refused body for up to `time_max`. Closing a socket with unread bytes
+    /// resets the connection, and the client would lose the response (RFC 9112 §9.6).
+    pub(super) async fn linger(&mut self, time_max: Duration) {
+        if !self.mode.has_unread_body.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut rest = (&mut self.channel).take(DRAIN_BYTES_MAX);
+        let (deadline, mut buffer) = (Instant::now() + time_max, vec![0; 4_096]);
+        while let Ok(Ok(1..)) = timeout_at(deadline, rest.read(&mut buffer)).await {}
+        if rest.limit() == 0 {
+            sleep(RESET_DELAY).await;
+        }
+    }
+
+    fn for_writing(self: Pin<&mut Self>) -> Pin<&mut Channel> {
+        let this = self.get_mut();
+        let may_pause = this.mode.may_pause.load(Ordering::Relaxed);
+        if std::mem::replace(&mut this.may_pause, may_pause) != may_pause {
+            let unread_time_max = match may_pause {
+                true => PAUSE_TIME_MAX,
+                false => limit::UNREAD_TIME_MAX,
+            };
+            prepare(this.channel.socket(), unread_time_max);
+        }
+        Pin::new(&mut this.channel)
+    }
+}
+
+impl AsyncRead for Socket<'_> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let bytes_max = match this.mode.is_upload.load(Ordering::Relaxed) {
+            true => UPLOAD_READ_BYTES_MAX as u64,
+            false => READ_BYTES_MAX,
+        };
+        Pin::new(&mut (&mut this.channel).take(bytes_max)).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Socket<'_> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.for_writing().poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.for_writing().poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.channel.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.for_writing().poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.for_writing().poll_shutdown(context)
+    }
+}

@@ -1,0 +1,73 @@
+//! The reasons why a transfer fails, with their HTTP statuses.
+
+use roundel_base::call::CallError;
+use roundel_proto::object::ObjectError;
+
+use crate::Failure;
+use crate::quota::Overload;
+use crate::stream::BodyError;
+
+/// The reason why a request for a file's content fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FileError {
+    /// A procedure failed. A read whose condition does not hold is [`FileError::Changed`].
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    /// The request's body ended early.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    /// A limit on work or memory is reached.
+    #[error(transparent)]
+    Overloaded(#[from] Overload),
+    /// No transfer slot became free in time.
+    #[error("too many files are being transferred; use fewer connections, or try again later")]
+    Busy,
+    /// The body exceeds this number of bytes.
+    #[error("the body is larger than {0} bytes; send it in smaller pieces")]
+    TooLarge(u64),
+    /// The range begins after the end of an object of this size.
+    #[error("the range begins after the end of the file, which has {0} bytes; request less")]
+    Range(u64),
+    /// If-Match or If-Unmodified-Since of a read does not hold.
+    #[error("the file has changed since the version that the request names; read it again")]
+    Changed,
+    /// A write has a precondition that is not supported.
+    #[error("a write takes either If-Match or 'If-None-Match: *'; leave out other conditions")]
+    Condition,
+    /// The bucket is that of `/cas/chunks`.
+    #[error("the bucket 'cas' is written only at /cas/chunks; use that path, or another bucket")]
+    ReadOnly,
+}
+
+impl FileError {
+    /// Returns the HTTP status at `/files`.
+    pub(crate) fn status(&self) -> u16 {
+        match self {
+            FileError::Object(error) => status_of(error),
+            FileError::Body(BodyError::TooSlow) => 408,
+            FileError::Body(BodyError::Broken) => 400,
+            FileError::Overloaded(_) | FileError::Busy => 503,
+            FileError::TooLarge(_) => 413,
+            FileError::Range(_) => 416,
+            FileError::Changed => 412,
+            FileError::Condition => 501,
+            FileError::ReadOnly => 403,
+        }
+    }
+}
+
+fn status_of(error: &ObjectError) -> u16 {
+    match error {
+        ObjectError::NoSuchBucket | ObjectError::NoSuchKey | ObjectError::NoSuchUpload => 404,
+        ObjectError::BucketNotEmpty | ObjectError::Conflict => 409,
+        ObjectError::PreconditionFailed => 412,
+        ObjectError::InvalidPart(_)
+        | ObjectError::InvalidPartOrder
+        | ObjectError::PartTooSmall(_)
+        | ObjectError::MetadataTooLarge => 400,
+        ObjectError::ListIncomplete => 503,
+        ObjectError::Full(_) | ObjectError::Ring(CallError::Full | CallError::NoRoom(_)) => 507,
+        ObjectError::BlockLost | ObjectError::Unreadable => 500,
+        ObjectError::Ring(error) => Failure::from(error.clone()).status(),
+    }
+}

@@ -1,0 +1,188 @@
+//! Stores content as it arrives, and computes its checksums.
+//!
+//! The result is not visible yet. The front end compares the checksums with the client's, and then
+//! passes the content to `Objects::put` or `Objects::put_part`.
+
+use roundel_base::object::{BLOCK_BYTES, ChecksumAlgorithm, Metadata};
+use roundel_proto::object::{Condition, ObjectError, Writer, Written, check_metadata};
+use roundel_wire::conditional::strong_tags;
+
+use super::ServiceRing;
+use super::checksum::{Hasher, Sums};
+use super::error::FileError;
+use super::transfer::{SMALL_BYTES_MAX, Transfer};
+use crate::stream::{Headers, StreamRequest};
+use crate::{Backend, Service};
+
+/// The standard header fields that are stored with an object.
+const STORED_FIELDS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+];
+
+/// What is known about content before it arrives.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UploadPlan<'a> {
+    /// Its length in bytes, if declared. More is refused; the front end checks for less.
+    pub(crate) length: Option<u64>,
+    /// The largest length that is allowed.
+    pub(crate) bytes_max: u64,
+    /// The checksums to compute besides MD5.
+    pub(crate) algorithms: &'a [ChecksumAlgorithm],
+    /// It is a part of a multipart upload.
+    pub(crate) is_part: bool,
+}
+
+/// Content that is being stored. Dropping it leaves nothing visible.
+pub(crate) struct Upload<B> {
+    writer: Writer<ServiceRing<B>>,
+    hasher: Hasher,
+    /// `None` for small content.
+    transfer: Option<Transfer>,
+    size: u64,
+    bytes_max: u64,
+    is_part: bool,
+}
+
+/// Content that is stored on a quorum.
+pub(crate) struct Uploaded {
+    /// The content.
+    pub(crate) written: Written,
+    /// Its checksums.
+    pub(crate) sums: Sums,
+}
+
+impl<B: Backend> Service<B> {
+    /// Waits for a transfer slot if the content needs one, and checks that the ring has room. It
+    /// does not read the request's body.
+    ///
+    /// # Errors
+    /// [`FileError::TooLarge`], [`FileError::Busy`], [`FileError::Overloaded`] or
+    /// [`ObjectError::Full`].
+    pub(crate) async fn begin_upload(
+        &self,
+        request: &StreamRequest,
+        plan: UploadPlan<'_>,
+    ) -> Result<Upload<B>, FileError> {
+        if plan.length > Some(plan.bytes_max) {
+            return Err(FileError::TooLarge(plan.bytes_max));
+        }
+        let objects = self.objects();
+        let transfer = match plan.length {
+            Some(length @ ..=SMALL_BYTES_MAX) => {
+                // The writer and the hasher each keep a copy.
+                self.charge_body(request, 2 * length as usize)?;
+                None
+            }
+            length => {
+                let transfer = self.take_transfer(request).await?;
+                let room = objects.check_room(length.unwrap_or(BLOCK_BYTES as u64));
+                // If the room is unknown, the blocks themselves find out.
+                if let Err(full @ ObjectError::Full(_)) = room.await {
+                    return Err(full.into());
+                }
+                Some(transfer)
+            }
+        };
+        Ok(Upload {
+            writer: objects.writer(),
+            hasher: Hasher::new(plan.algorithms, request.account.carrier.clone()),
+            transfer,
+            size: 0,
+            bytes_max: plan.length.unwrap_or(plan.bytes_max),
+            is_part: plan.is_part,
+        })
+    }
+
+    /// Stores the request's body as it is.
+    ///
+    /// # Errors
+    /// As [`Service::begin_upload`] and [`Upload::write`], or [`FileError::Body`].
+    pub(crate) async fn store_body(
+        &self,
+        request: &mut StreamRequest,
+        plan: UploadPlan<'_>,
+    ) -> Result<Uploaded, FileError> {
+        let mut upload = self.begin_upload(request, plan).await?;
+        while let Some(piece) = request.next_piece().await? {
+            upload.write(&piece).await?;
+        }
+        upload.finish().await
+    }
+}
+
+impl<B: Backend> Upload<B> {
+    /// Returns the number of blocks that the transfer may have in flight, for a reader that feeds
+    /// this upload.
+    pub(crate) fn window(&self) -> usize {
+        self.transfer.as_ref().map_or(1, Transfer::window)
+    }
+
+    /// Appends bytes. Waits while the replicas or the checksums are behind.
+    ///
+    /// # Errors
+    /// [`FileError::TooLarge`], or if a block was not stored. The upload must then be dropped.
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
+        self.size += bytes.len() as u64;
+        if self.size > self.bytes_max {
+            return Err(FileError::TooLarge(self.bytes_max));
+        }
+        let hashed = self.hasher.update(bytes).await;
+        hashed.map_err(ObjectError::from)?;
+        let window = self.window();
+        Ok(self.writer.write(bytes, window).await?)
+    }
+
+    /// Waits until all blocks are stored, and releases the transfer slot.
+    ///
+    /// # Errors
+    /// If a block was not stored.
+    pub(crate) async fn finish(self) -> Result<Uploaded, FileError> {
+        let written = match self.is_part {
+            true => self.writer.finish_part().await?,
+            false => self.writer.finish().await?,
+        };
+        let sums = self.hasher.finish(SMALL_BYTES_MAX as usize).await;
+        let sums = sums.map_err(ObjectError::from)?;
+        Ok(Uploaded { written, sums })
+    }
+}
+
+/// Returns the header fields of a request that are stored with its object: the standard ones and
+/// `x-amz-meta-*`. Repeated fields are joined.
+///
+/// # Errors
+/// [`ObjectError::MetadataTooLarge`].
+pub(crate) fn stored_headers(headers: &Headers) -> Result<Metadata, FileError> {
+    let mut metadata = Metadata::new();
+    for (name, _) in headers.iter() {
+        let is_stored = STORED_FIELDS.contains(&name) || name.starts_with("x-amz-meta-");
+        if is_stored && !metadata.iter().any(|(known, _)| known == name) {
+            metadata.extend(headers.joined(name).map(|value| (name.to_owned(), value)));
+        }
+    }
+    check_metadata(&metadata)?;
+    Ok(metadata)
+}
+
+/// Returns the condition of a write: If-Match, or `If-None-Match: *`.
+///
+/// # Errors
+/// [`FileError::Condition`] for any other precondition, which must not be ignored.
+pub(crate) fn write_condition(headers: &Headers) -> Result<Condition, FileError> {
+    let (matching, excluded) = (headers.joined("if-match"), headers.joined("if-none-match"));
+    match (matching.as_deref(), excluded.as_deref()) {
+        (None, _) if headers.get("if-unmodified-since").is_some() => Err(FileError::Condition),
+        (None, None) => Ok(Condition::None),
+        (None, Some("*")) => Ok(Condition::Absent),
+        (Some("*"), None) => Ok(Condition::Exists),
+        (Some(tags), None) => Ok(Condition::Matches(
+            strong_tags(tags).map(str::to_owned).collect(),
+        )),
+        (_, Some(_)) => Err(FileError::Condition),
+    }
+}

@@ -1,0 +1,329 @@
+//! Files as HTTP resources: `PUT`, `GET`, `HEAD` and `DELETE /files/BUCKET/KEY`.
+//!
+//! The key is percent-decoded once and never normalised. `/files/BUCKET?key=KEY` is equivalent, for
+//! keys that a client would normalise. Writing needs the scope write. So does reading, unless the
+//! bucket is public or the request has a share link. Rights are checked first, so that a refusal
+//! does not reveal whether a file exists.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::object::{BucketName, NameError, Object, ObjectName};
+use roundel_proto::object::{Attributes, Committed, Condition, ObjectError};
+use roundel_wire::form::{self, FormError};
+use roundel_wire::jsonrpc::Code;
+
+use crate::call::Denial;
+use crate::file::{FileError, UploadPlan, Uploaded};
+use crate::file::{check_writable, stored_headers, write_condition};
+use crate::quota::has_credentials;
+use crate::stream::{StreamAnswer, StreamRequest};
+use crate::{Backend, Failure, Service};
+
+/// The methods of files and chunks.
+pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
+/// The largest file, as in S3. The record of a file does not grow with its size.
+const FILE_BYTES_MAX: u64 = 5 << 40;
+const INVALID_SHARE: &str = "this link has expired, or its file has changed or is not available; \
+    ask for a new link";
+
+/// The reason why a request for a file or a chunk fails.
+pub(super) enum Rejection {
+    /// The request is refused with this status and reason.
+    Refused(u16, String),
+    /// The transfer failed.
+    Failed(FileError),
+}
+
+impl Rejection {
+    pub(super) fn bad(reason: impl Into<String>) -> Self {
+        Rejection::Refused(400, reason.into())
+    }
+}
+
+impl From<FileError> for Rejection {
+    fn from(error: FileError) -> Self {
+        Rejection::Failed(error)
+    }
+}
+
+impl From<ObjectError> for Rejection {
+    fn from(error: ObjectError) -> Self {
+        Rejection::Failed(error.into())
+    }
+}
+
+impl From<Denial> for Rejection {
+    fn from(denial: Denial) -> Self {
+        Rejection::Refused(401, denial.to_string())
+    }
+}
+
+impl From<NameError> for Rejection {
+    fn from(error: NameError) -> Self {
+        Rejection::bad(error.to_string())
+    }
+}
+
+impl From<FormError> for Rejection {
+    fn from(error: FormError) -> Self {
+        Rejection::bad(error.to_string())
+    }
+}
+
+/// A file, and the parameters of the query that are not part of its name.
+struct Target {
+    name: ObjectName,
+    is_download: bool,
+    /// The first other parameter. It belongs to a share link, or is a mistake.
+    other: Option<String>,
+}
+
+impl Target {
+    fn parse(path: &str, query: &str) -> Result<Self, Rejection> {
+        let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
+        let (mut key, mut is_download, mut other) = (form::decode(key)?, false, None);
+        for (name, value) in form::parameters(query)? {
+            match name.as_str() {
+                "key" if key.is_empty() => key = value,
+                "key" => return Err(Rejection::bad("the file is named twice; leave out 'key'")),
+                "download" => is_download = true,
+                _ => other = other.or(Some(name)),
+            }
+        }
+        if key.is_empty() {
+            let reason = "the path names no file; use /files/BUCKET/KEY, or list with `roundel ls`";
+            return Err(Rejection::bad(reason));
+        }
+        Ok(Target {
+            name: ObjectName::new(BucketName::new(&form::decode(bucket)?)?, &key)?,
+            is_download,
+            other,
+        })
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// Handles a request for `path`, the part of the path after `/files/`.
+    pub(super) async fn handle_file(
+        &self,
+        request: &mut StreamRequest,
+        path: &str,
+        caller: Caller,
+    ) -> Result<StreamAnswer, Rejection> {
+        let target = Target::parse(path, request.path_and_query().1)?;
+        let is_put = match request.head.method.as_str() {
+            "GET" | "HEAD" => return self.get_file(request, &target, caller).await,
+            "PUT" => true,
+            "DELETE" => false,
+            _ => return Ok(self.not_allowed(METHODS).into()),
+        };
+        self.admit_writer(request, caller).await?;
+        check_writable(target.name.bucket())?;
+        if let Some(other) = target.other {
+            return Err(Rejection::bad(format!(
+                "this request has no parameter '{other:.64}'; write a '?' in a name as %3F"
+            )));
+        }
+        if !is_put {
+            return self.delete_file(request, &target.name).await;
+        }
+        let plan = UploadPlan {
+            length: request.length,
+            bytes_max: FILE_BYTES_MAX,
+            algorithms: &[],
+            is_part: false,
+        };
+        let put = self.put_file(request, &target.name, plan, &|_, _| Ok(()));
+        Ok(written(201, &put.await?))
+    }
+
+    /// Checks that the caller may write files, and admits the request.
+    pub(super) async fn admit_writer(
+        &self,
+        request: &StreamRequest,
+        caller: Caller,
+    ) -> Result<(), Rejection> {
+        self.check_privacy(caller, request.is_confidential())?;
+        self.authorize(caller, Scope::Write)?;
+        Ok(self.admit(request, has_credentials(caller)).await?)
+    }
+
+    /// Checks that the caller may read a bucket without a share link.
+    pub(super) fn check_reader(
+        &self,
+        request: &StreamRequest,
+        bucket: &BucketName,
+        caller: Caller,
+    ) -> Result<(), Denial> {
+        if self.is_bucket_public(bucket) {
+            return Ok(());
+        }
+        self.check_privacy(caller, request.is_confidential())?;
+        self.may_read_bucket(caller, bucket)
+    }
+
+    async fn get_file(
+        &self,
+        request: &StreamRequest,
+        target: &Target,
+        caller: Caller,
+    ) -> Result<StreamAnswer, Rejection> {
+        let name = &target.name;
+        let needs_share = match self.check_reader(request, name.bucket(), caller) {
+            Ok(()) => false,
+            Err(denial) if target.other.is_none() => return Err(denial.into()),
+            Err(_) if self.is_private() && !request.is_confidential() => {
+                return Err(Denial::NeedsTls.into());
+            }
+            Err(_) => true,
+        };
+        self.admit(request, has_credentials(caller)).await?;
+        let object = self.objects().get(name).await;
+        let is_shared =
+            |it: &Object| self.check_share(name, &it.etag(), request.path_and_query().1);
+        if needs_share && !object.as_ref().is_ok_and(is_shared) {
+            return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
+        }
+        let mut answer = self.answer_object(request, name, &object?, None).await?;
+        if target.is_download {
+            let file = name.key().trim_end_matches('/').rsplit('/').next();
+            let file = form::encode(file.unwrap_or_default());
+            let disposition = format!("attachment; filename*=UTF-8''{file}");
+            answer.headers.set("content-disposition", disposition);
+        }
+        Ok(match needs_share {
+            true => answer.with("cache-control", "private, no-cache"),
+            false => self.restrict_reuse(answer, name.bucket()),
+        })
+    }
+
+    /// Keeps other sites from embedding a private file, and caches from serving it unchecked.
+    pub(super) fn restrict_reuse(&self, answer: StreamAnswer, bucket: &BucketName) -> StreamAnswer {
+        match self.is_bucket_public(bucket) {
+            true if answer.headers.get("cache-control").is_some() => answer,
+            true => answer.with("cache-control", "no-cache"),
+            false => answer
+                .with("cache-control", "private, no-cache")
+                .with("cross-origin-resource-policy", "same-origin"),
+        }
+    }
+
+    /// Stores the request's body as a file, and creates its bucket if that is missing. `finish`
+    /// checks the content, and may change the attributes, before anything becomes visible.
+    pub(super) async fn put_file(
+        &self,
+        request: &mut StreamRequest,
+        name: &ObjectName,
+        plan: UploadPlan<'_>,
+        finish: &(dyn Fn(&Uploaded, &mut Attributes) -> Result<(), Rejection> + Sync),
+    ) -> Result<Committed, Rejection> {
+        if request.header("content-range").is_some() {
+            let reason = "a file is written as a whole; leave out Content-Range";
+            return Err(Rejection::bad(reason));
+        }
+        let (objects, generation) = (self.objects(), self.generation());
+        let expected_md5 = expected_md5(request)?;
+        let condition = write_condition(&request.headers)?;
+        let mut metadata = stored_headers(&request.headers)?;
+        // curl sends this type with --data-binary, whatever the data is.
+        metadata.retain(|it| it.0 != "content-type" || it.1 != "application/x-www-form-urlencoded");
+        if condition != Condition::None {
+            // The write checks again. This check spares the client from sending the body.
+            match objects.get(name).await {
+                Ok(current) => condition.check(Some(&current))?,
+                Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => condition.check(None)?,
+                Err(_) => {}
+            }
+        }
+        let has_bucket = objects.check_bucket(name.bucket()).await.is_ok();
+        if !has_bucket {
+            objects.raise().await?;
+        }
+        let uploaded = self.store_body(request, plan).await?;
+        if expected_md5.is_some_and(|md5| md5 != uploaded.sums.md5) {
+            let reason = "the body does not match Content-MD5; send it again";
+            return Err(Rejection::bad(reason));
+        }
+        let mut attributes = Attributes {
+            time_ms: self.write_time_ms().await,
+            md5: uploaded.sums.md5,
+            metadata,
+            checksum: None,
+        };
+        finish(&uploaded, &mut attributes)?;
+        let is_valid = self.check_generation(generation);
+        is_valid.map_err(|failure| Rejection::Refused(401, failure.reason()))?;
+        if !has_bucket {
+            let created = objects.create_bucket(name.bucket(), attributes.time_ms);
+            created.await?;
+        }
+        let put = objects.put(name, uploaded.written, attributes, &condition);
+        let committed = put.await?;
+        let object = Some(&committed.object);
+        self.notify_object(name, object, committed.version).await;
+        Ok(committed)
+    }
+
+    pub(super) async fn delete_file(
+        &self,
+        request: &StreamRequest,
+        name: &ObjectName,
+    ) -> Result<StreamAnswer, Rejection> {
+        let (objects, condition) = (self.objects(), write_condition(&request.headers)?);
+        condition.check(Some(&objects.get(name).await?))?;
+        if let Some(version) = objects.delete(name, &condition).await? {
+            self.notify_object(name, None, version).await;
+        }
+        Ok(StreamAnswer::empty(204))
+    }
+
+    /// Encodes a rejection as a JSON-RPC error.
+    pub(super) fn reject(&self, rejection: Rejection) -> StreamAnswer {
+        let error = match rejection {
+            Rejection::Refused(status, reason) => return self.refuse_with(status, &reason).into(),
+            Rejection::Failed(error) => error,
+        };
+        let status = error.status();
+        let code = match status {
+            404 => Code::NotFound,
+            409 | 412 => Code::Unmet,
+            413 | 507 => Code::TooLarge,
+            500 => Code::InternalError,
+            503 => Code::Unavailable,
+            _ => Code::InvalidRequest,
+        };
+        let failure = match &error {
+            FileError::Object(ObjectError::Ring(error)) => error.clone().into(),
+            error => Failure::new(code, error.to_string()),
+        };
+        let answer = StreamAnswer {
+            status,
+            ..self.fail(failure).into()
+        };
+        match error {
+            FileError::Range(size) => answer.with("content-range", format!("bytes */{size}")),
+            _ if status == 503 => answer.with("retry-after", "1"),
+            _ => answer,
+        }
+    }
+}
+
+/// Returns the response to a write.
+pub(super) fn written(status: u16, committed: &Committed) -> StreamAnswer {
+    let (etag, size) = (committed.object.etag(), committed.object.size());
+    let copies = committed.copies;
+    let body = format!("{{\"etag\":\"{etag}\",\"size\":{size},\"copies\":{copies}}}\n");
+    StreamAnswer::new(status, "application/json", body)
+        .with("etag", format!("\"{etag}\""))
+        .with("x-roundel-copies", copies.to_string())
+}
+
+fn expected_md5(request: &StreamRequest) -> Result<Option<[u8; 16]>, Rejection> {
+    let parse = |text: &str| {
+        let md5 = STANDARD.decode(text).ok().and_then(|it| it.try_into().ok());
+        md5.ok_or_else(|| Rejection::bad("Content-MD5 is invalid; send the 16 bytes in base64"))
+    };
+    request.header("content-md5").map(parse).transpose()
+}

@@ -1,0 +1,62 @@
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks and S3.
+
+use roundel_security::rnd1::SCHEME;
+
+use super::guard::{check_head, check_s3_head};
+use super::path::{CHUNKS, FILES, below, is_file_path, path};
+use crate::principal::{Refusal, refuse};
+use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
+use crate::{Backend, Service, s3};
+
+const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not accepted for \
+    files; create a token with `roundel key token` and send it over https://, or use \
+    `roundel cp`";
+
+/// Returns whether a request must be passed to [`Service::handle_stream`], and not to
+/// [`Service::handle`]. `authorization` is the value of that header field.
+pub fn is_streamed(authorization: Option<&str>, target: &str) -> bool {
+    is_file_path(path(target)) || s3::is_s3(authorization, target)
+}
+
+impl<B: Backend> Service<B> {
+    /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
+    pub async fn handle_stream(&self, request: StreamRequest) -> StreamAnswer {
+        let account = request.account.clone();
+        let routed = self.route_stream(request).await;
+        let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
+        if let AnswerBody::Whole(body) = &mut answer.body {
+            match self
+                .quota()
+                .hold_answer(account.source(), std::mem::take(body))
+            {
+                Ok(charged) => *body = charged,
+                Err(overload) => return self.overloaded(overload).into(),
+            }
+        }
+        answer
+    }
+
+    async fn route_stream(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
+        if s3::is_s3(request.header("authorization"), &request.head.target) {
+            request.host_bucket = check_s3_head(self.env(), &request.head)?;
+            return Ok(Box::pin(self.handle_s3(request)).await);
+        }
+        let fields = check_head(self.env(), &request.head)?;
+        if let Some(redirect) = self.redirect_port_80(&request.head, fields) {
+            return Ok(redirect.into());
+        }
+        if (fields.authorization.as_ref()).is_some_and(|it| it.starts_with(SCHEME)) {
+            return refuse(401, SIGNED_FILE);
+        }
+        let caller = self.principal(&request.head, fields, &self.keys())?.caller;
+        let path = path(&request.head.target).to_owned();
+        let handled = match below(CHUNKS, &path) {
+            Some(hash) => self.handle_chunk(&mut request, hash, caller).await,
+            None => {
+                let name = below(FILES, &path).unwrap_or_default();
+                self.handle_file(&mut request, name, caller).await
+            }
+        };
+        Ok(handled.unwrap_or_else(|rejection| self.reject(rejection)))
+    }
+}
