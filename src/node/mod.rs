@@ -13,6 +13,7 @@ mod environment;
 mod event;
 mod failure;
 pub mod key_file;
+mod media;
 mod members;
 mod part;
 mod process;
@@ -357,7 +358,9 @@ impl Node {
         tokio::spawn(warning::raise_events(node.service.clone(), node.info.id));
         node.wait_for_store().await?;
         node.start_discovery(start.directory, notices_in)?;
+        let media_server = node.start_media_server();
         let result = node.serve(process, signals).await;
+        media_server.abort();
         node.shut_down().await;
         // Dropping the node and the service drops the last handles, so the driver closes the store.
         drop(node);

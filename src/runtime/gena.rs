@@ -21,7 +21,8 @@ use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
 use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
-use roundel_service::upnp::device;
+use roundel_script::BoxFuture;
+use roundel_service::upnp::{device, media};
 use roundel_service::{self as service, Backend};
 use roundel_wire::gena::Sid;
 
@@ -31,19 +32,68 @@ const RESPONSE_BYTES_MAX: usize = 4 * 1_024;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type PendingRequest = (SubscribeRequest, oneshot::Sender<Result<Granted, Refused>>);
+/// Reads the current values; `None` if that failed.
+type ValueSource = Box<dyn Fn() -> BoxFuture<'static, Option<Values>> + Send>;
+
+/// The current values of the evented variables.
+struct Values {
+    /// One list for each service.
+    topics: Vec<Vec<String>>,
+    /// Whether only subscribers on this board may receive them.
+    are_private: bool,
+}
 
 /// Starts the task and returns the service's handle to it. `changes` signals that the values may
 /// have changed.
 pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> service::Publisher {
+    let source: ValueSource = Box::new(move || {
+        let board = board.clone();
+        Box::pin(async move {
+            match board.call(Call::Overview).await {
+                Ok(Reply::Overview(overview)) => Some(Values {
+                    topics: device::values(&overview),
+                    are_private: overview.is_private,
+                }),
+                other => {
+                    tracing::debug!(?other, "cannot read the ring's state for events");
+                    None
+                }
+            }
+        })
+    });
+    spawn(Publisher::new(device::topics(), rng), source, changes)
+}
+
+/// As [`start`], for the media server. Its subscriptions have limits of their own, so televisions
+/// cannot use up those of the board's services.
+pub fn start_media(
+    update_id: media::UpdateId,
+    changes: watch::Receiver<()>,
+    rng: Rng,
+) -> service::Publisher {
+    let source: ValueSource = Box::new(move || {
+        Box::pin(std::future::ready(Some(Values {
+            topics: update_id.evented_values(),
+            are_private: false,
+        })))
+    });
+    spawn(Publisher::new(media::topics(), rng), source, changes)
+}
+
+fn spawn(
+    publisher: Publisher,
+    source: ValueSource,
+    changes: watch::Receiver<()>,
+) -> service::Publisher {
     let (sender, requests) = mpsc::channel(limit::GENA_REQUESTS_MAX);
     let (done, outcomes) = mpsc::unbounded_channel();
     let task = Task {
-        board,
+        source,
         changes,
         requests,
         done,
         outcomes,
-        publisher: Publisher::new(device::topics(), rng),
+        publisher,
         deliveries: BTreeMap::new(),
         start: Instant::now(),
         refresh_at: None,
@@ -61,8 +111,8 @@ pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> se
     })
 }
 
-struct Task<B> {
-    board: B,
+struct Task {
+    source: ValueSource,
     changes: watch::Receiver<()>,
     requests: mpsc::Receiver<PendingRequest>,
     done: mpsc::UnboundedSender<(Sid, u32, Outcome)>,
@@ -76,7 +126,7 @@ struct Task<B> {
     refreshed_at: Option<Instant>,
 }
 
-impl<B: Backend> Task<B> {
+impl Task {
     async fn run(mut self) {
         loop {
             let deadline = self.deadline();
@@ -163,19 +213,14 @@ impl<B: Backend> Task<B> {
             return;
         }
         self.refreshed_at = Some(Instant::now());
-        match self.board.call(Call::Overview).await {
-            Ok(Reply::Overview(overview)) => {
-                if overview.is_private {
-                    self.publisher.cancel_remote();
-                }
-                let now = self.now();
-                self.publisher.handle_values(now, device::values(&overview));
-            }
-            other => {
-                tracing::debug!(?other, "cannot read the ring's state for events");
-                self.refresh_at = Some(Instant::now() + RETRY_DELAY);
-            }
+        let Some(values) = (self.source)().await else {
+            self.refresh_at = Some(Instant::now() + RETRY_DELAY);
+            return;
+        };
+        if values.are_private {
+            self.publisher.cancel_remote();
         }
+        self.publisher.handle_values(self.now(), values.topics);
     }
 }
 

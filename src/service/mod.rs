@@ -18,7 +18,7 @@
 //! | [`method`] | the table of JSON-RPC methods |
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
-//! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
+//! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
 //! | [`update`] | the interface to the installer of image updates |
@@ -208,6 +208,7 @@ struct Shared {
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
     files: file::FileState,
+    media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
 }
@@ -230,6 +231,7 @@ impl<B: Backend> Service<B> {
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
                 files: file::FileState::default(),
+                media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
                     .into(),

@@ -12,6 +12,7 @@ mod event;
 mod library;
 mod light;
 mod mdns;
+mod media;
 mod multicast;
 mod recipe;
 mod s3;

@@ -39,6 +39,11 @@ pub(crate) fn type_of_extension(key: &str) -> Option<&'static str> {
     })
 }
 
+/// Returns the content types that [`type_of_extension`] knows.
+pub(crate) fn known_types() -> impl Iterator<Item = &'static str> {
+    TYPES.split(',').filter_map(|entry| entry.split(' ').next())
+}
+
 /// Adds the DLNA header fields to the response if the request has one of them.
 pub(super) fn add_player_headers(request: &Headers, content_type: &str, response: &mut Headers) {
     if !request.iter().any(|(name, _)| name.ends_with(".dlna.org")) {

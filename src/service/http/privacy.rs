@@ -13,6 +13,7 @@ use super::path::{CHALLENGE, HOOK, is_page, path};
 use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
+use crate::upnp::media::MEDIA;
 use crate::{Backend, Failure, Service};
 
 const FEED: &str = "/presentation/events";
@@ -76,6 +77,8 @@ fn is_public(request: &Request) -> bool {
     request.transport != Transport::Zmq
         && (matches!(path, "/description.xml" | "/healthz" | CHALLENGE)
             || path.starts_with(HOOK)
+            // The media server shows only public buckets.
+            || path.starts_with(MEDIA)
             || part == Some("description.xml")
             || device::icon(path).is_some()
             || is_page(path) && path != FEED)

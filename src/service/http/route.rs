@@ -16,6 +16,7 @@ use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
+use crate::upnp::media::MEDIA;
 use crate::{Backend, Failure, Service};
 
 /// The port that browsers use when a URL names none.
@@ -232,8 +233,8 @@ impl<B: Backend> Service<B> {
         Some(Answer::silent(307).with("Location", location))
     }
 
-    /// Handles UPnP paths: icons, service descriptions, SOAP and GENA. Returns `None` for any other
-    /// path.
+    /// Handles UPnP paths: icons, service descriptions, SOAP, GENA and the media server. Returns
+    /// `None` for any other path.
     async fn handle_upnp(
         &self,
         request: &Request,
@@ -248,6 +249,9 @@ impl<B: Backend> Service<B> {
                 true => Answer::new(200, "image/png", icon),
                 false => self.not_allowed("GET, HEAD"),
             }));
+        }
+        if let Some(rest) = path.strip_prefix(MEDIA) {
+            return Some(Box::pin(self.handle_media(request, fields, rest)).await);
         }
         let (name, part) = path.strip_prefix("/service/")?.split_once('/')?;
         let (topic, service) = device::Service::at(name)?;

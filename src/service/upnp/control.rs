@@ -96,21 +96,24 @@ impl<B: Backend> Service<B> {
                     format!("{error}; larger ones can be put over JSON-RPC"),
                 );
             }
-            Err(SoapError::Action) => {
-                return Ok(self.soap_fault(&UpnpError {
-                    code: code::INVALID_ACTION,
-                    reason: format!("{}; make them match", SoapError::Action),
-                }));
-            }
-            Err(SoapError::MustUnderstand) => {
-                return Ok(self.soap_answer(500, soap::must_understand_fault()));
-            }
-            Err(error) => return refuse(400, format!("{error}; send a SOAP envelope")),
+            Err(error) => return self.refuse_envelope(error),
         };
         Ok(match self.run_action(service, &call, caller).await {
             Ok(text) => self.soap_answer(200, text),
             Err(error) => self.soap_fault(&error),
         })
+    }
+
+    /// Returns the fault or refusal for a request that is not a valid action call.
+    pub(super) fn refuse_envelope(&self, error: SoapError) -> Result<Answer, Refusal> {
+        match error {
+            SoapError::Action => Ok(self.soap_fault(&UpnpError {
+                code: code::INVALID_ACTION,
+                reason: format!("{error}; make them match"),
+            })),
+            SoapError::MustUnderstand => Ok(self.soap_answer(500, soap::must_understand_fault())),
+            _ => refuse(400, format!("{error}; send a SOAP envelope")),
+        }
     }
 
     async fn run_action(
@@ -171,7 +174,7 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn soap_answer(&self, status: u16, text: String) -> Answer {
+    pub(super) fn soap_answer(&self, status: u16, text: String) -> Answer {
         Answer::new(status, XML, text)
             .with("Ext", "")
             .with("Server", &self.env().server)

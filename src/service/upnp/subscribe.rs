@@ -6,7 +6,7 @@ use roundel_proto::gena::{Refused, SubscribeRequest, Topic};
 use roundel_wire::gena::{self, GenaError};
 
 use crate::exchange::{Answer, Fields, Request};
-use crate::{Backend, Service};
+use crate::{Backend, Publisher, Service};
 
 impl<B: Backend> Service<B> {
     /// Handles SUBSCRIBE and UNSUBSCRIBE at a service's event URL.
@@ -21,6 +21,18 @@ impl<B: Backend> Service<B> {
                           /presentation/events over https:// instead";
             return self.refuse_with(403, reason);
         }
+        self.subscribe(&self.env().publisher, topic, request, fields)
+            .await
+    }
+
+    /// Passes a SUBSCRIBE or UNSUBSCRIBE to `publisher`.
+    pub(super) async fn subscribe(
+        &self,
+        publisher: &Publisher,
+        topic: Topic,
+        request: &Request,
+        fields: &Fields,
+    ) -> Answer {
         let headers = gena::Fields {
             nt: fields.nt.as_deref(),
             callback: fields.callback.as_deref(),
@@ -41,7 +53,7 @@ impl<B: Backend> Service<B> {
             from: request.from,
             request: parsed,
         };
-        match (self.env().publisher)(subscription).await {
+        match publisher(subscription).await {
             Ok(_) if cancels => Answer::silent(200),
             Ok(granted) => Answer::silent(200)
                 .with("Server", &self.env().server)

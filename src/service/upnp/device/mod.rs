@@ -232,18 +232,21 @@ pub fn describe(node: &Id, name: &Name) -> Description {
     for round in &mut description.device.devices {
         round.services = of(Owner::Round);
     }
-    description.device.icons = ICONS
-        .iter()
-        .map(|(size, _)| Icon {
-            size: *size,
-            path: icon_path(*size),
-        })
-        .collect();
+    description.device.icons = icons();
     description.draw_config_id(|unset| {
         let documents = SERVICES.iter().map(|service| service.scpd(unset).emit());
         documents.collect::<Vec<_>>().concat()
     });
     description
+}
+
+/// Returns the icons for a device description.
+pub(super) fn icons() -> Vec<Icon> {
+    let icon = |&(size, _)| Icon {
+        size,
+        path: icon_path(size),
+    };
+    ICONS.iter().map(icon).collect()
 }
 
 fn icon_path(size: u32) -> String {

@@ -1,0 +1,33 @@
+//! Connects the UPnP media server to the board, to SSDP and to a publisher of its events.
+
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+use roundel_base::rng::seeded;
+use roundel_base::sync::read_lock;
+use roundel_proto::ssdp::SharedDevice;
+use roundel_runtime::gena;
+
+use super::Node;
+
+impl Node {
+    /// Starts the media server's task, after discovery. The task holds the service, so it must be
+    /// aborted before the store can close.
+    pub(super) fn start_media_server(&self) -> AbortHandle {
+        let (service, discovery) = (self.service.clone(), self.discovery.clone());
+        let changes = self.handle.changes();
+        let (updated, updates) = watch::channel(());
+        let rng = seeded(self.info.seed, 3);
+        let publisher = gena::start_media(service.media_update_id(), updates, rng);
+        let announce = move |device: &SharedDevice| {
+            if let Some(discovery) = &*read_lock(&discovery) {
+                discovery.set_shared_device(device);
+            }
+        };
+        let task = tokio::spawn(async move {
+            let server = service.run_media_server(changes, publisher, updated, &announce);
+            server.await;
+        });
+        task.abort_handle()
+    }
+}
