@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 26] = [
+const PAGES: [(&str, &str); 27] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -47,6 +47,7 @@ const PAGES: [(&str, &str); 26] = [
     page!("configuration"),
     page!("web-page"),
     page!("upnp"),
+    page!("media-server"),
     page!("json-rpc"),
     page!("http"),
     page!("recipes"),
