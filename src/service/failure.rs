@@ -13,6 +13,7 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
 use roundel_base::version::Version;
+use roundel_proto::object::ObjectError;
 use roundel_wire::jsonrpc::{Code, ErrorObject, Json};
 
 /// A failed request.
@@ -217,6 +218,28 @@ impl From<CallError> for Failure {
             | CallError::Invalid(_)
             | CallError::Rejected(_) => Failure::new(code, error.to_string()),
         }
+    }
+}
+
+impl From<ObjectError> for Failure {
+    fn from(error: ObjectError) -> Self {
+        let code = match error {
+            ObjectError::Ring(error) => return error.into(),
+            ObjectError::NoSuchBucket | ObjectError::NoSuchKey | ObjectError::NoSuchUpload => {
+                Code::NotFound
+            }
+            ObjectError::BucketNotEmpty
+            | ObjectError::PreconditionFailed
+            | ObjectError::Conflict => Code::Unmet,
+            ObjectError::InvalidPart(_)
+            | ObjectError::InvalidPartOrder
+            | ObjectError::PartTooSmall(_)
+            | ObjectError::MetadataTooLarge => Code::InvalidParams,
+            ObjectError::ListIncomplete => Code::Unavailable,
+            ObjectError::Full(_) => Code::TooLarge,
+            ObjectError::BlockLost | ObjectError::Unreadable => Code::InternalError,
+        };
+        Failure::new(code, error.to_string())
     }
 }
 

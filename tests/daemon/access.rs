@@ -215,7 +215,10 @@ fn no_output_reveals_secrets() {
         let token = text(&minted.stdout);
         let identity = fs::read(data.join("identity.pk8")).expect("the board made it");
         // In PKCS#8 for this curve, the private key is at bytes 36 to 68.
+        let s3_key = board.call("make_s3_key", serde_json::json!(["write"]));
+        let s3_secret = s3_key.expect("the ring is keyed")["secret_key"].clone();
         let secrets: Vec<(&str, Vec<u8>)> = vec![
+            ("an S3 secret", s3_secret.as_str().expect("text").into()),
             ("the cluster's key", key().secret().to_vec()),
             ("the secret key", identity[36..68].to_vec()),
             ("a token", token.into_bytes()),

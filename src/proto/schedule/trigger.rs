@@ -245,7 +245,7 @@ impl Scheduler {
         }
     }
 
-    /// Returns the triggers that wait for this change of a key, or of the file that has this record.
+    /// Returns the triggers that wait for this change of a key or a file.
     fn listeners(&self, key: &Key, change: Option<&Change>) -> Vec<Listener> {
         let file = object::key::object_name(key);
         let is_below = |prefix: &str| !key.is_own() && key.as_str().starts_with(prefix);

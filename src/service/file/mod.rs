@@ -5,7 +5,8 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `access` | S3 keys, public buckets, share links, triggers |
+//! | `access` | public buckets and share links |
+//! | `method`, `bucket` | the JSON-RPC methods for files and for buckets |
 //! | `transfer` | work permits, transfer slots, and the window of blocks |
 //! | `upload` | stores content as it arrives |
 //! | `checksum` | computes checksums, on another thread for large content |
@@ -15,11 +16,13 @@
 //! | `error` | the reasons why a transfer fails |
 
 mod access;
+mod bucket;
 pub(crate) mod checksum;
 mod damage;
 mod download;
 mod error;
 pub(crate) mod media_type;
+mod method;
 mod transfer;
 mod upload;
 

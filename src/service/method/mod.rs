@@ -9,6 +9,7 @@
 mod argument;
 mod bucket;
 mod credential;
+mod file;
 mod key;
 mod label;
 mod message;
@@ -30,6 +31,7 @@ use serde_json::value::RawValue;
 
 pub use argument::Args;
 pub(crate) use bucket::{check_value_size, page_result};
+pub use file::FileMethod;
 pub(crate) use label::{Label, labels};
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
@@ -101,6 +103,8 @@ pub enum Run {
     Later(fn(&Environment, &Args<'_>) -> Result<Later, Failure>),
     /// The method concerns scripts; `service/program` implements it.
     Program(ProgramMethod),
+    /// The method concerns files; `service/file` implements it.
+    File(FileMethod),
 }
 
 /// The pending result of a method.
@@ -156,7 +160,7 @@ impl Method {
                     | ProgramMethod::GetDelays
                     | ProgramMethod::GetCredentials
                     | ProgramMethod::ListS3Keys
-            )
+            ) | Run::File(FileMethod::ShareObject)
         );
         self.scope > Scope::Read && !is_read_only
     }
@@ -177,6 +181,7 @@ impl Table {
             ring::METHODS,
             bucket::METHODS,
             strong::METHODS,
+            file::METHODS,
             state::METHODS,
             key::METHODS,
             update::METHODS,

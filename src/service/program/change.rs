@@ -57,8 +57,8 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Notifies the triggers of a bucket that a client has written a file, or removed it if `object`
-    /// is `None`. Every front end calls this before it responds.
+    /// Notifies the triggers of a bucket that a client has written a file, or removed it if
+    /// `object` is `None`. Every front end calls this before it responds.
     pub(crate) async fn notify_object(
         &self,
         name: &ObjectName,

@@ -40,7 +40,7 @@ impl<B: Backend> Service<B> {
                     }
                 }
                 Run::Here(_) | Run::Later(_) if change.is_some() => RawValue::NULL.to_owned(),
-                // The program methods check for a dry run themselves.
+                // The methods for programs and files check for a dry run themselves.
                 _ => self.run_method(method, request, context).await?,
             };
             if let Some(change) = change {

@@ -474,6 +474,7 @@ impl<B: Backend> Service<B> {
     async fn run_bound(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
         match method.run {
             Run::Program(op) => self.run_program_method(op, args, context).await,
+            Run::File(op) => self.run_file_method(method, op, args, context).await,
             Run::Here(answer) => answer(self.env(), args),
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {

@@ -5,6 +5,8 @@
 //! Each method is called with a parameter that does not exist. An authorised caller gets a
 //! parameter error, so nothing is executed. Any other caller gets only the authorisation error.
 
+mod file;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
@@ -23,6 +25,7 @@ use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use self::file::Files;
 use crate::ROUNDEL;
 use crate::keys::give_key;
 
@@ -61,12 +64,14 @@ const NEEDS: [(Scope, &str); 3] = [
         "get list_items scan_items get_key_state get_ring_fingers find_ring_successor \
          find_ring_predecessor echo get_node_events get_node_config get_node_state \
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
-         watch_items get_strong_state get_registry rpc.discover",
+         watch_items get_strong_state get_registry rpc.discover list_objects get_object \
+         get_file_state",
     ),
     (
         Scope::Write,
         "put remove whisper shout log_message transact take_lock renew_lease end_lease \
-         post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry",
+         post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry \
+         put_object copy_object remove_object share_object set_bucket remove_bucket",
     ),
     (
         Scope::Admin,
@@ -77,17 +82,18 @@ const NEEDS: [(Scope, &str); 3] = [
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
          remove_route set_alias remove_alias set_device remove_device set_program get_program \
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
-         export_key set_label",
+         export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 6] = [
+const SECRET: [&str; 7] = [
     "make_join_code",
     "enter_join_code",
     "export_program",
     "create_token",
     "create_hook",
     "export_key",
+    "make_s3_key",
 ];
 /// Documents that any caller with a valid Host header may read.
 const DOCUMENTS: [&str; 6] = [
@@ -131,6 +137,7 @@ struct Head {
     method: &'static str,
     target: String,
     host: String,
+    content_type: &'static str,
     fields: Vec<(&'static str, String)>,
 }
 
@@ -140,13 +147,14 @@ impl Head {
             method,
             target,
             host,
+            content_type,
             fields,
         } = self;
         let fields = fields
             .iter()
             .map(|(name, value)| format!("{name}: {value}\r\n"));
         format!(
-            "{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\n\
+            "{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Type: {content_type}\r\n\
              Connection: close\r\nContent-Length: {length}\r\n{}\r\n",
             fields.collect::<String>()
         )
@@ -180,7 +188,7 @@ fn send(from: &Agent, route: &Route, head: &Head, body: &str) -> String {
                 "--data-binary",
                 &body,
             ]);
-            curl.args(["-H", "Content-Type: application/json"]);
+            curl.args(["-H", &format!("Content-Type: {}", head.content_type)]);
             curl.args(["-H", &format!("Host: {}", head.host)]);
             for (name, value) in &head.fields {
                 curl.args(["-H", &format!("{name}: {value}")]);
@@ -237,7 +245,17 @@ fn key(name: &str) -> ClusterKey {
     ClusterKey::new(0, [if name == "key" { 1 } else { 2 }; 32])
 }
 
-impl Caller<'_> {
+impl<'a> Caller<'a> {
+    fn anonymous(from: &'a Agent, route: &'a Route) -> Self {
+        Caller {
+            name: "nobody",
+            from,
+            route,
+            cookie: "",
+            session: None,
+        }
+    }
+
     fn head(&self, method: &'static str, target: &str) -> Head {
         let host = match self.name {
             "foreign-host" => format!("evil.local:{}", self.route.to.port()),
@@ -261,6 +279,7 @@ impl Caller<'_> {
             method,
             target: target.to_owned(),
             host,
+            content_type: "application/json",
             fields,
         }
     }
@@ -291,7 +310,18 @@ impl Caller<'_> {
     }
 
     fn request(&mut self, method: &'static str, target: &str, body: &str) -> (u16, String) {
+        self.request_with(method, target, Vec::new(), body)
+    }
+
+    fn request_with(
+        &mut self,
+        method: &'static str,
+        target: &str,
+        fields: Vec<(&'static str, String)>,
+        body: &str,
+    ) -> (u16, String) {
         let mut head = self.head(method, target);
+        head.fields.extend(fields);
         if let Some(session) = &mut self.session {
             let sent = Sent {
                 carriage: match self.route.transport {
@@ -371,6 +401,7 @@ fn post(from: &Agent, to: SocketAddr, target: &str, secrets: &Value) -> String {
         method: "POST",
         target: target.to_owned(),
         host: to.to_string(),
+        content_type: "application/json",
         fields: vec![],
     };
     send(from, &route, &head, &secrets.to_string())
@@ -510,6 +541,16 @@ fn access_matches_table_for_every_caller_and_route() {
     let port = nodes[0].endpoint().port();
     let cookies = claim_ring(&lab, SocketAddr::from(([127, 0, 0, 1], port)));
     let routes = routes(&lab, port);
+    let files = Files::create(&nodes[0]);
+    for (from, route) in routes
+        .iter()
+        .filter(|(_, it)| it.transport == Transport::Tcp)
+    {
+        let mut caller = Caller::anonymous(lab.board(*from).agent(), route);
+        wait::until_true("the media server exists", Duration::from_secs(30), || {
+            caller.request("GET", "/media/description.xml", "").0 == 200
+        });
+    }
     let (mut cells, mut wrong) = (0, Vec::new());
     let rows = [(false, GRANTS), (true, GRANTS_PRIVATE)].into_iter();
     for (on, (name, grants)) in rows.flat_map(|(on, it)| std::iter::repeat(on).zip(grants(it))) {
@@ -526,7 +567,8 @@ fn access_matches_table_for_every_caller_and_route() {
             if name.ends_with("key") {
                 caller.begin_session();
             }
-            let (checked, differs) = compare(&mut caller, grants[route.column], &needs);
+            let (checked, mut differs) = compare(&mut caller, grants[route.column], &needs);
+            differs.extend(files.compare(&mut caller, grants[route.column], on));
             cells += checked;
             let place = format!("private {on}: {name} by {} at {}", route.column, route.to);
             wrong.extend(differs.into_iter().map(|it| format!("{place}: {it}")));
@@ -534,4 +576,10 @@ fn access_matches_table_for_every_caller_and_route() {
     }
     println!("{cells} cells");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    nodes[0]
+        .call("rotate_key", json!({}))
+        .expect("the ring is keyed");
+    let caller = Caller::anonymous(lab.board(0).agent(), &routes[0].1);
+    let status = files.s3(&caller, "read", "GET", "/closed/a.jpg");
+    assert_eq!(status, 200, "an S3 key outlives a rotation");
 }

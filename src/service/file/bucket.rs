@@ -1,0 +1,144 @@
+//! The methods for buckets and for the state of all files.
+
+use serde_json::{Value, json};
+
+use roundel_base::access::{Access, Caller, Scope};
+use roundel_base::object::BucketName;
+use roundel_proto::object::{ListRequest, ObjectError};
+
+use crate::context::CallContext;
+use crate::method::{Args, Method};
+use crate::{Backend, Failure, Service};
+
+impl<B: Backend> Service<B> {
+    /// Removes an empty bucket. Every front end uses this instead of `Objects::delete_bucket`.
+    ///
+    /// The public mark is removed first. A failure can then leave a private bucket, but never a
+    /// mark that would make a new bucket of that name public.
+    ///
+    /// # Errors
+    /// As `Objects::delete_bucket`.
+    pub(crate) async fn remove_bucket(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        if self.is_bucket_marked(bucket) {
+            self.check_empty(bucket).await?;
+            self.unmark_bucket(bucket).await?;
+        }
+        self.objects().delete_bucket(bucket).await
+    }
+
+    /// Implements `remove_bucket`.
+    pub(super) async fn run_remove_bucket(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let bucket = args.bucket_required("bucket")?;
+        if context.dry.is_some() {
+            self.objects().bucket(&bucket).await?;
+            self.check_empty(&bucket).await?;
+        } else {
+            self.remove_bucket(&bucket).await?;
+        }
+        Ok(json!({"name": bucket.as_str()}))
+    }
+
+    /// Implements `set_bucket`. With `public`, it is authorised and audited as an administrative
+    /// method.
+    pub(super) async fn run_set_bucket(
+        &self,
+        method: &Method,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let bucket = args.bucket_required("bucket")?;
+        let public = args.raw("public").filter(|value| !value.is_null());
+        let Some(public) = public else {
+            return self.set_bucket(&bucket, None, context).await;
+        };
+        let is_public = public.as_bool();
+        let is_public =
+            is_public.ok_or_else(|| Failure::params("parameter 'public' must be true or false"))?;
+        let scope = Scope::Admin;
+        let method = Method { scope, ..*method };
+        let run = || async {
+            self.authorize(context.caller, scope)?;
+            self.set_bucket(&bucket, Some(is_public), context).await
+        };
+        // A refusal is not recorded, because only administrators may add to the log without limit.
+        let is_unrecorded = context.dry.is_some() || self.granted_scope(context.caller) < scope;
+        self.run_audited(&method, context, is_unrecorded, run).await
+    }
+
+    async fn set_bucket(
+        &self,
+        bucket: &BucketName,
+        public: Option<bool>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let was_public = self.is_bucket_public(bucket);
+        let change = public.filter(|is_public| *is_public != was_public);
+        if change.is_some() && self.keys().access == Access::Open {
+            return Err(Failure::params(
+                "every bucket of an open ring is public; give the ring a cluster key first",
+            ));
+        } else if change.is_some() {
+            self.check_confirmed()?;
+        }
+        let objects = self.objects();
+        let created = match context.dry {
+            Some(_) => objects.bucket(bucket).await == Err(ObjectError::NoSuchBucket),
+            None => {
+                objects
+                    .create_bucket(bucket, self.write_time_ms().await)
+                    .await?
+            }
+        };
+        if let Some(is_public) = change {
+            self.mark_bucket(bucket, is_public, context).await?;
+        }
+        let is_public = public.unwrap_or(was_public);
+        Ok(json!({"name": bucket.as_str(), "public": is_public, "created": created}))
+    }
+
+    /// Lists the buckets that a caller may read.
+    pub(super) async fn list_buckets(&self, caller: Caller) -> Result<Value, Failure> {
+        let sees_none = self.granted_scope(caller) < Scope::Write
+            && self.keys().access != Access::Open
+            && self.public_buckets().is_empty();
+        let mut buckets = match sees_none {
+            true => Vec::new(),
+            false => self.objects().buckets().await?,
+        };
+        buckets.retain(|(name, _)| self.may_read_bucket(caller, name).is_ok());
+        let rows = buckets.iter().map(|(name, bucket)| {
+            json!({"name": name.as_str(), "public": self.is_bucket_public(name),
+                "time_ms": bucket.time_ms})
+        });
+        Ok(json!({"buckets": rows.collect::<Value>()}))
+    }
+
+    /// Implements `get_file_state`.
+    pub(super) async fn file_state(&self, caller: Caller) -> Result<Value, Failure> {
+        let usage = self.objects().usage().await?;
+        let mut damaged = self.damaged_buckets().await;
+        damaged.retain(|bucket| self.may_read_bucket(caller, bucket).is_ok());
+        let awaited = usage.freeing_waits_for.into_iter().map(|(_, name)| name);
+        Ok(json!({
+            "raised": usage.is_raised,
+            "bytes": usage.bytes,
+            "room_bytes": usage.room_bytes,
+            "limited_by": usage.limited_by,
+            "under_replicated_bytes": usage.under_replicated_bytes,
+            "freeing_waits_for": awaited.collect::<Value>(),
+            "damaged_buckets": damaged.iter().map(BucketName::as_str).collect::<Value>(),
+        }))
+    }
+
+    async fn check_empty(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        let listing = self.objects().list(bucket, &ListRequest::first(1)).await?;
+        match listing.entries.is_empty() {
+            true => Ok(()),
+            false => Err(ObjectError::BucketNotEmpty),
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! The rows of the matrix for files: `/files`, `/cas/chunks`, `/media` and S3.
+//!
+//! The bucket `closed` is private and `shown` is public. Writes name a missing file or carry a
+//! wrong checksum, so an authorised caller gets an error too, but another one than a refusal.
+
+use std::sync::OnceLock;
+
+use roundel::base::access::Scope;
+use roundel::base::id::Id;
+use roundel::security::hex;
+use roundel::security::hmac::MacKey;
+use roundel_test_support::lab::node::Node;
+use serde_json::{Value, json};
+
+use super::{Caller, Transport, send, status_and_body};
+
+/// The content of every file.
+const CONTENT: &str = "the content";
+const WRONG_MD5: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
+const CHUNK: &str = "/cas/chunks/0000000000000000000000000000000000000000000000000000000000000000";
+const CONTENT_DIRECTORY: &str = "urn:schemas-upnp-org:service:ContentDirectory:1";
+
+/// Who may make a request.
+#[derive(Clone, Copy)]
+enum Needs {
+    /// Any caller whose request is not refused as a whole.
+    Nothing,
+    /// The same, but a private ring also needs TLS.
+    Link,
+    Write,
+}
+
+/// Method, target, requirement, and the status for an authorised caller.
+const FILE_ROUTES: [(&str, &str, Needs, u16); 10] = [
+    ("GET", "/files/shown/a.jpg", Needs::Nothing, 200),
+    ("PUT", "/files/shown/new", Needs::Write, 400),
+    ("DELETE", "/files/shown/missing", Needs::Write, 404),
+    ("GET", "/files/closed/a.jpg", Needs::Write, 200),
+    ("GET", "/files/closed/missing", Needs::Write, 404),
+    ("PUT", "/files/closed/new", Needs::Write, 400),
+    ("DELETE", "/files/closed/missing", Needs::Write, 404),
+    ("GET", CHUNK, Needs::Write, 404),
+    ("PUT", CHUNK, Needs::Write, 400),
+    ("DELETE", CHUNK, Needs::Write, 204),
+];
+
+/// What each S3 key may do in the buckets `closed` and `shown`. `address` means the rights of an
+/// unauthenticated client at the sender's address.
+const S3_GRANTS: [(&str, &str, &str); 8] = [
+    ("write", "write", "write"),
+    ("read", "read", "read"),
+    ("write-closed", "write", "read"),
+    ("write-other", "-", "read"),
+    ("wrong-secret", "-", "-"),
+    ("unknown", "-", "-"),
+    ("removed", "-", "-"),
+    ("roundel", "address", "address"),
+];
+
+/// The share link and the S3 keys of the ring.
+pub(super) struct Files {
+    link: String,
+    /// The results of `make_s3_key`, by the names in [`S3_GRANTS`].
+    keys: Value,
+}
+
+impl Files {
+    /// Creates the buckets, the link and the keys.
+    pub(super) fn create(node: &Node<'_>) -> Files {
+        let call = |method, params| node.call(method, params).expect(method);
+        for bucket in ["closed", "shown"] {
+            call(
+                "put_object",
+                json!({"bucket": bucket, "key": "a.jpg", "text": CONTENT}),
+            );
+        }
+        let key = |scope: &str, bucket: Option<&str>| call("make_s3_key", json!([scope, bucket]));
+        let (write, removed) = (key("write", None), key("write", None));
+        call("remove_s3_key", json!([removed["access_key"]]));
+        let keys = json!({
+            "read": key("read", None),
+            "write-closed": key("write", Some("closed")),
+            "write-other": key("write", Some("other")),
+            "wrong-secret": {"access_key": write["access_key"], "secret_key": "wrong"},
+            "unknown": {"access_key": "RK0", "secret_key": write["secret_key"]},
+            "roundel": {"access_key": "roundel", "secret_key": "roundel"},
+            "removed": removed,
+            "write": write,
+        });
+        call("set_bucket", json!(["shown", true]));
+        let link = call("share_object", json!(["closed", "a.jpg", 0]));
+        let link = link["url"].as_str().expect("a URL").to_owned();
+        Files { link, keys }
+    }
+
+    /// Tries every route for files, and returns the differences from the tables.
+    pub(super) fn compare(
+        &self,
+        caller: &mut Caller<'_>,
+        cell: &str,
+        is_private: bool,
+    ) -> Vec<String> {
+        let mut wrong = Vec::new();
+        let (status, _) = caller.request("GET", "/media/description.xml", "");
+        if matches!(status, 200 | 413) != (cell != "-") {
+            wrong.push(format!("{status} for the media server"));
+        }
+        if caller.route.transport == Transport::Udp {
+            let (_, body) = caller.request("GET", "/files/closed/a.jpg", "");
+            wrong.extend(body.contains(CONTENT).then(|| "a file by UDP".to_owned()));
+            return wrong;
+        }
+        let needs_tls = is_private && caller.route.column == "lan";
+        let link = ("GET", self.link.as_str(), Needs::Link, 200);
+        for (method, target, needs, expected) in FILE_ROUTES.into_iter().chain([link]) {
+            // An RND1 signature cannot cover a streamed body.
+            let is_allowed = caller.name != "key"
+                && match needs {
+                    Needs::Nothing => cell != "-",
+                    Needs::Link => cell != "-" && !needs_tls,
+                    Needs::Write => Scope::from_word(cell) >= Some(Scope::Write),
+                };
+            let fields = vec![("Content-MD5", WRONG_MD5.to_owned())];
+            let (status, _) = caller.request_with(method, target, fields, "");
+            if !matches(status, is_allowed.then_some(expected)) {
+                wrong.push(format!("{status} for {method} {target}"));
+            }
+        }
+        match caller.name {
+            "nobody" => {
+                wrong.extend(compare_media(caller));
+                wrong.extend(self.compare_s3(caller, cell, needs_tls));
+            }
+            "foreign-host" | "foreign-origin" => {
+                let status = self.s3(caller, "write", "GET", "/closed/a.jpg");
+                wrong.extend((!matches(status, None)).then(|| format!("{status} for S3")));
+            }
+            _ => {}
+        }
+        wrong
+    }
+
+    fn compare_s3(&self, caller: &mut Caller<'_>, cell: &str, needs_tls: bool) -> Vec<String> {
+        let mut wrong = Vec::new();
+        let (status, body) = caller.request("GET", "/closed/a.jpg", "");
+        if status < 400 || body.contains(CONTENT) {
+            wrong.push(format!("{status} for S3 without a key"));
+        }
+        for (key, closed, shown) in S3_GRANTS {
+            for (bucket, grant) in [("closed", closed), ("shown", shown)] {
+                let granted = match (grant, Scope::from_word(cell)) {
+                    ("-", _) => None,
+                    ("address", Some(Scope::Write | Scope::Admin)) => Some(Scope::Write),
+                    _ if needs_tls || grant == "address" => {
+                        (bucket == "shown").then_some(Scope::Read)
+                    }
+                    _ => Scope::from_word(grant),
+                };
+                for (method, path, needed, expected) in [
+                    ("GET", "/a.jpg", Scope::Read, 200),
+                    ("GET", "", Scope::Read, 200),
+                    ("PUT", "/new", Scope::Write, 400),
+                    ("DELETE", "", Scope::Write, 409),
+                ] {
+                    let status = self.s3(caller, key, method, &format!("/{bucket}{path}"));
+                    if status
+                        != if granted >= Some(needed) {
+                            expected
+                        } else {
+                            403
+                        }
+                    {
+                        wrong.push(format!(
+                            "{status} for S3 {method} /{bucket}{path} with {key}"
+                        ));
+                    }
+                }
+            }
+        }
+        wrong
+    }
+
+    /// Sends a request without a body, with Signature V4, and returns the status.
+    pub(super) fn s3(
+        &self,
+        caller: &Caller<'_>,
+        key: &str,
+        method: &'static str,
+        path: &str,
+    ) -> u16 {
+        const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
+        let member = |name: &str| self.keys[key][name].as_str().expect("a key has it");
+        let sha256 = |text: &str| hex::encode(Id::of(text.as_bytes()).as_bytes());
+        let mut head = caller.head(method, path);
+        let (time, payload) = (amz_date(), sha256(""));
+        let canonical = format!(
+            "{method}\n{path}\n\nhost:{}\nx-amz-content-sha256:{payload}\nx-amz-date:{time}\n\n\
+             {SIGNED}\n{payload}",
+            head.host
+        );
+        let scope = format!("{}/roundel/s3/aws4_request", &time[..8]);
+        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&canonical));
+        let secret = format!("AWS4{}", member("secret_key")).into_bytes();
+        let sign = |key: Vec<u8>, part: &str| MacKey::new(&key).tag(&[part.as_bytes()]).to_vec();
+        let signature = hex::encode(&scope.split('/').chain([&*text]).fold(secret, sign));
+        let authorization = format!(
+            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={SIGNED}, Signature={signature}",
+            member("access_key")
+        );
+        head.fields.extend([
+            ("x-amz-date", time),
+            ("x-amz-content-sha256", payload),
+            ("Authorization", authorization),
+        ]);
+        head.fields
+            .extend((method == "PUT").then(|| ("Content-MD5", WRONG_MD5.to_owned())));
+        status_and_body(&send(caller.from, caller.route, &head, "")).0
+    }
+}
+
+/// Returns whether a status is the expected one, or a refusal if none is expected.
+fn matches(status: u16, expected: Option<u16>) -> bool {
+    expected.map_or(matches!(status, 401 | 403 | 421), |expected| {
+        status == expected
+    })
+}
+
+/// Browses the media server, which must show the public bucket and not the private one.
+fn compare_media(caller: &Caller<'_>) -> Option<String> {
+    let browse = |id: &str| {
+        let mut head = caller.head("POST", "/media/directory/control");
+        head.content_type = "text/xml";
+        head.fields
+            .push(("SOAPAction", format!("\"{CONTENT_DIRECTORY}#Browse\"")));
+        let body = format!(
+            "<s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\"><s:Body>\
+             <u:Browse xmlns:u=\"{CONTENT_DIRECTORY}\"><ObjectID>{id}</ObjectID>\
+             <BrowseFlag>BrowseDirectChildren</BrowseFlag></u:Browse></s:Body></s:Envelope>"
+        );
+        send(caller.from, caller.route, &head, &body)
+    };
+    // The ids are "shown/" and "closed/" in base64url.
+    let (root, shown, closed) = (browse("0"), browse("c2hvd24v"), browse("Y2xvc2VkLw"));
+    let is_right = root.contains("shown")
+        && !root.contains("closed")
+        && shown.contains("a.jpg")
+        && closed.contains("<errorCode>701<");
+    (!is_right).then(|| format!("the media server shows {root}\n{shown}\n{closed}"))
+}
+
+/// Returns the time of the first call. Signatures are valid for 15 minutes.
+fn amz_date() -> String {
+    static TIME: OnceLock<String> = OnceLock::new();
+    TIME.get_or_init(|| {
+        let output = std::process::Command::new("date")
+            .args(["-u", "+%Y%m%dT%H%M%SZ"])
+            .output();
+        let output = output.expect("date runs").stdout;
+        String::from_utf8_lossy(&output).trim().to_owned()
+    })
+    .clone()
+}
