@@ -22,7 +22,7 @@ impl Fetched {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    fn field(&self, name: &str) -> &str {
+    pub fn field(&self, name: &str) -> &str {
         let mut lines = self.head.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         value.unwrap_or_default()

@@ -47,6 +47,7 @@ pub const TARGETS: &[Target] = &[
     ("httpu", httpu),
     ("http_head", http_head),
     ("form", form),
+    ("conditional", conditional),
     ("jsonrpc", jsonrpc),
     ("bson", bson),
     ("xml", xml),
@@ -125,6 +126,35 @@ pub fn form(bytes: &[u8]) {
             let again = form::value_of_body(None, bare.as_bytes()).expect("text can be stored");
             assert_eq!(form::bare_text(again.bytes()), Some(bare));
         }
+    }
+}
+
+/// Range and the conditional header fields of a read. The input has two values, one on each line.
+pub fn conditional(bytes: &[u8]) {
+    use roundel::wire::conditional::{Conditions, Selection, Validators, format_date, parse_date};
+    let text = String::from_utf8_lossy(bytes);
+    let mut lines = text.lines();
+    let (first, second) = (lines.next(), lines.next());
+    let current = Validators {
+        etag: "abc",
+        time_ms: 784_111_777_000,
+    };
+    for size in [0, 1, 1_000, u64::MAX] {
+        if let Selection::Part(range) = Selection::of(first, second, current, size) {
+            assert!(range.start < range.end && range.end <= size);
+        }
+    }
+    for (tags, date) in [(first, None), (None, second)] {
+        let conditions = Conditions {
+            if_match: tags,
+            if_none_match: tags,
+            if_modified_since: date,
+            if_unmodified_since: date,
+        };
+        conditions.evaluate(current);
+    }
+    if let Some(seconds) = second.and_then(parse_date) {
+        assert_eq!(parse_date(&format_date(seconds * 1_000)), Some(seconds));
     }
 }
 

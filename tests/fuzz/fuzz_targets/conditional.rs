@@ -1,0 +1,5 @@
+//! Fuzzes `conditional` of `target.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::conditional(bytes));
