@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 27] = [
+const PAGES: [(&str, &str); 29] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -50,6 +50,8 @@ const PAGES: [(&str, &str); 27] = [
     page!("media-server"),
     page!("json-rpc"),
     page!("http"),
+    page!("files"),
+    page!("s3"),
     page!("recipes"),
     page!("strong-keys"),
     page!("scripts"),
