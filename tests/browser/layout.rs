@@ -65,11 +65,36 @@ const VIEWS: [(&str, &str); 6] = [
     ("settings", "#zone-actions button"),
 ];
 
-/// Calls `check` for each view in both colour schemes, with a name for that combination.
+/// Returns the ring of [`ring_with_items`], with files and an S3 key.
+fn ring_with_files() -> Ring {
+    let ring = ring_with_items();
+    let board = &ring.boards()[0];
+    let key = json!({"name": "restic", "scope": "write", "bucket": "backup"});
+    until("the ring is raised", DEADLINE, || {
+        let made = board.call("make_s3_key", key.clone());
+        made.map_err(|error| error.to_string())
+    });
+    let long = format!("2026/{}.jpg", "panorama".repeat(20));
+    for key in ["2026/beach.jpg", "2026/Ünï/a+b (1).txt", &long] {
+        let file = json!({"bucket": "photos", "key": key, "text": "picture"});
+        board.call("put_object", file).unwrap();
+    }
+    let public = json!({"bucket": "photos", "public": true});
+    board.call("set_bucket", public).unwrap();
+    ring
+}
+
+/// Calls `check` for each view and for the Files tab, in both colour schemes, with a name for that
+/// combination.
 fn in_each_view(browser: &Browser, mut check: impl FnMut(&str)) {
-    for (view, ready) in VIEWS {
-        browser.go(view);
-        browser.wait(view, &format!("document.querySelector({ready:?})"));
+    for (view, ready) in VIEWS.into_iter().chain([("files", "#file-rows .file")]) {
+        if view == "files" {
+            browser.run("location.hash = '#/data/files/photos/2026/'");
+        } else {
+            browser.go(view);
+        }
+        let is_ready = format!("document.querySelector({ready:?})?.checkVisibility()");
+        browser.wait(view, &is_ready);
         for scheme in ["light", "dark"] {
             browser.emulate_media("prefers-color-scheme", scheme);
             let query = format!("matchMedia('(prefers-color-scheme: {scheme})').matches");
@@ -116,7 +141,7 @@ const LOW_CONTRAST: &str = "
 #[test]
 fn page_fits_all_screen_sizes_in_light_and_dark() {
     exclusive(|| {
-        let mut ring = ring_with_items();
+        let mut ring = ring_with_files();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         for (width, height) in [(1_440, 900), (768, 1_024), (390, 844), (360, 740)] {
@@ -164,7 +189,7 @@ fn axe_finds_no_serious_violations_in_light_and_dark() {
     let axe = fs::read_to_string(path.join("axe.min.js"));
     let axe = axe.expect("axe-core is installed; ./tests/run does that");
     exclusive(|| {
-        let mut ring = ring_with_items();
+        let mut ring = ring_with_files();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.run(&axe);

@@ -5,8 +5,9 @@ import { bytes, many, moment, say } from './word.js';
 import { byId, copyable } from './dom.js';
 import { ask, choose, edit, reveal } from './dialog.js';
 import { each, run } from './job.js';
-import { LIST_ENTRIES_MAX, listFirst, pagesOf, routeOf, titleOf } from './object.js';
+import { LIST_ENTRIES_MAX, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
 import * as access from './access.js';
+import * as owner from './owner.js';
 import * as router from './router.js';
 
 /** @typedef {import('./object.js').Place} Place */
@@ -70,6 +71,11 @@ export function setPublic(bucket, isPublic) {
 
 /** @param {Place} file */
 export function share(file) {
+  if (owner.current().access === 'open') {
+    reveal('Share link', ['This ring is open, so anybody who can reach this board can download the file. The link does not expire.',
+      copyable(access.origin() + urlOf(file))]);
+    return;
+  }
   edit({
     title: `Share ${titleOf(file)}`,
     word: 'Create link',
