@@ -126,7 +126,7 @@ pub(super) fn check_document(fields: &Fields) -> Result<Notation, Refusal> {
 }
 
 /// Checks that the body is declared as XML.
-pub(crate) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
+pub(super) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
     const USE_XML: &str = "send Content-Type: text/xml; charset=\"utf-8\"";
     let mut parts = fields.content_type.iter().flat_map(|text| text.split(';'));
     let kind = parts.next().unwrap_or_default().trim();

@@ -251,6 +251,9 @@ impl<B: Backend> Service<B> {
             }));
         }
         if let Some(rest) = path.strip_prefix(MEDIA) {
+            if let ("POST", Err(refusal)) = (method, check_xml(fields)) {
+                return Some(Err(refusal));
+            }
             return Some(Box::pin(self.handle_media(request, fields, rest)).await);
         }
         let (name, part) = path.strip_prefix("/service/")?.split_once('/')?;

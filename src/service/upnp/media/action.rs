@@ -224,7 +224,7 @@ impl<B: Backend> Service<B> {
         Ok(folder)
     }
 
-    /// Passes the subfolders and media files after the key `after` to `visit`, while it returns true.
+    /// Passes the entries after the key `after` to `visit`, until it returns false.
     async fn scan_folder(
         &self,
         bucket: &BucketName,

@@ -27,7 +27,6 @@ use roundel_wire::description::Description;
 
 use super::control::XML;
 use crate::exchange::{Answer, Fields, Request, Transport};
-use crate::http::guard::check_xml;
 use crate::principal::{Refusal, refuse};
 use crate::{Backend, Publisher, Service};
 use description::{DEVICE_CLASS, SERVICES};
@@ -81,7 +80,8 @@ impl<B: Backend> Service<B> {
         self.media().update_id.clone()
     }
 
-    /// Handles a request for `path`, which is relative to [`MEDIA`].
+    /// Handles a request for `path`, which is relative to [`MEDIA`]. The caller has checked that
+    /// the body of a POST is declared as XML.
     ///
     /// # Errors
     /// 404 while no bucket is public, or if the request is neither SOAP nor GENA.
@@ -116,7 +116,6 @@ impl<B: Backend> Service<B> {
                 "actions and events require TCP, because the source of a datagram can be forged",
             ),
             (Some((_, service)), "control") if method == "POST" => {
-                check_xml(fields)?;
                 self.handle_media_control(service, request, fields).await
             }
             (Some(_), "control") => Ok(self.not_allowed("POST")),

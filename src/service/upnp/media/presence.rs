@@ -169,8 +169,8 @@ impl<B: Backend> Service<B> {
         true
     }
 
-    /// Changes SystemUpdateID and clears the cache if the content may have changed, but at most once
-    /// in [`CACHE_TIME`]. Returns the delay of an update that has to wait.
+    /// Changes SystemUpdateID and clears the cache if the content may have changed, but at most
+    /// once in [`CACHE_TIME`]. Returns the delay of an update that has to wait.
     fn update_content(
         &self,
         presence: &mut Presence,
