@@ -18,6 +18,7 @@ mod listing;
 mod node;
 mod process;
 mod storage;
+pub mod task;
 
 pub use self::fault::Captured;
 pub use self::lan::World;

@@ -185,9 +185,8 @@ pub fn end_faults(world: &mut World) {
     }
 }
 
-/// Checks the quiescent state: one ring, equal replicas, no acknowledged write lost and no removed
-/// key back.
-fn check_quiescent(world: &mut World) {
+/// Does what the owner would after the faults, and waits for one ring with equal replicas.
+pub fn recover(world: &mut World) {
     world.run_for(Duration::from_secs(5));
     world.clients_on = false;
     // Wait for pending calls first: a read that is concurrent with a write may miss it.
@@ -226,6 +225,12 @@ fn check_quiescent(world: &mut World) {
         checker::check_placed(world)?;
         checker::check_indexed(world)
     });
+}
+
+/// Checks the quiescent state: one ring, equal replicas, no acknowledged write lost and no removed
+/// key back.
+fn check_quiescent(world: &mut World) {
+    recover(world);
     // There are no more writes, so the first reply must be correct.
     for key in 0..world.model.keys() {
         let answered = Cell::new(None);

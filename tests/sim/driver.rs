@@ -14,6 +14,7 @@ use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_proto::board::{Answer, LinkCommand, LinkEvent, LinkId, Route, Transmit};
 use roundel_wire::peer::Message;
+use roundel_wire::peer::file::FileMessage;
 
 use crate::mutant::Mutant;
 use crate::network::{Arrival, End};
@@ -312,6 +313,9 @@ impl World {
                 if self.mutant == Mutant::WallClock {
                     transmit.bytes = self.restamp_frame(index, transmit.bytes);
                 }
+                if self.mutant == Mutant::FiltersLost {
+                    transmit.bytes = empty_filter(transmit.bytes);
+                }
                 self.check_key_ack(index, &transmit);
                 if let Some(bytes) = self.seal(index, &transmit) {
                     let frame = frame_of(&bytes);
@@ -451,6 +455,17 @@ impl World {
         write.item.record.version = node.restamps.restamp(version, wall);
         Message::ReplicaWrite(write).encode()
     }
+}
+
+/// Clears the filter in a board's answer to a freeing cycle.
+fn empty_filter(bytes: Bytes) -> Bytes {
+    let Ok(Message::File(FileMessage::InUse { cycle, filter })) =
+        Message::from_frame(&frame_of(&bytes))
+    else {
+        return bytes;
+    };
+    let filter = vec![0; filter.len()].into();
+    Message::File(FileMessage::InUse { cycle, filter }).encode()
 }
 
 /// Prints the items that a batch stores and drops, for a replay.

@@ -28,6 +28,7 @@ mod driver;
 mod early_expiry;
 mod entry;
 mod fault;
+mod file;
 mod forge;
 mod history;
 mod history_tests;
@@ -53,6 +54,8 @@ mod rng;
 mod script;
 mod store;
 mod strong;
+#[path = "../driver/task.rs"]
+mod task;
 mod thief;
 mod world;
 mod zave;
@@ -215,6 +218,25 @@ fn programs_converge_under_random_faults() {
 }
 
 #[test]
+fn files_survive_random_faults_and_unused_blocks_are_freed() {
+    let count = env_number("ROUNDEL_FILE_SEEDS").unwrap_or(campaign_seeds() as u64 / 5);
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+    let seeds: Vec<u64> = (first..first + count).collect();
+    let start = Instant::now();
+    let tally = campaign::run_many(&seeds, file::run, Mutant::None, FAILURES_MAX);
+    let took = start.elapsed().as_secs_f64();
+    println!(
+        "{} seeds in {took:.1} s, {} failures",
+        tally.runs,
+        tally.failures.len()
+    );
+    assert!(
+        tally.failures.is_empty(),
+        "see above; ROUNDEL_FILES=1 replays them"
+    );
+}
+
+#[test]
 fn strong_keys_are_linearizable_under_random_faults() {
     run_strong_campaign("keys");
 }
@@ -257,6 +279,7 @@ fn replay() {
         (true, _) => campaign::run_keyed(seed, verbose),
         (_, true) => campaign::run_restored(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_FILES") => file::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
             let name = std::env::var("ROUNDEL_STRONG").unwrap_or_default();
@@ -327,8 +350,8 @@ fn time_to_form(seed: u64) -> Duration {
 }
 
 /// Replays the seeds that once found a bug; each file in `seed/` describes its bug. A seed marked
-/// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `strong`,
-/// `transactions` or `locks` with that strong key workload.
+/// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `files`, `strong`,
+/// `transactions` or `locks` with that workload.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn regression_seeds_pass() {
@@ -341,6 +364,7 @@ fn regression_seeds_pass() {
                 Some((seed, "keyed")) => {
                     (seed, |seed, _, verbose| campaign::run_keyed(seed, verbose))
                 }
+                Some((seed, "files")) => (seed, file::run),
                 Some((seed, "pair")) => (seed, campaign::run_pair),
                 Some((seed, "strong")) => (seed, strong::run),
                 Some((seed, name)) if STRONG_WORKLOADS.iter().any(|(known, ..)| *known == name) => {
@@ -395,6 +419,18 @@ fn mutants_of_strong_keys_are_caught() {
         Mutant::Duplicates,
     ] {
         assert_caught_in(strong::run, mutant);
+    }
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+fn mutants_of_files_are_caught() {
+    for mutant in [
+        Mutant::HoldsIgnored,
+        Mutant::FiltersLost,
+        Mutant::ClaimRemovedBlindly,
+    ] {
+        assert_caught_in(file::run, mutant);
     }
 }
 

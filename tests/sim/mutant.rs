@@ -36,6 +36,12 @@ pub enum Mutant {
     LeasesOfThePast,
     /// A put ignores the condition that its lease is live.
     HeldIgnored,
+    /// A transfer commits its record however long ago it last held its extents.
+    HoldsIgnored,
+    /// A freeing cycle considers only the extents that its leader knows.
+    FiltersLost,
+    /// A conditional write removes its claim without expecting the claim's revision.
+    ClaimRemovedBlindly,
 }
 
 impl Mutant {

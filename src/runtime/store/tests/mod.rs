@@ -15,6 +15,7 @@ use roundel_base::version::Version;
 mod damage;
 mod failure;
 mod journal;
+mod large;
 mod manifest;
 mod model;
 mod rescue;

@@ -23,6 +23,7 @@ fn variant(message: &Message) -> (u8, u8) {
         Message::Strong(message) => (22, strong_variant(&message.body)),
         Message::Program(message) => (23, program_variant(&message.body)),
         Message::Privacy { .. } => (24, 0),
+        Message::File(message) => (25, postcard::to_allocvec(message).unwrap()[0]),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -204,7 +205,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 15 + 3 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 15 + 3 + 1 + 12,
         "{drawn:?}"
     );
 }

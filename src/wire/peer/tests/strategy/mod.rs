@@ -1,5 +1,6 @@
 //! Proptest strategies that generate every valid message between boards.
 
+mod file;
 mod program;
 mod strong;
 
@@ -45,7 +46,10 @@ fn key() -> impl Strategy<Value = Key> {
     // A character has four bytes at most.
     let text = vec(any::<char>(), 1..limit::KEY_BYTES_MAX / 4).prop_map(String::from_iter);
     let short = vec(any::<char>(), 1..9).prop_map(String::from_iter);
-    prop_oneof![short, text].prop_map(|text| Key::new(&text).unwrap())
+    (prop_oneof![short, text], 0..4).prop_map(|(text, kind)| match kind {
+        0 => Key::own(&text).unwrap(),
+        _ => Key::new(&text).unwrap(),
+    })
 }
 
 fn version() -> impl Strategy<Value = Version> {
@@ -459,6 +463,7 @@ pub(super) fn any_message() -> impl Strategy<Value = Message> {
     prop_oneof![
         strong::strong().prop_map(Message::Strong),
         program::program().prop_map(Message::Program),
+        file::message().prop_map(Message::File),
         hello().prop_map(Message::Hello),
         (vec(any::<u8>(), 0..80), option::of(any::<[u8; 32]>()))
             .prop_map(|(signature, mac)| Message::HelloAck { signature, mac }),

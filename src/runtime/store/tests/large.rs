@@ -1,0 +1,193 @@
+//! Format 3: the raise, own keys, and blocks as files across crashes and damage.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::*;
+use roundel_base::object::{Extent, StoreUsage, key as own};
+use roundel_base::store::META_RAISED;
+
+const SIZE: usize = 100_000;
+
+fn block(number: u32) -> Key {
+    own::block(Extent([0xab; 16]), number)
+}
+
+fn record(number: u32) -> Record {
+    Record {
+        version: version(1),
+        value: Some(Value::Binary(vec![number as u8; SIZE].into())),
+    }
+}
+
+fn store_block(number: u32) -> Change {
+    let (key, record) = (block(number), record(number));
+    Change::Merge(Item { key, record })
+}
+
+fn drop_block(number: u32) -> Change {
+    let (key, version) = (block(number), version(1));
+    Change::Drop { key, version }
+}
+
+fn file(store: &Path, number: u32) -> PathBuf {
+    crate::store::large::path(store, &block(number))
+}
+
+fn raised(path: &Path) -> Fixture {
+    let mut fixture = Fixture::open(path);
+    let (name, value) = (META_RAISED, Some(Bytes::new()));
+    fixture.commit(vec![Change::Meta { name, value }]).unwrap();
+    fixture
+}
+
+fn is_raised(path: &Path) -> bool {
+    let opened = Fixture::start(path, no_thresholds()).1.unwrap();
+    opened.metas.iter().any(|(name, _)| name == META_RAISED)
+}
+
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = std::time::Instant::now() + REPLY_TIMEOUT;
+    while !holds() {
+        assert!(std::time::Instant::now() < deadline, "{what}");
+        thread::sleep(Duration::from_millis(2));
+    }
+}
+
+impl Fixture {
+    fn block(&mut self, number: u32) -> Result<Option<Record>, StoreError> {
+        match self.load(Load::Item(block(number)))? {
+            Loaded::Item(record) => Ok(record),
+            other => panic!("an item was due, got {other:?}"),
+        }
+    }
+
+    fn file_bytes(&mut self) -> u64 {
+        match self.load(Load::Usage).unwrap() {
+            Loaded::Usage(StoreUsage { bytes, .. }) => bytes,
+            other => panic!("the usage was due, got {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn store_keeps_format_2_and_refuses_own_keys_until_it_is_raised() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = Fixture::open(path);
+    let (key, record) = (own::before("b"), record(0));
+    assert!(
+        fixture
+            .commit(vec![Change::Merge(Item { key, record })])
+            .is_err()
+    );
+    assert!(fixture.commit(vec![store_block(0)]).is_err());
+    drop(fixture);
+    assert_eq!((format_in_use(path), is_raised(path)), (2, false));
+
+    drop(raised(path));
+    assert_eq!((format_in_use(path), is_raised(path)), (3, true));
+    fs::remove_file(path.join("format")).unwrap();
+    assert_eq!((format_in_use(path), is_raised(path)), (3, true));
+    assert_eq!(
+        fs::read_to_string(path.join("format")).unwrap(),
+        "roundel store 3\n"
+    );
+}
+
+#[test]
+fn blocks_are_files_that_count_as_bytes_and_not_as_items() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = raised(path);
+    fixture
+        .commit(vec![put("x", 1, "1"), store_block(0), store_block(1)])
+        .unwrap();
+    drop(fixture);
+    let mut fixture = Fixture::open(path);
+    assert_eq!(fixture.block(1), Ok(Some(record(1))));
+    assert_eq!(
+        (fixture.store.status().items, fixture.file_bytes()),
+        (1, 2 * SIZE as u64)
+    );
+    for (which, keys) in [(ItemFilter::Client, 1), (ItemFilter::Own, 2)] {
+        let (after, prefix) = (None, "x".to_owned());
+        let heads = fixture.load(Load::Heads {
+            after,
+            prefix,
+            which,
+            items_max: 9,
+            whole_max: 0,
+        });
+        assert!(matches!(heads, Ok(Loaded::Heads { heads, .. }) if heads.len() == keys));
+    }
+    fixture.commit(vec![drop_block(0)]).unwrap();
+    wait_until("the file is unlinked", || !file(path, 0).exists());
+    assert_eq!(fixture.file_bytes(), SIZE as u64);
+}
+
+#[test]
+fn block_that_is_stored_again_while_it_is_dropped_keeps_its_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut fixture = raised(directory.path());
+    fixture.commit(vec![store_block(0)]).unwrap();
+    for _ in 0..30 {
+        for changes in [vec![drop_block(0)], vec![store_block(0)]] {
+            fixture.send(Batch {
+                changes,
+                ..Batch::default()
+            });
+        }
+        for _ in 0..2 {
+            assert!(matches!(fixture.reply(), StoreReply::Stored(_, Ok(_))));
+        }
+        assert_eq!(fixture.block(0), Ok(Some(record(0))));
+    }
+}
+
+#[test]
+fn damaged_file_is_never_served_and_leaves_the_tree_until_it_is_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = raised(path);
+    let empty = fixture.store.tree_digest();
+    fixture
+        .commit(vec![store_block(0), store_block(1)])
+        .unwrap();
+    // A valid file under the wrong name, and one with a flipped bit.
+    let mut bytes = fs::read(file(path, 0)).unwrap();
+    fs::write(file(path, 1), &bytes).unwrap();
+    bytes[SIZE / 2] ^= 1;
+    fs::write(file(path, 0), &bytes).unwrap();
+    for number in 0..2 {
+        assert!(matches!(fixture.block(number), Err(StoreError::Corrupt(_))));
+    }
+    wait_until("the records are dropped", || {
+        fixture.store.tree_digest() == empty
+    });
+    assert!(file(path, 0).exists());
+    fixture.commit(vec![store_block(0)]).unwrap();
+    assert_eq!(fixture.block(0), Ok(Some(record(0))));
+}
+
+#[test]
+fn sweep_reconciles_files_and_records_after_a_crash() {
+    let [one, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let path = one.path();
+    raised(path).commit(vec![store_block(0)]).unwrap();
+    raised(other.path()).commit(vec![store_block(1)]).unwrap();
+    // A record without its file, a file without its record, and an unfinished file.
+    fs::remove_file(file(path, 0)).unwrap();
+    fs::copy(file(other.path(), 1), file(path, 1)).unwrap();
+    let unfinished = file(path, 2).with_extension("0.new");
+    fs::write(&unfinished, b"half").unwrap();
+
+    let mut fixture = Fixture::open(path);
+    let expected = Fixture::open(other.path()).store.tree_digest();
+    wait_until("the sweep ends", || fixture.store.tree_digest() == expected);
+    assert_eq!(
+        (fixture.block(0), fixture.block(1)),
+        (Ok(None), Ok(Some(record(1))))
+    );
+    assert!(!unfinished.exists());
+}
