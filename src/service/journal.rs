@@ -157,6 +157,7 @@ impl JournalState {
 }
 
 /// Returns the name and description of an event that concerns this board, its ring or a key.
+// Long function: one arm for each event.
 fn describe_ring_event(event: &Event) -> (&'static str, String) {
     match event {
         Event::Founded(_) => (

@@ -2,8 +2,8 @@
 //! procedures, which stall and crash at any step, while the boards free unused blocks.
 //!
 //! - No block is gone while the newest record of an object refers to it.
-//! - In the end every object has the content of its last acknowledged write, or of one whose outcome
-//!   is unknown, and no unused block is left after two more cycles.
+//! - In the end every object has the content of its last acknowledged write, or of one whose
+//!   outcome is unknown, and no unused block is left after two more cycles.
 //! - Of the conditional writes that saw the same object, at most one is acknowledged, and no
 //!   acknowledged one is undone.
 

@@ -22,8 +22,8 @@
 //!
 //! A part never calls another part. It reads shared state from the `context::Context` and queues
 //! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
-//! `client`, `own` and `storage` dispatch client calls and store results, and `message` does so for peer
-//! messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
+//! `client`, `own` and `storage` dispatch client calls and store results, and `message` does so for
+//! peer messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
 //! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`
 //! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
 //! the output queues.

@@ -35,8 +35,8 @@ use roundel_wire::peer::{Hello, Message};
 pub const VERSIONS: [u8; 2] = [2, VERSION_HEADS];
 /// The first protocol in which boards compare their items without sending values.
 pub const VERSION_HEADS: u8 = 3;
-/// Protocol 3 with own keys and files. A board lists it if it is raised or may be, and a raised board
-/// lists no older one.
+/// Protocol 3 with own keys and files. A board lists it if it is raised or may be, and a raised
+/// board lists no older one.
 pub const VERSION_RAISED: u8 = 4;
 /// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
 pub const VERSION_ENCRYPTED: u8 = 5;

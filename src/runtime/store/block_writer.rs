@@ -17,11 +17,11 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::item::Key;
 use roundel_base::store::{Batch, Change, StoreError, StoreId};
-use roundel_base::sync::{lock, read_lock};
+use roundel_base::sync::lock;
 use roundel_base::version::Version;
 
 use super::space::{FreeSpaceLevels, Kind, Space};
-use super::sweep::Sweep;
+use super::sweep::{Inventory, Sweep};
 use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
 
 /// The id of the batches that the store commits for itself. They get no reply.
@@ -113,13 +113,11 @@ impl BlockThread {
 
 /// The state of the thread.
 pub(super) struct BlockWriter {
-    pub(super) path: PathBuf,
-    pub(super) shared: Arc<Shared>,
+    inventory: Inventory,
     space: Space,
     commits: mpsc::Sender<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
-    /// The number of commits in progress that store each block.
-    pending: BTreeMap<Key, usize>,
+
     /// The directories whose names are known to be durable.
     directories: BTreeSet<PathBuf>,
 }
@@ -140,12 +138,15 @@ impl BlockWriter {
         replies: UnboundedSender<StoreReply>,
     ) -> Self {
         BlockWriter {
-            path: path.to_owned(),
-            shared,
+            inventory: Inventory {
+                path: path.to_owned(),
+                shared,
+                pending: BTreeMap::new(),
+            },
             space: Space::new(path.to_owned(), levels),
             commits,
             replies,
-            pending: BTreeMap::new(),
+
             directories: BTreeSet::new(),
         }
     }
@@ -156,7 +157,9 @@ impl BlockWriter {
             let first = match queue.recv_timeout(sweep.pause()) {
                 Ok(job) => job,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    sweep.step(&mut self);
+                    if let Some(change) = sweep.step(&self.inventory) {
+                        self.commit_own(change);
+                    }
                     continue;
                 }
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -215,7 +218,10 @@ impl BlockWriter {
                     self.commit(id, batch);
                 }
                 Err(error) => {
-                    self.shared.commits_waiting.release(group::size(&batch).1);
+                    self.inventory
+                        .shared
+                        .commits_waiting
+                        .release(group::size(&batch).1);
                     let _ = self.replies.send(StoreReply::Stored(id, Err(error)));
                 }
             }
@@ -228,7 +234,7 @@ impl BlockWriter {
         for (item, value) in batch.changes.iter().filter_map(large::merged_by) {
             self.space.admit(Kind::Block)?;
             self.space.record_written(value.len() as u64);
-            let path = large::path(&self.path, &item.key);
+            let path = large::path(&self.inventory.path, &item.key);
             let directory = path.parent().unwrap_or(&path);
             if !self.directories.contains(directory) {
                 large::create_directory(directory).map_err(refusal)?;
@@ -251,19 +257,20 @@ impl BlockWriter {
 
     fn commit(&mut self, id: StoreId, batch: Batch) {
         for (item, _) in batch.changes.iter().filter_map(large::merged_by) {
-            *self.pending.entry(item.key.clone()).or_default() += 1;
+            *self.inventory.pending.entry(item.key.clone()).or_default() += 1;
         }
         // The committer runs until this thread has ended.
         let _ = self.commits.send((id, batch));
     }
 
     /// Commits a change for the store itself, unless the committer is overloaded.
-    pub(super) fn commit_own(&mut self, change: Change) {
+    fn commit_own(&mut self, change: Change) {
         let batch = Batch {
             changes: vec![change],
             ..Batch::default()
         };
         if self
+            .inventory
             .shared
             .commits_waiting
             .try_reserve(group::size(&batch).1)
@@ -273,28 +280,16 @@ impl BlockWriter {
     }
 
     fn on_committed(&mut self, block: &Key, was_pending: bool, may_unlink: bool) {
-        if was_pending && let Some(count) = self.pending.get_mut(block) {
+        if was_pending && let Some(count) = self.inventory.pending.get_mut(block) {
             *count -= 1;
             if *count == 0 {
-                self.pending.remove(block);
+                self.inventory.pending.remove(block);
             }
         }
-        if may_unlink && self.is_orphan(block) {
+        if may_unlink && self.inventory.is_orphan(block) {
             // A small block has no file.
-            let _ = fs::remove_file(large::path(&self.path, block));
+            let _ = fs::remove_file(large::path(&self.inventory.path, block));
         }
-    }
-
-    /// Returns whether commits of blocks are in progress.
-    pub(super) fn is_busy(&self) -> bool {
-        self.pending.len() >= GROUP_BATCHES_MAX
-    }
-
-    /// Returns whether it is certain that no record and no pending commit refers to a block.
-    pub(super) fn is_orphan(&self, block: &Key) -> bool {
-        let db = read_lock(&self.shared.db);
-        let record = db.as_ref().map(|db| db.items.get(block.to_bytes()));
-        !self.pending.contains_key(block) && matches!(record, Some(Ok(None)))
     }
 }
 

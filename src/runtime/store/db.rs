@@ -313,8 +313,8 @@ impl Db {
         all.find_map(|guard| guard.into_inner().err())
     }
 
-    /// Returns the disk space used by the store, without the files of large blocks. fjall's own figure
-    /// omits the active journal, which is all there is on a new board.
+    /// Returns the disk space used by the store, without the files of large blocks. fjall's own
+    /// figure omits the active journal, which is all there is on a new board.
     pub fn disk_bytes(&self) -> u64 {
         allocated_bytes(&self.path)
     }

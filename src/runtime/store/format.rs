@@ -318,10 +318,12 @@ mod tests {
         }
 
         #[test]
-        fn counts_round_trip(items: u64, tombstones: u64) {
-            let bytes = encode_counts(items, tombstones);
-            prop_assert_eq!(decode_counts(&bytes), Some((items, tombstones)));
-            prop_assert_eq!(decode_counts(&bytes[1..]), None);
+        fn counts_round_trip(items in 0..1_i64 << 60, tombstones in 0..99_i64, bytes in 0..3_i64) {
+            let counts = Counts { items, tombstones, file_bytes: bytes, large_bytes: bytes / 2 };
+            let encoded = counts.encode();
+            prop_assert_eq!(encoded.len(), if bytes == 0 { 16 } else { 32 });
+            prop_assert_eq!(Counts::decode(&encoded), Some(counts));
+            prop_assert_eq!(Counts::decode(&encoded[1..]), None);
         }
     }
 

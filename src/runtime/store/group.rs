@@ -40,7 +40,10 @@ pub(super) fn kind(batch: &Batch) -> Kind {
     let puts =
         |change: &Change| matches!(change, Change::Merge(item) if item.record.value.is_some());
     // A large block was admitted before its file was written.
-    let puts_small_block = |change: &Change| matches!(change, Change::Merge(item) if is_block(&item.key) && large::value_of(item).is_none());
+    let puts_small_block = |change: &Change| match change {
+        Change::Merge(item) => is_block(&item.key) && large::value_of(item).is_none(),
+        _ => false,
+    };
     if batch.changes.iter().any(puts_small_block) {
         Kind::Block
     } else if batch.changes.iter().any(puts) {

@@ -13,7 +13,8 @@
 //!        57  the value, to the end
 //! ```
 //!
-//! A file describes itself, so a block that a damaged database has lost is taken in again (`sweep`).
+//! A file describes itself, so a block that a damaged database has lost is taken in again
+//! (`sweep`).
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};

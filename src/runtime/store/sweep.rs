@@ -7,8 +7,11 @@
 //! - A record whose file is missing or damaged is dropped, so that anti-entropy replaces it. A
 //!   damaged file stays until then. Each daily sweep verifies a thirtieth of the checksums.
 
+use std::collections::BTreeMap;
 use std::fs::{self, ReadDir};
 use std::ops::Bound;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use roundel_base::item::{Item, Key};
@@ -16,7 +19,7 @@ use roundel_base::object::key;
 use roundel_base::store::Change;
 use roundel_base::sync::read_lock;
 
-use super::block_writer::BlockWriter;
+use super::Shared;
 use super::format::{self, Head};
 use super::large::{self, ReadError};
 
@@ -28,6 +31,25 @@ const INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const VERIFY_DAYS: u64 = 30;
 /// Pause after a step that read a file, so that clients keep most of the disk.
 const READ_PAUSE: Duration = Duration::from_millis(20);
+/// The sweep pauses while this many blocks wait for their commit.
+const PENDING_MAX: usize = 8;
+
+/// What refers to the files: the database, and the commits in progress.
+pub(super) struct Inventory {
+    pub(super) path: PathBuf,
+    pub(super) shared: Arc<Shared>,
+    /// The number of commits in progress that store each block.
+    pub(super) pending: BTreeMap<Key, usize>,
+}
+
+impl Inventory {
+    /// Returns whether it is certain that no record and no pending commit refers to a block.
+    pub(super) fn is_orphan(&self, block: &Key) -> bool {
+        let db = read_lock(&self.shared.db);
+        let record = db.as_ref().map(|db| db.items.get(block.to_bytes()));
+        !self.pending.contains_key(block) && matches!(record, Some(Ok(None)))
+    }
+}
 
 enum Step {
     /// Walks the directories, from `large/00` on.
@@ -57,25 +79,27 @@ impl Sweep {
         self.not_before.saturating_duration_since(Instant::now())
     }
 
-    /// Examines one file or record.
-    pub(super) fn step(&mut self, writer: &mut BlockWriter) {
+    /// Examines one file or record. Returns the change that it calls for.
+    pub(super) fn step(&mut self, inventory: &Inventory) -> Option<Change> {
         match &mut self.step {
-            _ if writer.is_busy() => self.not_before = Instant::now() + READ_PAUSE,
+            _ if inventory.pending.len() >= PENDING_MAX => {
+                self.not_before = Instant::now() + READ_PAUSE
+            }
             Step::Files(256.., None) => self.step = Step::Records(key::before(key::BLOCKS)),
             Step::Files(number, entries @ None) => {
                 let name = format!("{}/{number:02x}", large::DIRECTORY);
-                *entries = fs::read_dir(writer.path.join(name)).ok();
+                *entries = fs::read_dir(inventory.path.join(name)).ok();
                 *number += 1;
             }
             Step::Files(_, entries) => match entries.as_mut().and_then(Iterator::next) {
-                Some(Ok(entry)) => examine_file(writer, &entry),
+                Some(Ok(entry)) => return examine_file(inventory, &entry),
                 _ => *entries = None,
             },
-            Step::Records(after) => match next_record(writer, after) {
+            Step::Records(after) => match next_record(inventory, after) {
                 Some((block, head)) => {
                     *after = block.clone();
                     if let Some(head) = head.filter(|head| head.is_large) {
-                        self.examine_record(writer, block, head);
+                        return self.examine_record(inventory, block, head);
                     }
                 }
                 None => {
@@ -86,43 +110,40 @@ impl Sweep {
                 }
             },
         }
+        None
     }
 
-    fn examine_record(&mut self, writer: &mut BlockWriter, key: Key, head: Head) {
+    fn examine_record(&mut self, inventory: &Inventory, key: Key, head: Head) -> Option<Change> {
         let since_1970 = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let day = since_1970.as_secs() / INTERVAL.as_secs();
         let is_due = !self.is_first && u64::from(key.cell().0) % VERIFY_DAYS == day % VERIFY_DAYS;
-        if !is_due && large::path(&writer.path, &key).exists() {
-            return;
+        if !is_due && large::path(&inventory.path, &key).exists() {
+            return None;
         }
         self.not_before = Instant::now() + READ_PAUSE;
-        if let Err(error) = large::read(&writer.path, &key) {
-            writer.shared.report_corrupt(&key, &error);
-            if matches!(error, ReadError::Damaged) {
-                let version = head.version;
-                writer.commit_own(Change::Drop { key, version });
-            }
-        }
+        let error = large::read(&inventory.path, &key).err()?;
+        inventory.shared.report_corrupt(&key, &error);
+        let version = head.version;
+        matches!(error, ReadError::Damaged).then_some(Change::Drop { key, version })
     }
 }
 
-fn examine_file(writer: &mut BlockWriter, entry: &fs::DirEntry) {
+fn examine_file(inventory: &Inventory, entry: &fs::DirEntry) -> Option<Change> {
     let path = entry.path();
     if path.extension().is_some_and(|it| it == large::TEMPORARY) {
         let _ = fs::remove_file(path);
-    } else if let Some(key) = entry.file_name().to_str().and_then(large::key_of)
-        && writer.is_orphan(&key)
-        && let Ok(record) = large::read(&writer.path, &key)
-    {
-        writer.commit_own(Change::Merge(Item { key, record }));
+        return None;
     }
+    let key = large::key_of(entry.file_name().to_str()?).filter(|it| inventory.is_orphan(it))?;
+    let record = large::read(&inventory.path, &key).ok()?;
+    Some(Change::Merge(Item { key, record }))
 }
 
 /// Returns the next block after a key, with its head if that is readable.
-fn next_record(writer: &BlockWriter, after: &Key) -> Option<(Key, Option<Head>)> {
-    let db = read_lock(&writer.shared.db);
+fn next_record(inventory: &Inventory, after: &Key) -> Option<(Key, Option<Head>)> {
+    let db = read_lock(&inventory.shared.db);
     let range = (Bound::Excluded(after.to_bytes()), Bound::Unbounded);
     let (name, bytes) = db.as_ref()?.items.range(range).next()?.into_inner().ok()?;
     let block = Key::from_bytes(&name).filter(key::is_block)?;

@@ -13,6 +13,14 @@ use crate::{Backend, Service};
 
 /// Gauges of the board's state, exported as `roundel_NAME`.
 const GAUGES: &[(&str, &str)] = &[
+    (
+        "blocks_freed",
+        "Blocks of deleted files that this board dropped.",
+    ),
+    (
+        "freeing_cycles",
+        "Completed cycles that this board led to find the unused blocks of files.",
+    ),
     ("uptime_seconds", "Time since the process started."),
     ("boot", "Number of times this board has started."),
     ("members", "Boards in the ring, including offline ones."),

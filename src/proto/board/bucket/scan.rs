@@ -4,7 +4,8 @@
 //! pages. The newest version of a key wins, and tombstones hide the values that they removed. The
 //! merged page ends where the shortest reply ends, so that no key is skipped. An offline board
 //! makes the page `degraded`. With N replicas of each item, nothing is missed while fewer than N
-//! boards are offline. A page of own keys is `degraded` only if it could miss an acknowledged write.
+//! boards are offline. A page of own keys is `degraded` only if it could miss an acknowledged
+//! write.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,8 @@
 //! removed while offline, and the members of a ring that merged into this one.
 //!
 //! No block is freed while one is awaited. The wait ends when the board has joined, when the owner
-//! removes or revokes it by hand, or after the ring has run for 30 days. Each board stores the list,
-//! and members merge their lists entry by entry.
+//! removes or revokes it by hand, or after the ring has run for 30 days. Each board stores the
+//! list, and members merge their lists entry by entry.
 
 use std::collections::BTreeMap;
 

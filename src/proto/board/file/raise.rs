@@ -5,7 +5,8 @@
 //! open the store.
 //!
 //! 1. The board that is asked probes every member. One that is offline or not ready ends the call.
-//! 2. It raises itself: the store changes its format, and the hello lists protocol 4 but not 2 or 3.
+//! 2. It raises itself: the store changes its format, and the hello lists protocol 4 but not 2 or
+//!    3.
 //! 3. Every board that is raised tells all members, which raise themselves. So does a board that
 //!    meets a raised member's hello. The store commits in order, and refuses own keys before its
 //!    raise, so no link has to wait.

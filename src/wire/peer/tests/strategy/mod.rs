@@ -453,6 +453,7 @@ fn note() -> impl Strategy<Value = mark::Note> {
     )
 }
 
+// Long function: one arm for each message.
 pub(super) fn any_message() -> impl Strategy<Value = Message> {
     let write = (
         any::<u64>(),
