@@ -126,6 +126,18 @@ impl Failure {
         self
     }
 
+    /// Replaces the category.
+    pub(crate) fn with_kind(mut self, kind: Kind) -> Self {
+        self.kind = kind;
+        self
+    }
+
+    /// Replaces the message.
+    pub(crate) fn with_what(mut self, what: &str) -> Self {
+        what.clone_into(&mut self.what);
+        self
+    }
+
     /// Replaces the suggested next step.
     pub fn with_next(mut self, next: &str) -> Self {
         next.clone_into(&mut self.next);

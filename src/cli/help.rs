@@ -10,9 +10,10 @@ use clap::Command;
 use super::failure::Failure;
 
 /// The headings of the help with their verbs. Every verb is in exactly one group.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Get started", &["run", "demo"]),
     ("Keys and values", &["put", "get", "remove", "scan", "list"]),
+    ("Files", &["cp", "ls", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
     ("Backup", &["backup", "export", "import"]),
     (
@@ -48,12 +49,9 @@ pub(super) fn with_groups(command: Command) -> Command {
     command.help_template(template + "{options}{after-help}")
 }
 
-/// Returns the error for a name that is reserved for commands on files, which points to the verb
-/// that does the same for keys.
+/// Returns the error for a word that users may expect to be a verb, which points to the right one.
 pub(super) fn reserved(word: &str) -> Option<Failure> {
     let next = match word {
-        "ls" => "to list keys, use `roundel scan` or `roundel scan --prefix PREFIX`",
-        "rm" => "to remove keys, use `roundel remove KEY` or `roundel remove --prefix PREFIX`",
         "timer" | "cron" => "to schedule a job, see `roundel script --help`",
         _ => return None,
     };

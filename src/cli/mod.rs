@@ -24,6 +24,7 @@ pub mod demo;
 pub mod doctor;
 pub mod export;
 pub mod failure;
+mod file;
 pub mod get;
 mod help;
 pub mod import;
@@ -93,6 +94,14 @@ enum Verb {
     List(list::Args),
     /// List the keys and values of the whole ring.
     Scan(list::Args),
+    /// Copy files to or from the ring.
+    Cp(file::copy::Args),
+    /// List the buckets, or the files in one.
+    Ls(file::list::Args),
+    /// Remove files, folders or buckets.
+    Rm(file::remove::Args),
+    /// Create a link to a file, or make a bucket public.
+    Share(file::share::Args),
     /// Show the health of a board and whether it is safe to unplug.
     Status(status::Args),
     /// Draw the ring and its boards.
@@ -224,6 +233,10 @@ impl Verb {
             Verb::Get(args) => args.client.json,
             Verb::Remove(args) => args.client.json,
             Verb::List(args) | Verb::Scan(args) => args.client.json,
+            Verb::Cp(args) => args.client.json,
+            Verb::Ls(args) => args.client.json,
+            Verb::Rm(args) => args.client.json,
+            Verb::Share(args) => args.client.json,
             Verb::Status(args) => args.client.json,
             Verb::Ring(args) => args.client.json,
             Verb::Nodes(args) => args.client.json,
@@ -276,6 +289,10 @@ impl Verb {
                 Verb::Remove(args) => remove::run(args, out).await,
                 Verb::List(args) => list::run(args, pages::Method::List, out).await,
                 Verb::Scan(args) => list::run(args, pages::Method::Scan, out).await,
+                Verb::Cp(args) => file::copy::run(args, out).await,
+                Verb::Ls(args) => file::list::run(args, out).await,
+                Verb::Rm(args) => file::remove::run(args, out).await,
+                Verb::Share(args) => file::share::run(args, out).await,
                 Verb::Status(args) => status::run(args, out).await,
                 Verb::Ring(args) => ring::run(args, out).await,
                 Verb::Nodes(args) => nodes::run(args, out).await,

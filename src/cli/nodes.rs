@@ -9,6 +9,7 @@ use super::client::rpc::Client;
 use super::client::shape::{ClusterState, Node, NodeState, short};
 use super::client::target;
 use super::failure::{Failure, Kind};
+use super::file::state::{self, FileState};
 use super::output::out::{Out, Paint, escaped, format_ms, table};
 use super::output::picture::Mark;
 use roundel_base::id::Id;
@@ -20,8 +21,9 @@ The second column marks each board: @ the one that answered, o online, ? suspect
 storage, x offline.
 
 Use --forget for a board that will not come back. Make sure it is powered off first. The other \
-boards take over its keys and restore the missing replicas. To remove a board that is still \
-running, use `roundel leave` instead.")]
+boards take over its keys and restore the missing replicas. --forget also ends the wait for a \
+board that was removed automatically, so that the space of deleted files is freed. To remove a \
+board that is still running, use `roundel leave` instead.")]
 pub struct Args {
     /// Permanently remove this offline board from the ring. Give its name, its id, or at least the
     /// first 4 digits of the id.
@@ -38,6 +40,17 @@ async fn find_removed_voter(client: &mut Client, query: &str) -> Option<String> 
     find_board(absent.map(|id| (id, None)), query, NAME_REMEDY).ok()
 }
 
+/// Finds a board that has been removed from the roster but that the freeing of space waits for.
+async fn find_awaited(client: &mut Client, query: &str) -> Result<String, Failure> {
+    let files = FileState::parse(state::fetch(client).await.as_deref());
+    // The name of a removed board is followed by the start of its id, in parentheses.
+    let boards = files.awaited.iter().map(|board| {
+        let name = board.name.rsplit_once(" (").map(|(name, _)| name);
+        (board.id.as_str(), name.or(Some(&board.name)))
+    });
+    find_board(boards, query, NAME_REMEDY)
+}
+
 /// Lists the boards, or removes one.
 ///
 /// # Errors
@@ -49,9 +62,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
         let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
             Err(unknown) if unknown.kind() == Kind::NotFound => {
-                find_removed_voter(&mut client, query)
-                    .await
-                    .ok_or(unknown)?
+                match find_removed_voter(&mut client, query).await {
+                    Some(id) => id,
+                    None => find_awaited(&mut client, query).await?,
+                }
             }
             found => found?,
         };

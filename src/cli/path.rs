@@ -84,6 +84,16 @@ pub(super) fn read_at_most(input: impl Read, bytes_max: u64) -> io::Result<Vec<u
     Ok(bytes)
 }
 
+/// Returns whether the path cannot be replaced by a rename: a pipe, a device or an open file
+/// descriptor.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
+    descriptors.iter().any(|it| path.starts_with(it))
+        || path
+            .metadata()
+            .is_ok_and(|found| !found.is_file() && !found.is_dir())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

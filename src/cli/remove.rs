@@ -186,7 +186,7 @@ async fn select(client: &mut Client, prefix: &str) -> Result<Selection, Failure>
 }
 
 /// Asks on the terminal whether to remove `keys`. Any answer but yes cancels.
-fn confirm(keys: &str) -> Result<(), Failure> {
+pub(crate) fn confirm(keys: &str) -> Result<(), Failure> {
     if !stdin().is_terminal() || !stderr().is_terminal() {
         return Err(Failure::usage(
             format!("removing {keys} needs confirmation, but there is no terminal to ask on"),

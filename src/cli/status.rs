@@ -9,6 +9,7 @@ use super::client::args::ClientArgs;
 use super::client::shape::{ClusterState, NodeState, NodeStats, short};
 use super::client::target;
 use super::failure::Failure;
+use super::file::state::{self, FileState, Severity};
 use super::key::ring::JoinCodeState;
 use super::output::out::{Out, Paint, escaped, format_ms};
 use roundel_base::text::counted;
@@ -31,10 +32,13 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     for method in ["get_node_state", "get_cluster_state", "get_node_stats"] {
         results.push(client.call(method, &serde_json::json!({})).await?);
     }
+    let raw_files = state::fetch(&mut client).await;
+    let files = FileState::parse(raw_files.as_deref());
     if args.client.json {
         let (node, cluster, stats) = (&results[0], &results[1], &results[2]);
+        let files = state::json_member(raw_files.as_deref());
         let all = format!(
-            "{{\"node\":{},\"cluster_state\":{},\"stats\":{}}}",
+            "{{\"node\":{},\"cluster_state\":{},\"stats\":{}{files}}}",
             node.get(),
             cluster.get(),
             stats.get()
@@ -49,7 +53,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let node: NodeState = serde_json::from_str(results[0].get()).map_err(malformed)?;
     let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
     let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
-    for line in status_lines(&node, &cluster, &stats, out.paint) {
+    for line in status_lines(&node, &cluster, &stats, &files, out.paint) {
         writeln!(out, "{line}")?;
     }
     // A board that does not know this method has no join code.
@@ -71,6 +75,7 @@ fn status_lines(
     node: &NodeState,
     state: &ClusterState,
     stats: &NodeStats,
+    files: &FileState,
     paint: Paint,
 ) -> Vec<String> {
     let name = node.name.clone().unwrap_or_else(|| short(&node.hash));
@@ -87,9 +92,20 @@ fn status_lines(
     lines.push(format!(
         "{:<15} {}",
         "Replicated",
-        replicated(state, stats, paint)
+        replicated(state, stats, files, paint)
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
+    for (index, (severity, text)) in files.describe().into_iter().enumerate() {
+        let text = match severity {
+            Severity::Normal => text,
+            Severity::Warning => paint.warn(&text),
+            Severity::Problem => paint.bad(&text),
+        };
+        lines.push(format!(
+            "{:<15} {text}",
+            if index == 0 { "Files" } else { "" }
+        ));
+    }
     lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
@@ -262,7 +278,7 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     }
 }
 
-fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
+fn replicated(state: &ClusterState, stats: &NodeStats, files: &FileState, paint: Paint) -> String {
     let storage_members = state.cluster.nodes.iter().filter(|n| !n.is_diskless());
     let storage_members = storage_members.count();
     let copies = state
@@ -300,6 +316,9 @@ fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
             names.join(", ")
         );
         return paint.warn(&text);
+    }
+    if files.under_replicated_bytes > 0 && copies > 1 {
+        return paint.warn(&format!("no: replicas are missing for some files{pending}"));
     }
     let text = match copies {
         1 => format!("no: {keys}, stored on this board only; add a second board"),
@@ -350,7 +369,7 @@ mod tests {
         let cluster: ClusterState = serde_json::from_value(cluster).unwrap();
         let stats: NodeStats = serde_json::from_value(all).unwrap();
         let node: NodeState = read(node);
-        status_lines(&node, &cluster, &stats, Paint::PLAIN).join("\n")
+        status_lines(&node, &cluster, &stats, &FileState::default(), Paint::PLAIN).join("\n")
     }
 
     fn node(name: &str, alive: bool) -> serde_json::Value {

@@ -51,10 +51,10 @@ fn backup_includes_the_program() {
 }
 
 #[test]
-fn reserved_names_only_point_to_the_right_verb() {
+fn file_verbs_with_a_key_point_to_the_right_verb() {
     let fake = FakeBoard::new(|_, _| result(Value::Null));
     for (args, verb) in [
-        (&["ls"][..], "roundel scan"),
+        (&["ls", "sensor/"][..], "roundel scan"),
         (&["rm", "k"], "roundel remove"),
     ] {
         let output = fake.run(args);

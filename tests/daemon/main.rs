@@ -8,6 +8,7 @@
 mod access;
 mod backup;
 mod boundary;
+mod copy;
 mod datagram;
 mod delay;
 mod device;

@@ -129,4 +129,5 @@ fn the_demo_runs_to_its_end() {
     let [printed, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success(), "{printed}{errors}");
     assert!(printed.contains("no data is lost"), "{printed}");
+    assert!(printed.contains("read the file back"), "{printed}");
 }

@@ -8,6 +8,8 @@ use super::board::{Board, LocalRing};
 use super::narrator::Narrator;
 use crate::client::shape::{ClusterState, NodeStats};
 use crate::failure::{Failure, Kind};
+use crate::file::sample;
+use crate::output::out::format_bytes;
 
 /// The number of keys written at the start.
 const KEYS: usize = 12;
@@ -36,6 +38,7 @@ pub async fn run(
     narrator.heading("Write to one board, read from another")?;
     put(ring, 0, "key", KEYS, narrator).await?;
     get(ring, boards - 1, &[("key", KEYS)], narrator).await?;
+    store_file(ring.board(1), narrator).await?;
     kill_board(ring, boards, narrator).await?;
     restart_board(ring, boards, narrator).await?;
     narrator.heading("All checks passed")?;
@@ -49,7 +52,7 @@ pub async fn run(
         return narrator.event("done", "demo finished", json!({}));
     }
     let text = format!(
-        "try `roundel ring --node {node}`, or put, get, status and nodes; press \
+        "try `roundel ring --node {node}`, or put, get, cp, ls, status and nodes; press \
         Ctrl-C to stop"
     );
     narrator.event("waiting", &text, json!({"node": node.to_string()}))?;
@@ -154,6 +157,32 @@ async fn get(
     narrator.event("get", &text, fields)
 }
 
+/// Uploads a file through a board.
+async fn store_file(board: &Board, narrator: &mut Narrator<'_>) -> Result<(), Failure> {
+    let started = Instant::now();
+    sample::store(board.client.address()).await?;
+    let (ms, size) = (
+        millis(started.elapsed()),
+        format_bytes(sample::BYTES.into()),
+    );
+    let (file, name) = (sample::NAME, &board.name);
+    let text = format!("stored the file ring:{file} ({size}) through {name} in {ms} ms");
+    let fields = json!({"name": name, "file": file, "bytes": sample::BYTES, "ms": ms});
+    narrator.event("store_file", &text, fields)
+}
+
+/// Downloads the file through a board; it must be unchanged.
+async fn read_file(board: &Board, narrator: &mut Narrator<'_>) -> Result<(), Failure> {
+    let (file, name) = (sample::NAME, &board.name);
+    if !sample::is_intact(board.client.address()).await? {
+        return Err(unmet(format!(
+            "{name} returned other content for ring:{file}"
+        )));
+    }
+    let text = format!("read the file back through {name}: every byte is correct");
+    narrator.event("read_file", &text, json!({"name": name, "file": file}))
+}
+
 /// Kills a board; the others must keep serving and detect the failure.
 async fn kill_board(
     ring: &mut LocalRing,
@@ -182,6 +211,7 @@ async fn kill_board(
     let ms = millis(killed.elapsed());
     let text = format!("all other boards detected that {name} is offline after {ms} ms");
     narrator.event("noticed", &text, json!({"name": name, "ms": ms}))?;
+    read_file(ring.board(boards - 1), narrator).await?;
     get(
         ring,
         0,

@@ -85,14 +85,6 @@ impl Drop for PendingExport {
     }
 }
 
-/// Returns whether the path cannot be replaced by a rename: a pipe, a device or an open file
-/// descriptor.
-pub(super) fn is_stream(path: &Path) -> bool {
-    let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
-    descriptors.iter().any(|it| path.starts_with(it))
-        || fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
-}
-
 /// Returns whether the file's first line, or the second after a backup header, is an item.
 fn has_items(path: &Path) -> bool {
     let Ok(file) = File::open(path) else {

@@ -8,12 +8,10 @@ use serde_json::{Value, json};
 
 use crate::backup::{self, Header, Program};
 use crate::client::rpc::{Client, RpcError};
-use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
 use crate::output::out::counted;
 use crate::script::{MASK, METADATA};
 use roundel_base::time::WallTime;
-use roundel_runtime::tls::Pin;
 
 /// Data that every backup leaves out.
 const ALWAYS_OMITTED: [&str; 3] = [
@@ -109,16 +107,9 @@ async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
     })
 }
 
-/// Fetches the program with its secrets, which a remote client only gets over TLS. With the cluster
-/// key, the reply that gives the board's id for pinning is signed.
+/// Fetches the program with its secrets, which a remote client only gets over TLS.
 async fn fetch_unmasked(client: &mut Client) -> Result<Exported, RpcError> {
-    let mut secure = client.another();
-    if matches!(client.tls(), Tls::Off) && !client.address().ip().is_loopback() {
-        let state: Value = client.call_as("get_node_state", &json!({})).await?;
-        if let Some(id) = state["hash"].as_str().and_then(|id| id.parse().ok()) {
-            secure = secure.with_tls(Tls::Pinned(Pin(id)));
-        }
-    }
+    let mut secure = client.confidential().await?;
     secure.call_as("_export_program", &json!({})).await
 }
 

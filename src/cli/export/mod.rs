@@ -15,8 +15,10 @@ use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
+use super::file::state::{self, FileState};
 use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
+use super::path::is_stream;
 use file::{PendingExport, SaveOutcome};
 
 /// Arguments of `roundel export`.
@@ -93,14 +95,19 @@ impl From<BackupArgs> for Args {
 /// if items may be missing.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let (header, has_secrets) = match args.all {
+    let (mut header, has_secrets) = match args.all {
         true => {
             let (header, has_secrets) = header::fetch(&mut client, !args.no_secrets).await?;
             (Some(header), has_secrets)
         }
         false => (None, false),
     };
+    let files = FileState::parse(state::fetch(&mut client).await.as_deref());
+    if let Some(header) = &mut header {
+        header.omitted.extend(files.omission());
+    }
     let mut export = Export {
+        files,
         client,
         pages: Pages::new(Method::Scan, args.prefix, None),
         header,
@@ -116,7 +123,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     };
     if !args.client.json {
         export.report(has_secrets);
-    } else if let Some(path) = path.filter(|path| !file::is_stream(path)) {
+    } else if let Some(path) = path.filter(|path| !is_stream(path)) {
         // A stream may be standard output, where a summary would become part of the export.
         writeln!(out, "{}", export.summary(path, &outcome, has_secrets))?;
     }
@@ -148,6 +155,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 
 /// An export in progress.
 struct Export {
+    /// The ring's files, which no export contains.
+    files: FileState,
     client: Client,
     pages: Pages,
     /// The backup header; `None` when only items are exported.
@@ -165,7 +174,7 @@ impl Export {
                 "free some disk space or choose another path; an existing file was not changed",
             )
         };
-        if file::is_stream(path) {
+        if is_stream(path) {
             let stream = File::options().append(true).open(path).map_err(failed)?;
             let mut stream = BufWriter::new(stream);
             self.write(&mut stream).await?;
@@ -215,6 +224,9 @@ impl Export {
         let mut summary = json!({
             "file": file.to_string_lossy(), "items": self.items, "complete": !self.pages.degraded,
         });
+        if self.files.has_files() {
+            summary["omitted_file_bytes"] = json!(self.files.bytes);
+        }
         if let Some(header) = &self.header {
             summary["definitions"] = json!(backup::definition_count(&header.program));
             summary["secrets"] = json!(has_secrets);
@@ -226,7 +238,11 @@ impl Export {
     fn report(&self, has_secrets: bool) {
         let items = counted(self.items, "item");
         let Some(header) = &self.header else {
-            return note(&format!("{items} written"));
+            note(&format!("{items} written"));
+            if let Some(files) = self.files.omission() {
+                note(&format!("not in the export: {files}"));
+            }
+            return;
         };
         let definitions = counted(
             backup::definition_count(&header.program) as u64,

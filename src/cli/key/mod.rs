@@ -10,6 +10,7 @@ pub mod join_code;
 pub mod owner_code;
 pub mod private;
 pub mod ring;
+mod s3;
 pub mod token;
 
 use ring::KeyRequest;
@@ -50,6 +51,8 @@ enum Verb {
     Export(file::ExportArgs),
     /// Create an access token, for clients that should not have the cluster key.
     Token(token::Args),
+    /// Create, list or remove the keys of S3 clients, such as restic and rclone.
+    S3(s3::Args),
 }
 
 impl Args {
@@ -60,6 +63,7 @@ impl Args {
             Verb::Token(args) => args.json,
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
             Verb::Revoke(args) | Verb::Accept(args) => args.client.json,
+            Verb::S3(args) => args.client.json,
             Verb::Private(args) => args.client.json,
             Verb::Code(args) => args.client.json,
             Verb::Enter(args) => args.client.json,
@@ -83,6 +87,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Code(args) => return join_code::make(args, out).await,
         Verb::Enter(args) => return join_code::enter(args, out).await,
         Verb::Private(args) => return private::run(args, out).await,
+        Verb::S3(args) => return s3::run(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Show(args) => KeyRequest::Show(args),
         Verb::Rotate(args) => KeyRequest::Rotate(args),

@@ -211,6 +211,16 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
     }
 }
 
+/// Formats a size with a binary unit, such as `1.5 MiB`.
+pub(crate) fn format_bytes(bytes: u64) -> String {
+    match bytes {
+        0..1_024 => format!("{bytes} B"),
+        1_024..1_048_576 => format!("{:.1} KiB", bytes as f64 / 1_024.0),
+        1_048_576..1_073_741_824 => format!("{:.1} MiB", bytes as f64 / 1_048_576.0),
+        _ => format!("{:.1} GiB", bytes as f64 / 1_073_741_824.0),
+    }
+}
+
 /// Formats milliseconds as a readable duration, such as `3 h 12 min`.
 pub fn format_ms(ms: u64) -> String {
     let seconds = ms / 1_000;

@@ -15,6 +15,14 @@ const BAR_WIDTH: u64 = 30;
 /// Clears the cursor's line.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
+/// Clears any progress line, so that other text can be printed.
+pub(crate) fn clear_line() {
+    if io::stderr().is_terminal() {
+        // If standard error is closed, there is no line to clear.
+        let _ = io::stderr().write_all(CLEAR_LINE.as_bytes());
+    }
+}
+
 /// The progress line of one operation. Dropping it clears the line.
 #[derive(Debug)]
 pub struct Progress {

@@ -11,8 +11,9 @@ use super::poll::Poll;
 use super::rate::Rates;
 use super::view::{Column, Row, Span, Tone, View};
 use crate::client::shape::{Node, NodeStats};
+use crate::file::state::Severity;
 use crate::nodes::{describe_state, mark};
-use crate::output::out::{escaped, format_ms};
+use crate::output::out::{escaped, format_bytes, format_ms};
 use crate::ring::picture_contents;
 use roundel_base::text::counted;
 
@@ -344,6 +345,14 @@ fn health(poll: &Poll) -> Vec<Span> {
     if stats.problems.is_empty() {
         lines.push(Span::new(Tone::Good, "problems: none"));
     }
+    for (severity, text) in poll.files.describe() {
+        let tone = match severity {
+            Severity::Normal => Tone::Plain,
+            Severity::Warning => Tone::Warn,
+            Severity::Problem => Tone::Bad,
+        };
+        lines.push(Span::new(tone, format!("files: {text}")));
+    }
     lines.extend(change::voters(poll));
     lines.extend(
         poll.cluster
@@ -362,14 +371,5 @@ fn format_us(us: u64) -> String {
         0..1_000 => format!("{us} µs"),
         1_000..1_000_000 => format!("{:.1} ms", us as f64 / 1e3),
         _ => format!("{:.1} s", us as f64 / 1e6),
-    }
-}
-
-fn format_bytes(bytes: u64) -> String {
-    match bytes {
-        0..1_024 => format!("{bytes} B"),
-        1_024..1_048_576 => format!("{:.1} KiB", bytes as f64 / 1_024.0),
-        1_048_576..1_073_741_824 => format!("{:.1} MiB", bytes as f64 / 1_048_576.0),
-        _ => format!("{:.1} GiB", bytes as f64 / 1_073_741_824.0),
     }
 }

@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use crate::client::rpc::{Client, Route, RpcError};
 use crate::client::shape::{BoardStats, Cluster, ClusterState, NodeState, NodeStats};
+use crate::file::state::{self, FileState};
 
 /// In larger rings only the queried board's statistics are shown, because every poll would make it
 /// call all other boards.
@@ -17,6 +18,7 @@ pub struct RawPoll {
     node: Box<RawValue>,
     cluster_state: Box<RawValue>,
     stats: Box<RawValue>,
+    files: Option<Box<RawValue>>,
     boards: Option<Box<RawValue>>,
 }
 
@@ -29,6 +31,8 @@ pub struct Poll {
     pub cluster: Cluster,
     /// The statistics of the queried board.
     pub stats: NodeStats,
+    /// The state of the ring's files.
+    pub files: FileState,
     /// Statistics by board id, for all boards that replied, including the queried one.
     pub boards: BTreeMap<String, NodeStats>,
 }
@@ -43,6 +47,7 @@ pub async fn fetch(client: &mut Client, all_boards: bool) -> Result<RawPoll, Rpc
         ("get_node_state", Route::default()),
         ("get_cluster_state", Route::default()),
         ("get_node_stats", Route::default()),
+        (state::METHOD, Route::default()),
     ];
     if all_boards {
         let all = Route {
@@ -57,6 +62,7 @@ pub async fn fetch(client: &mut Client, all_boards: bool) -> Result<RawPoll, Rpc
         node: next()?,
         cluster_state: next()?,
         stats: next()?,
+        files: next().ok(),
         boards: if all_boards { next().ok() } else { None },
     })
 }
@@ -83,6 +89,7 @@ impl RawPoll {
             node,
             cluster,
             stats,
+            files: FileState::parse(self.files.as_deref()),
             boards,
         })
     }
@@ -90,8 +97,9 @@ impl RawPoll {
     /// Returns all results as one line of JSON.
     pub fn to_json(&self) -> String {
         let boards = self.boards.as_ref().map_or("null", |boards| boards.get());
+        let files = state::json_member(self.files.as_deref());
         let json = format!(
-            "{{\"node\":{},\"cluster_state\":{},\"stats\":{},\"boards\":{boards}}}",
+            "{{\"node\":{},\"cluster_state\":{},\"stats\":{},\"boards\":{boards}{files}}}",
             self.node.get(),
             self.cluster_state.get(),
             self.stats.get()

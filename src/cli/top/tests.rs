@@ -41,6 +41,7 @@ fn poll(nodes: &[Value], own: &Value) -> Poll {
         node: serde_json::from_value(node).unwrap(),
         cluster: serde_json::from_value(cluster).unwrap(),
         stats: read(stats(own)),
+        files: Default::default(),
         boards: nodes
             .iter()
             .map(of)

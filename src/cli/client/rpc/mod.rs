@@ -6,14 +6,16 @@
 //! only if it certainly was not executed: the board had closed an idle connection, or has
 //! restarted.
 
+mod body;
 mod error;
+mod transfer;
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request};
@@ -22,6 +24,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+pub(crate) use body::RequestBody;
 pub use error::{Answer, RpcError};
 
 use super::credential::{Credential, Session, board_that_needs_tls};
@@ -133,7 +136,7 @@ pub struct Client {
     tls: Tls,
     credential: Credential,
     session: Option<Session>,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<SendRequest<RequestBody>>,
     calls: u64,
     reply_timeout: Duration,
 }
@@ -437,7 +440,7 @@ impl Client {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request
-            .body(Full::new(body))
+            .body(RequestBody::Whole(body))
             .expect("a request of fixed parts is well formed");
         connection.ready().await.map_err(|error| PostError {
             unsent: reused,
@@ -525,7 +528,7 @@ pub(crate) async fn open(address: SocketAddr, tls: Tls) -> Result<Channel, RpcEr
     })
 }
 
-async fn connect(address: SocketAddr, tls: Tls) -> Result<SendRequest<Full<Bytes>>, RpcError> {
+async fn connect(address: SocketAddr, tls: Tls) -> Result<SendRequest<RequestBody>, RpcError> {
     let channel = open(address, tls).await?;
     let (sender, connection) =
         handshake(TokioIo::new(channel))

@@ -1,0 +1,59 @@
+//! Requests that carry files or secrets, which a signature alone does not protect.
+
+use hyper::body::{Body, Incoming};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::{Request, Response};
+use serde_json::{Value, json};
+
+use super::{Client, RequestBody, RpcError, connect};
+use crate::client::credential::Credential;
+use crate::client::tls::Tls;
+use roundel_runtime::tls::Pin;
+
+impl Client {
+    /// Returns a client for the same board whose traffic other machines cannot read. With the
+    /// cluster key, the reply that gives the board's id for pinning is signed.
+    pub(crate) async fn confidential(&mut self) -> Result<Client, RpcError> {
+        let mut secure = self.another();
+        if self.tls == Tls::Off && !self.address.ip().is_loopback() {
+            let state: Value = self.call_as("get_node_state", &json!({})).await?;
+            if let Some(id) = state["hash"].as_str().and_then(|id| id.parse().ok()) {
+                secure = secure.with_tls(Tls::Pinned(Pin(id)));
+            }
+        }
+        Ok(secure)
+    }
+
+    /// Sends a request with the client's token, if it has one, and returns the response before its
+    /// body has arrived. The caller sets the timeouts.
+    pub(crate) async fn send(
+        &mut self,
+        mut request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, RpcError> {
+        let address = self.address;
+        let has_body = !request.body().is_end_stream();
+        let host = HeaderValue::try_from(address.to_string()).expect("an address is printable");
+        request.headers_mut().insert(HOST, host);
+        if let Credential::Token(token) = &self.credential {
+            request.headers_mut().insert(AUTHORIZATION, token.clone());
+        }
+        let mut idle = self.connection.take();
+        if let Some(connection) = &mut idle
+            && connection.ready().await.is_err()
+        {
+            idle = None;
+        }
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => connect(address, self.tls).await?,
+        };
+        let response = connection.send_request(request).await;
+        let response = response.map_err(|error| RpcError::Broken {
+            address,
+            source: error.into(),
+        })?;
+        // The connection of a failed request may still be busy with that request's body.
+        self.connection = (!has_body || response.status().is_success()).then_some(connection);
+        Ok(response)
+    }
+}

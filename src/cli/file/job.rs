@@ -1,0 +1,123 @@
+//! The work on one file: an upload, a download, a copy within the ring, or a removal.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use super::destination::{Destination, PartFile};
+use super::download::{download, unwritable};
+use super::location::SCHEME;
+use super::meter::Gauge;
+use super::session::{Session, Stat};
+use super::source::Source;
+use super::upload::upload;
+use crate::failure::{Failure, Kind};
+use crate::output::out::Out;
+use crate::path::is_stream;
+use roundel_base::object::ObjectName;
+
+/// The work on one file.
+#[derive(Clone, Debug)]
+pub(super) struct Job {
+    /// The file in the ring; for a copy within the ring, the original.
+    pub(super) name: ObjectName,
+    /// The expected number of bytes; 0 if unknown.
+    pub(super) size: u64,
+    pub(super) action: Action,
+}
+
+/// What a [`Job`] does.
+#[derive(Clone, Debug)]
+pub(super) enum Action {
+    /// Uploads this file, or standard input for `-`.
+    Upload(PathBuf),
+    /// Downloads to this place, or to standard output for `-`, unless it has this content.
+    Download(Destination, Option<Stat>),
+    /// Copies to this name. No data is transferred.
+    Copy(ObjectName),
+    Remove,
+}
+
+impl Job {
+    /// Returns the source and, unless the file is removed, the target, in the form of arguments.
+    pub(super) fn ends(&self) -> (String, Option<String>) {
+        let stored = format!("{SCHEME}{}", self.name);
+        match &self.action {
+            Action::Upload(path) => (path.to_string_lossy().into_owned(), Some(stored)),
+            Action::Download(to, _) => (stored, Some(to.path().to_string_lossy().into_owned())),
+            Action::Copy(to) => (stored, Some(format!("{SCHEME}{to}"))),
+            Action::Remove => (stored, None),
+        }
+    }
+
+    /// Does the work. Returns the file's size, or `None` if there was nothing to do.
+    pub(super) async fn run(
+        &self,
+        session: &mut Session,
+        gauge: &mut Gauge,
+    ) -> Result<Option<u64>, Failure> {
+        let name = &self.name;
+        let mut params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
+        match &self.action {
+            Action::Upload(path) => upload(session, path, name, gauge).await,
+            Action::Download(to, stored) => {
+                let saved = save(session, name, stored.as_ref(), to, gauge).await;
+                saved.map_err(suggest_recursion)
+            }
+            Action::Copy(to) => {
+                params["to"] = to.to_string().into();
+                let copied = session.call("_copy_object", &params).await;
+                copied.map(|_| Some(self.size)).map_err(suggest_recursion)
+            }
+            Action::Remove => match session.call("_remove_object", &params).await {
+                Ok(result) => {
+                    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
+                    Ok((result["removed"] != false).then_some(self.size))
+                }
+                Err(failure) if failure.kind() == Kind::NotFound => Ok(None),
+                Err(failure) => Err(failure),
+            },
+        }
+    }
+}
+
+async fn save(
+    session: &mut Session,
+    name: &ObjectName,
+    stored: Option<&Stat>,
+    destination: &Destination,
+    gauge: &mut Gauge,
+) -> Result<Option<u64>, Failure> {
+    let root = &destination.root;
+    if root == Path::new("-") {
+        let mut out = Out::stdout();
+        return download(session, name, &mut out, gauge).await.map(Some);
+    }
+    if destination.relative.is_empty() && is_stream(root) {
+        let stream = File::options().append(true).open(root);
+        let mut stream = stream.map_err(unwritable)?;
+        return download(session, name, &mut stream, gauge).await.map(Some);
+    }
+    let path = destination.prepare()?;
+    // A local file that cannot be read is replaced.
+    if let Some(stored) = stored
+        && let Ok(mut local) = Source::open(&path).await
+        && let Ok(true) = local.equals(stored.size, stored.md5()).await
+    {
+        return Ok(None);
+    }
+    let mut part = PartFile::create(&path).map_err(unwritable)?;
+    let size = download(session, name, &mut part.file, gauge).await?;
+    part.finish(destination).await?;
+    Ok(Some(size))
+}
+
+fn suggest_recursion(failure: Failure) -> Failure {
+    match failure.kind() {
+        Kind::NotFound => {
+            failure.with_next("list the files with `roundel ls`; to copy a folder, add -r")
+        }
+        _ => failure,
+    }
+}

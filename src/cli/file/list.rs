@@ -1,0 +1,153 @@
+//! `roundel ls`: lists the buckets, or the files of a folder.
+
+use std::io::Write;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::listing::{Entry, Listing};
+use super::location::{Location, SCHEME};
+use super::session::Session;
+use crate::client::args::ClientArgs;
+use crate::failure::{Failure, Kind};
+use crate::output::out::{Out, escaped, format_bytes, note};
+use roundel_base::time::WallTime;
+
+const FOR_KEYS: &str = "`roundel ls` lists files, as in `roundel ls ring:BUCKET`; to list keys, \
+    use `roundel scan` or `roundel scan --prefix PREFIX`";
+
+/// Arguments of `roundel ls`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints the time (UTC), the size and the key of each file. Folders end in a slash. In a pipe, the \
+columns are separated by tabs and sizes are in bytes. To list keys and values, use `roundel scan`.
+
+Examples:
+  roundel ls
+  roundel ls ring:photos/2026
+  roundel ls -r ring:photos")]
+pub(crate) struct Args {
+    /// The bucket, folder or file to list [default: the buckets].
+    #[arg(value_name = "ring:BUCKET/FOLDER")]
+    location: Option<String>,
+    /// List the files of all subfolders too.
+    #[arg(short, long, short_alias = 'R')]
+    recursive: bool,
+    /// Has no effect: the listing is always long.
+    #[arg(short, hide = true)]
+    long: bool,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct Buckets {
+    buckets: Vec<Value>,
+}
+
+/// Prints the listing page by page.
+///
+/// # Errors
+/// Fails if no board is found or a call fails, and with "not found" if nothing has this name.
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let location = args.location.as_deref().filter(|it| *it != SCHEME);
+    let location = location.map(|it| Location::parse(it, FOR_KEYS));
+    let location = location.transpose()?;
+    let mut session = Session::connect(&args.client).await?;
+    let mut printer = Printer {
+        out,
+        json: args.client.json,
+        lines: 0,
+    };
+    let Some(location) = location else {
+        return list_buckets(&mut session, &mut printer).await;
+    };
+    let bucket = location.bucket.as_str();
+    if let Some(entry) = Listing::find(&mut session, &location).await? {
+        printer.file(bucket, &entry)?;
+    }
+    let mut listing = Listing::new(&location, args.recursive);
+    while let Some(page) = listing.next(&mut session).await? {
+        let mut folders = page.folders.iter().peekable();
+        for entry in &page.objects {
+            while let Some(folder) = folders.next_if(|folder| **folder < entry.key) {
+                printer.folder(bucket, folder)?;
+            }
+            printer.file(bucket, entry)?;
+        }
+        folders.try_for_each(|folder| printer.folder(bucket, folder))?;
+        printer.out.flush()?;
+    }
+    if printer.lines == 0 && !location.key.is_empty() {
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("there is no file or folder {location}"),
+            format!("list the bucket with `roundel ls ring:{bucket}`"),
+        ));
+    }
+    Ok(())
+}
+
+async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Result<(), Failure> {
+    let result = session.call("_list_objects", &json!({})).await;
+    let result = result.map_err(|failure| match failure.kind() {
+        Kind::Failed => failure.with_next(FOR_KEYS),
+        _ => failure,
+    })?;
+    let Buckets { buckets } = serde_json::from_str(result.get())
+        .map_err(|_| Failure::failed("the board sent an invalid list of buckets"))?;
+    for bucket in &buckets {
+        let access = match bucket["public"] == true {
+            true => "public",
+            false => "private",
+        };
+        let name = format!("{SCHEME}{}", bucket["name"].as_str().unwrap_or_default());
+        printer.line(bucket, bucket["time_ms"].as_u64(), access, &name)?;
+    }
+    if buckets.is_empty() && !printer.json {
+        note("there are no buckets that you may read; to list keys and values, use `roundel scan`");
+    }
+    Ok(())
+}
+
+struct Printer<'a> {
+    out: &'a mut Out,
+    json: bool,
+    lines: u64,
+}
+
+impl Printer<'_> {
+    fn file(&mut self, bucket: &str, entry: &Entry) -> Result<(), Failure> {
+        let object = json!({
+            "bucket": bucket, "key": entry.key, "size": entry.size, "etag": entry.etag,
+            "time_ms": entry.time_ms,
+        });
+        let size = match self.out.is_terminal {
+            true => format_bytes(entry.size),
+            false => entry.size.to_string(),
+        };
+        self.line(&object, Some(entry.time_ms), &size, &entry.key)
+    }
+
+    fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {
+        let object = json!({"bucket": bucket, "folder": folder});
+        self.line(&object, None, "folder", folder)
+    }
+
+    fn line(
+        &mut self,
+        object: &Value,
+        time_ms: Option<u64>,
+        detail: &str,
+        name: &str,
+    ) -> Result<(), Failure> {
+        self.lines += 1;
+        let time = time_ms.map(|ms| WallTime(ms).to_string());
+        let (time, name) = (time.unwrap_or_default(), escaped(name));
+        Ok(match (self.json, self.out.is_terminal) {
+            (true, _) => writeln!(self.out, "{object}"),
+            (false, true) => writeln!(self.out, "{time:<19}  {detail:>10}  {name}"),
+            (false, false) => writeln!(self.out, "{time}\t{detail}\t{name}"),
+        }?)
+    }
+}

@@ -1,0 +1,32 @@
+//! The verbs for files: `cp`, `ls`, `rm` and `share`.
+//!
+//! | Module | |
+//! |---|---|
+//! | [`copy`], [`list`], [`remove`], [`share`] | the verbs |
+//! | [`location`], [`spelling`] | `ring:BUCKET/KEY`; the local path of each key |
+//! | [`plan`], [`walk`], [`listing`] | the files to work on, found one at a time |
+//! | [`batch`], [`job`], [`meter`] | several files at once; one file; the progress line |
+//! | [`upload`], [`download`], [`destination`] | transfers over `/files`; safe local writes |
+//! | [`session`] | credentials, and failover to another board |
+//! | [`sample`] | the file of `roundel demo` |
+//! | [`state`] | files in `status`, `top` and `export` |
+
+mod batch;
+pub(crate) mod copy;
+mod destination;
+mod download;
+mod job;
+pub(crate) mod list;
+mod listing;
+mod location;
+mod meter;
+mod plan;
+pub(crate) mod remove;
+pub(crate) mod sample;
+pub(crate) mod session;
+pub(crate) mod share;
+mod source;
+mod spelling;
+pub(crate) mod state;
+mod upload;
+mod walk;

@@ -1,0 +1,335 @@
+//! A connection for files, which fails over to the other boards of the ring.
+//!
+//! A signature with the cluster key covers a whole body, so it cannot authenticate a stream. With
+//! `--key` the session derives a token instead. It sends the token only over TLS, pinned to the ids
+//! in a signed reply.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_LENGTH, ETAG, HeaderValue};
+use hyper::{Method, Request, Response};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::client::args::ClientArgs;
+use crate::client::credential::Credential;
+use crate::client::rpc::{Answer, Client, RequestBody, RpcError};
+use crate::client::shape::{ClusterState, NodeState};
+use crate::client::target;
+use crate::client::tls::Tls;
+use crate::failure::{Failure, Kind};
+use crate::output::out::{escaped, note};
+use crate::output::progress::clear_line;
+use roundel_base::access::Scope;
+use roundel_base::object::ObjectName;
+use roundel_runtime::tls::Pin;
+use roundel_security::hex;
+use roundel_security::token::Token;
+use roundel_wire::form;
+use roundel_wire::jsonrpc::Code;
+
+/// A transfer fails after this time without progress. A busy board queues it for up to 30 s.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(40);
+/// The delay before a board is tried a second time.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Attempts of one operation, beyond one for each board.
+const RETRIES_MAX: usize = 2;
+/// The largest number of boards that are tried.
+const BOARDS_MAX: usize = 8;
+/// Bytes of a response that is not a file.
+const SHORT_BYTES_MAX: usize = 64 * 1_024;
+
+/// A connection to one board at a time.
+#[derive(Debug)]
+pub(super) struct Session {
+    ring: Arc<Ring>,
+    /// The index of the board that `client` connects to.
+    board: usize,
+    client: Client,
+}
+
+/// What the sessions of one command share.
+#[derive(Debug)]
+struct Ring {
+    /// The board that the arguments selected, then the other online boards.
+    boards: Vec<(SocketAddr, Tls)>,
+    credential: Credential,
+    /// The index of the board to use, so that only one session has to wait for a failed board.
+    current: AtomicUsize,
+}
+
+/// The failed attempts of one operation.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    count: usize,
+    /// The most informative failure so far.
+    failure: Option<Failure>,
+}
+
+/// The length and entity tag of a stored file.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub(super) struct Stat {
+    pub(super) size: u64,
+    /// Without quotes.
+    pub(super) etag: String,
+}
+
+impl Stat {
+    /// Reads the header of a response. The size is that of the response's body.
+    pub(super) fn of(response: &Response<Incoming>) -> Option<Stat> {
+        let text = |name| response.headers().get(name)?.to_str().ok();
+        Some(Stat {
+            size: text(CONTENT_LENGTH)?.parse().ok()?,
+            etag: text(ETAG)?.trim_matches('"').to_owned(),
+        })
+    }
+
+    /// Returns the MD5 of the content. A file that was uploaded in parts has none.
+    pub(super) fn md5(&self) -> Option<[u8; 16]> {
+        hex::decode(&self.etag)
+    }
+}
+
+impl Session {
+    /// Connects to the board that the arguments select, and learns the other boards.
+    pub(super) async fn connect(args: &ClientArgs) -> Result<Self, Failure> {
+        let mut client = target::connect(args).await?;
+        let own: NodeState = client.call_as("get_node_state", &json!({})).await?;
+        let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+        let (credential, is_derived) = match Credential::of(args)? {
+            Credential::Key(key) => {
+                // No expiry: a board may have no clock, and only members of the ring see the token.
+                let token = Token::new(&key, *b"cp files", Scope::Write, None).to_text();
+                let header = HeaderValue::try_from(format!("Bearer {token}"));
+                let mut header = header.expect("a token is printable");
+                header.set_sensitive(true);
+                (Credential::Token(header), true)
+            }
+            other => (other, false),
+        };
+        let pinned = |id: &str| id.parse().map_or(Tls::Unpinned, |id| Tls::Pinned(Pin(id)));
+        let own_tls = match is_derived {
+            true => pinned(&own.hash),
+            false => args.tls,
+        };
+        let mut boards = vec![(client.address(), own_tls)];
+        // `--tls` accepts only one board.
+        let others = state.cluster.nodes.iter().filter(|_| args.tls == Tls::Off);
+        let others = others.filter(|node| node.alive && node.hash != own.hash);
+        boards.extend(others.take(BOARDS_MAX - 1).filter_map(|node| {
+            let tls = match credential {
+                Credential::None => Tls::Off,
+                _ => pinned(&node.hash),
+            };
+            Some((node.address()?.parse().ok()?, tls))
+        }));
+        Ok(Session::on(Arc::new(Ring {
+            boards,
+            credential,
+            current: AtomicUsize::new(0),
+        })))
+    }
+
+    /// Returns a session that uses only this board, without credentials.
+    pub(super) fn with_board(address: SocketAddr) -> Self {
+        Session::on(Arc::new(Ring {
+            boards: vec![(address, Tls::Off)],
+            credential: Credential::None,
+            current: AtomicUsize::new(0),
+        }))
+    }
+
+    fn on(ring: Arc<Ring>) -> Self {
+        let board = ring.current.load(Ordering::Relaxed);
+        let (address, tls) = ring.boards[board];
+        let client = Client::new(address).with_tls(tls);
+        let client = client.with_credential(ring.credential.clone());
+        Session {
+            ring,
+            board,
+            client,
+        }
+    }
+
+    /// Returns a session with its own connection.
+    pub(super) fn another(&self) -> Self {
+        Session::on(self.ring.clone())
+    }
+
+    /// Calls a method that is safe to repeat.
+    pub(super) async fn call(
+        &mut self,
+        method: &str,
+        params: &Value,
+    ) -> Result<Box<RawValue>, Failure> {
+        let mut attempts = Attempts::default();
+        loop {
+            match self.client().call(method, params).await {
+                Ok(result) => return Ok(result),
+                Err(error) => self.prepare_retry(&mut attempts, failure_of(error)).await?,
+            }
+        }
+    }
+
+    /// Returns the size and entity tag of a file, or `None` if the board does not give them. The
+    /// transfer that follows then reports the reason, which a response to HEAD lacks.
+    pub(super) async fn stat(&mut self, name: &ObjectName) -> Result<Option<Stat>, Failure> {
+        let mut attempts = Attempts::default();
+        loop {
+            let sent = timeout(
+                STALL_TIMEOUT,
+                self.client().send(request(Method::HEAD, name)),
+            );
+            let failure = match sent.await {
+                Ok(Ok(response)) if response.status() == 200 => return Ok(Stat::of(&response)),
+                Ok(Ok(_)) => return Ok(None),
+                Ok(Err(error)) => failure_of(error),
+                Err(_) => self.stalled(),
+            };
+            self.prepare_retry(&mut attempts, failure).await?;
+        }
+    }
+
+    /// Sends a request once. A response that is not a success becomes a failure.
+    pub(super) async fn send(
+        &mut self,
+        request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, Failure> {
+        #[derive(Deserialize)]
+        struct Envelope {
+            error: Answer,
+        }
+        let response = self.client().send(request).await.map_err(failure_of)?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = read_short(response).await;
+        let failure = match serde_json::from_slice::<Envelope>(&body) {
+            Ok(envelope) => failure_of(RpcError::Answer(envelope.error)),
+            Err(_) => Failure::new(
+                Kind::Failed,
+                format!("{} answered with HTTP {status}", self.client.address()),
+                UPDATE_REMEDY,
+            ),
+        };
+        Err(match status.as_u16() {
+            408 | 429 | 503 => failure.with_kind(Kind::Unavailable),
+            // Every board would refuse this file for lack of room, and probably the next one.
+            507 => failure.with_kind(Kind::Failed).transient(),
+            _ => failure,
+        })
+    }
+
+    /// Moves to the next board after a failed attempt.
+    ///
+    /// # Errors
+    /// The failure to report, if another attempt cannot help or enough were made.
+    pub(super) async fn prepare_retry(
+        &mut self,
+        attempts: &mut Attempts,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        // Another board may refuse a client that the selected board trusts for its address.
+        let is_distrusted = failure.kind() == Kind::Unauthorised && self.board != 0;
+        if failure.kind() != Kind::Unavailable && !is_distrusted {
+            return Err(failure);
+        }
+        let boards = &self.ring.boards;
+        let next = (self.board + 1) % boards.len();
+        let order = Ordering::Relaxed;
+        let current = &self.ring.current;
+        let has_moved = current.compare_exchange(self.board, next, order, order);
+        if has_moved.is_ok() && next != self.board && attempts.count == 0 {
+            clear_line();
+            note(&format!("{}; trying {}", failure.what(), boards[next].0));
+        }
+        attempts.count += 1;
+        let failure = match attempts.failure.take() {
+            Some(earlier) if earlier.kind() == Kind::Unavailable => earlier,
+            _ => failure,
+        };
+        if attempts.count >= boards.len() + RETRIES_MAX {
+            return Err(failure);
+        }
+        attempts.failure = Some(failure);
+        if attempts.count >= boards.len() {
+            sleep(RETRY_DELAY).await;
+        }
+        *self = self.another();
+        Ok(())
+    }
+
+    /// Returns the failure of a transfer that made no progress for [`STALL_TIMEOUT`].
+    pub(super) fn stalled(&self) -> Failure {
+        failure_of(RpcError::Silent {
+            address: self.client.address(),
+            seconds: STALL_TIMEOUT.as_secs(),
+        })
+    }
+
+    /// Returns the failure of a transfer whose response was cut off.
+    pub(super) fn cut_off(&self, error: hyper::Error) -> Failure {
+        failure_of(RpcError::Broken {
+            address: self.client.address(),
+            source: error.into(),
+        })
+    }
+
+    fn client(&mut self) -> &mut Client {
+        if self.board != self.ring.current.load(Ordering::Relaxed) {
+            *self = self.another();
+        }
+        &mut self.client
+    }
+}
+
+const UPDATE_REMEDY: &str = "the board may run a release without files; update it";
+
+/// Returns a request for a file, without a body.
+pub(super) fn request(method: Method, name: &ObjectName) -> Request<RequestBody> {
+    let path = format!("/files/{}/{}", name.bucket(), form::encode(name.key()));
+    let request = Request::builder().method(method).uri(path);
+    let request = request.body(RequestBody::Whole(Bytes::new()));
+    request.expect("an encoded name is a valid target")
+}
+
+/// Reads a short body, which frees the connection for the next request. Empty if that fails.
+pub(super) async fn read_short(response: Response<Incoming>) -> Bytes {
+    let body = Limited::new(response.into_body(), SHORT_BYTES_MAX).collect();
+    let body = timeout(STALL_TIMEOUT, body).await.ok().and_then(Result::ok);
+    body.map(|body| body.to_bytes()).unwrap_or_default()
+}
+
+/// Converts an error of a call on files. The usual next steps are those for keys.
+pub(crate) fn failure_of(error: RpcError) -> Failure {
+    let (code, reason) = match &error {
+        RpcError::Answer(answer) => (answer.code, answer.data["reason"].as_str().map(escaped)),
+        RpcError::Silent { .. } | RpcError::Broken { .. } => {
+            let next = "check the boards with `roundel status`, then run the command again";
+            return Failure::from(error).with_next(next);
+        }
+        _ => return error.into(),
+    };
+    let failure = Failure::from(error);
+    if code == Code::MethodNotFound.number() {
+        return failure.with_next(UPDATE_REMEDY);
+    }
+    match reason.as_ref().and_then(|reason| reason.rsplit_once("; ")) {
+        Some((what, next)) if failure.kind() != Kind::Unauthorised => {
+            failure.with_what(what).with_next(next)
+        }
+        _ if failure.kind() == Kind::Unavailable => {
+            failure.with_next("run `roundel status` to see the problem and how to fix it")
+        }
+        _ => failure,
+    }
+}

@@ -1,0 +1,128 @@
+//! `roundel share`: makes a link to one file, or makes a bucket public or private.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::location::Location;
+use super::session::failure_of;
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::client::shape::{self, ClusterState, NodeState};
+use crate::client::target;
+use crate::failure::Failure;
+use crate::output::out::{Out, escaped, note};
+use crate::span;
+use roundel_base::time::WallTime;
+
+/// Arguments of `roundel share`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Anybody who has the link and can reach the board can download the file. The link ends early if the \
+file is replaced or the cluster key is rotated.
+
+Anybody on the LAN can read and list a public bucket, and televisions show its videos, music and \
+pictures. --public and --private require admin access.
+
+Examples:
+  roundel share ring:photos/2026/a.jpg --expires 12h
+  roundel share ring:videos --public")]
+pub(crate) struct Args {
+    /// The file to share, or with --public or --private a bucket.
+    #[arg(value_name = "ring:BUCKET/KEY")]
+    location: String,
+    /// How long the link is valid, such as 45m, 12h or 30d.
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = span::parse)]
+    expires: Duration,
+    /// Let anybody read the whole bucket.
+    #[arg(long, conflicts_with_all = ["expires", "private"])]
+    public: bool,
+    /// Require credentials to read the bucket, as for a new one.
+    #[arg(long, conflicts_with = "expires")]
+    private: bool,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// Prints the link, or changes the bucket.
+///
+/// # Errors
+/// Fails if no board is found or the call fails.
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let location = Location::parse(&args.location, "list the files with `roundel ls`")?;
+    let (bucket, is_for_bucket) = (location.bucket.as_str(), args.public || args.private);
+    if is_for_bucket && !location.key.is_empty() {
+        let what = "only a whole bucket can be public or private";
+        let next = format!("give ring:{bucket}, or omit the option to get a link to one file");
+        return Err(Failure::usage(what, next));
+    }
+    if !is_for_bucket && location.key.is_empty() {
+        let what = format!("{location} is a bucket, and a link leads to one file");
+        let next = "give a file, or add --public to let anybody read the bucket";
+        return Err(Failure::usage(what, next));
+    }
+    let mut client = target::connect(&args.client).await?;
+    let origin = origin_for_others(&mut client).await?;
+    let at_location = |error| failure_of(error).at(&location.to_string());
+    if is_for_bucket {
+        // `set_bucket` would create a bucket whose name was mistyped.
+        let probe = json!({"bucket": bucket, "limit": 1});
+        let listed = client.call("_list_objects", &probe).await;
+        if let Err(failure) = listed.map_err(at_location)
+            && !failure.is_transient()
+        {
+            return Err(failure);
+        }
+        let params = json!({"bucket": bucket, "public": args.public});
+        let changed = client.call("_set_bucket", &params).await;
+        changed.map_err(at_location)?;
+        let url = format!("{origin}/files/{bucket}/");
+        return Ok(match (args.client.json, args.public) {
+            (true, _) => writeln!(out, "{params}"),
+            (false, true) => writeln!(out, "ring:{bucket} is public; its files are at {url}KEY"),
+            (false, false) => writeln!(out, "ring:{bucket} is private"),
+        }?);
+    }
+    let expires_s = args.expires.as_secs();
+    let params = json!({"bucket": bucket, "key": location.key, "expires_s": expires_s});
+    let mut client = client.confidential().await?;
+    let result = client.call_as::<Value, _>("_share_object", &params).await;
+    let result = result.map_err(at_location)?;
+    let url = format!("{origin}{}", result["url"].as_str().unwrap_or_default());
+    if args.client.json {
+        let link = json!({"url": url, "expires": result["expires"]});
+        return Ok(writeln!(out, "{link}")?);
+    }
+    writeln!(out, "{}", escaped(&url))?;
+    out.flush()?;
+    note(&match result["expires"].as_u64() {
+        Some(seconds) => {
+            let end = WallTime(seconds.saturating_mul(1_000));
+            format!("the link is valid until {end} UTC")
+        }
+        None => "the link does not expire, because every file of an open ring is public".to_owned(),
+    });
+    Ok(())
+}
+
+/// Returns the scheme, host and port at which other machines reach the board.
+async fn origin_for_others(client: &mut Client) -> Result<String, Failure> {
+    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+    let mut address = client.address();
+    if address.ip().is_loopback() {
+        let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
+        let announced = shape::address(node.addr.as_deref(), node.port);
+        address = announced.and_then(|it| it.parse().ok()).unwrap_or(address);
+    }
+    Ok(origin(address, state.cluster.private))
+}
+
+/// Returns the start of a board's URLs. A private ring serves other machines only over TLS.
+pub(crate) fn origin(address: SocketAddr, is_private: bool) -> String {
+    match is_private && !address.ip().to_canonical().is_loopback() {
+        true => format!("https://{address}"),
+        false => format!("http://{address}"),
+    }
+}

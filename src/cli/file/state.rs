@@ -1,0 +1,137 @@
+//! The state of the ring's files, as `status`, `top`, `export` and `nodes` use it.
+
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::client::rpc::Client;
+use crate::output::out::{escaped, format_bytes};
+
+/// The method that returns a [`FileState`].
+pub(crate) const METHOD: &str = "_get_file_state";
+
+/// The result of `get_file_state`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct FileState {
+    pub(crate) bytes: u64,
+    room_bytes: u64,
+    limited_by: Option<String>,
+    pub(crate) under_replicated_bytes: u64,
+    freeing_waits_for: Vec<String>,
+    pub(crate) awaited: Vec<Awaited>,
+    damaged_buckets: Vec<String>,
+}
+
+/// A board without which no space is freed.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Awaited {
+    pub(crate) id: String,
+    pub(crate) name: String,
+}
+
+/// How urgent a line about files is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Severity {
+    Normal,
+    Warning,
+    Problem,
+}
+
+/// Fetches the state as the board sent it. An older board has none.
+pub(crate) async fn fetch(client: &mut Client) -> Option<Box<RawValue>> {
+    client.call(METHOD, &json!({})).await.ok()
+}
+
+/// Returns the member `files` with a leading comma, for `--json`. Empty for a ring without files.
+pub(crate) fn json_member(result: Option<&RawValue>) -> String {
+    let result = result.filter(|_| FileState::parse(result).has_files());
+    result.map_or_else(String::new, |result| format!(",\"files\":{}", result.get()))
+}
+
+impl FileState {
+    /// Parses a result. A missing one is the state of a ring without files.
+    pub(crate) fn parse(result: Option<&RawValue>) -> Self {
+        let state = result.and_then(|result| serde_json::from_str(result.get()).ok());
+        state.unwrap_or_default()
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.bytes > 0 || !self.damaged_buckets.is_empty()
+    }
+
+    /// Describes the usage, and then anything that needs attention. Empty without files.
+    pub(crate) fn describe(&self) -> Vec<(Severity, String)> {
+        if !self.has_files() {
+            return Vec::new();
+        }
+        let (stored, room) = (format_bytes(self.bytes), format_bytes(self.room_bytes));
+        let limit = self.limited_by.as_deref().map(escaped);
+        let limit = limit.map(|name| format!(" (limited by {name})"));
+        let usage = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
+        let mut lines = vec![match self.room_bytes {
+            0 => (Severity::Warning, usage),
+            _ => (Severity::Normal, usage),
+        }];
+        if self.under_replicated_bytes > 0 {
+            let bytes = format_bytes(self.under_replicated_bytes);
+            let text = format!("a replica is missing for {bytes}");
+            lines.push((Severity::Warning, text));
+        }
+        if !self.freeing_waits_for.is_empty() {
+            let text = format!(
+                "no space is freed while waiting for {}; reconnect it, or run `roundel nodes \
+                 --forget ID`",
+                escaped(&self.freeing_waits_for.join(", "))
+            );
+            lines.push((Severity::Warning, text));
+        }
+        if !self.damaged_buckets.is_empty() {
+            let text = format!(
+                "damaged files in {}; upload them again",
+                escaped(&self.damaged_buckets.join(", "))
+            );
+            lines.push((Severity::Problem, text));
+        }
+        lines
+    }
+
+    /// Describes the files as something that an export leaves out.
+    pub(crate) fn omission(&self) -> Option<String> {
+        let bytes = format_bytes(self.bytes);
+        let text = format!("{bytes} of files (save them with `roundel cp -r ring:BUCKET FOLDER`)");
+        self.has_files().then_some(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(json: &str) -> Vec<String> {
+        let state = FileState::parse(Some(serde_json::from_str(json).unwrap()));
+        state.describe().into_iter().map(|line| line.1).collect()
+    }
+
+    #[test]
+    fn a_ring_without_files_shows_nothing() {
+        assert!(lines(r#"{"raised":false}"#).is_empty());
+        assert!(lines(r#"{"raised":true,"bytes":0,"room_bytes":9}"#).is_empty());
+        assert!(FileState::parse(None).omission().is_none());
+    }
+
+    #[test]
+    fn every_concern_has_its_own_line() {
+        let lines = lines(
+            r#"{"bytes":2048,"room_bytes":1073741824,"limited_by":"at\u001btic",
+                "under_replicated_bytes":1024,"freeing_waits_for":["shed (1a2b3c4d)"],
+                "damaged_buckets":["photos"]}"#,
+        );
+        assert_eq!(
+            lines[0],
+            "2.0 KiB stored, 1.0 GiB free (limited by at\\u{1b}tic)"
+        );
+        assert_eq!(lines[1], "a replica is missing for 1.0 KiB");
+        assert!(lines[2].contains("shed (1a2b3c4d)") && lines[3].contains("photos"));
+    }
+}

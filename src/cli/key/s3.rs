@@ -1,0 +1,199 @@
+//! `roundel key s3`: creates, lists and removes the keys of S3 clients.
+//!
+//! Without `--json`, a shell can evaluate whatever is written to a pipe: every line is an `export`
+//! with a quoted value, or a comment.
+
+use std::io::Write;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::client::shape::ClusterState;
+use crate::client::target;
+use crate::failure::Failure;
+use crate::file::session::failure_of;
+use crate::file::share::origin;
+use crate::output::out::{Out, escaped, note, table};
+
+/// The region that clients are given. Boards accept any.
+const REGION: &str = "roundel";
+/// The access key and the secret key of a ring without a confirmed cluster key.
+const WELL_KNOWN: &str = "roundel";
+
+/// Arguments of `roundel key s3`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Prints shell commands that set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_DEFAULT_REGION and \
+AWS_ENDPOINT_URL. The secret is shown only once. Requires admin access: run it on a board, or add \
+--key FILE.
+
+Example:
+  eval \"$(roundel key s3)\"
+  restic -r \"s3:$AWS_ENDPOINT_URL/backup\" init")]
+pub(super) struct Args {
+    /// Limit the key to this bucket [default: all buckets].
+    #[arg(long, value_name = "BUCKET")]
+    bucket: Option<String>,
+    /// The key's permissions: read files, or also write and remove them.
+    #[arg(long, value_name = "SCOPE", default_value = "write", value_parser = ["read", "write"])]
+    scope: String,
+    /// A name by which to recognise the key in the list.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// List the S3 keys, without their secrets.
+    #[arg(long, conflicts_with_all = ["bucket", "scope", "name", "remove"])]
+    list: bool,
+    /// Remove an S3 key.
+    #[arg(long, value_name = "ACCESS_KEY", conflicts_with_all = ["bucket", "scope", "name"])]
+    remove: Option<String>,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct Pair {
+    access_key: String,
+    secret_key: String,
+}
+
+/// Creates, lists or removes a key.
+///
+/// # Errors
+/// Fails if no board is found or a call fails.
+pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let mut client = target::connect(&args.client).await?;
+    if args.list {
+        return list(&mut client, args.client.json, out).await;
+    }
+    let Some(access_key) = &args.remove else {
+        return create(&mut client, args, out).await;
+    };
+    let params = json!({"access_key": access_key});
+    let result = client.call("_remove_s3_key", &params).await;
+    let result = result.map_err(failure_of)?;
+    match args.client.json {
+        true => writeln!(out, "{}", result.get())?,
+        false => note(&format!("removed the S3 key {}", escaped(access_key))),
+    }
+    Ok(())
+}
+
+async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+    let pair = match state.cluster.access.as_deref() {
+        Some(access @ ("open" | "provisional")) => {
+            // Fails on a board that has no S3.
+            let files = client.call(crate::file::state::METHOD, &json!({})).await;
+            if let Err(failure) = files.map_err(failure_of)
+                && !failure.is_transient()
+            {
+                return Err(failure);
+            }
+            well_known_pair(access, args)
+        }
+        _ => {
+            let mut params = json!({"scope": args.scope});
+            for (member, value) in [("bucket", &args.bucket), ("name", &args.name)] {
+                if let Some(value) = value {
+                    params[member] = value.as_str().into();
+                }
+            }
+            let mut client = client.confidential().await?;
+            let pair = client.call_as("_make_s3_key", &params).await;
+            pair.map_err(failure_of)?
+        }
+    };
+    // This address has just worked from here, which the one that the board announces may not.
+    let endpoint = origin(client.address(), state.cluster.private);
+    if endpoint.starts_with("https:") {
+        note(
+            "the ring is private, so S3 needs TLS; the board's certificate is self-signed, and \
+             your S3 client must be told to accept it",
+        );
+    }
+    if args.client.json {
+        let all = json!({
+            "access_key": pair.access_key, "secret_key": pair.secret_key, "region": REGION,
+            "endpoint": endpoint,
+        });
+        return Ok(writeln!(out, "{all}")?);
+    }
+    for (variable, value) in [
+        ("AWS_ACCESS_KEY_ID", pair.access_key.as_str()),
+        ("AWS_SECRET_ACCESS_KEY", &pair.secret_key),
+        ("AWS_DEFAULT_REGION", REGION),
+        ("AWS_ENDPOINT_URL", &endpoint),
+    ] {
+        writeln!(out, "export {variable}={}", quoted(value))?;
+    }
+    Ok(())
+}
+
+fn well_known_pair(access: &str, args: &Args) -> Pair {
+    let end = match access {
+        "open" => "the ring gets a cluster key",
+        _ => "you run `roundel key confirm`",
+    };
+    note(&format!(
+        "this ring has no confirmed cluster key, so anybody on the LAN can use the S3 key \
+         '{WELL_KNOWN}'. It works until {end}; then run `roundel key s3` again"
+    ));
+    if args.bucket.is_some() || args.scope != "write" {
+        note("--bucket and --scope have no effect until then: this key may write every bucket");
+    }
+    Pair {
+        access_key: WELL_KNOWN.to_owned(),
+        secret_key: WELL_KNOWN.to_owned(),
+    }
+}
+
+async fn list(client: &mut Client, json: bool, out: &mut Out) -> Result<(), Failure> {
+    let result = client.call("_list_s3_keys", &json!({})).await;
+    let result = result.map_err(failure_of)?;
+    if json {
+        return Ok(writeln!(out, "{}", result.get())?);
+    }
+    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
+    let header = ["ACCESS KEY", "SCOPE", "BUCKET", "NAME"];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    for key in result["keys"].as_array().into_iter().flatten() {
+        let cells = [
+            ("access_key", ""),
+            ("scope", ""),
+            ("bucket", "(all)"),
+            ("name", ""),
+        ];
+        let cells = cells.map(|(member, absent)| escaped(key[member].as_str().unwrap_or(absent)));
+        rows.push(cells.to_vec());
+    }
+    if rows.len() == 1 {
+        note("there are no S3 keys; create one with `roundel key s3`");
+        return Ok(());
+    }
+    let comment = if out.is_terminal { "" } else { "# " };
+    for line in table(&rows, out.paint).lines() {
+        writeln!(out, "{comment}{line}")?;
+    }
+    Ok(())
+}
+
+/// Quotes text as one word of a POSIX shell.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_a_quoted_value_back_unchanged() {
+        let value = "a'b\"c $HOME `echo d` $(echo e)\n\\ '; echo f #";
+        let script = format!("export V={}; printf %s \"$V\"", quoted(value));
+        let mut shell = std::process::Command::new("sh");
+        let output = shell.args(["-c", &script]).output().unwrap();
+        assert_eq!(output.stdout, value.as_bytes());
+    }
+}
