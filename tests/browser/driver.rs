@@ -204,6 +204,12 @@ impl Browser {
     pub fn fill(&self, selector: &str, text: &str) {
         let element = self.element(selector);
         self.command("POST", &format!("/element/{element}/clear"), &json!({}));
+        self.append(selector, text);
+    }
+
+    /// Types `text` into a field. For a file input, which may be hidden, it is a file's path.
+    pub fn append(&self, selector: &str, text: &str) {
+        let element = self.element(selector);
         self.command(
             "POST",
             &format!("/element/{element}/value"),

@@ -33,7 +33,7 @@ fn drop_paths(browser: &Browser, paths: &[&Path]) {
 
 /// Chooses a file as the button *Upload files* does.
 fn choose(browser: &Browser, path: &Path) {
-    browser.fill("#file-upload-input", path.to_str().unwrap());
+    browser.append("#file-upload-input", path.to_str().unwrap());
 }
 
 /// Activates the control with this accessible name by keyboard, once it is there.
