@@ -11,6 +11,7 @@ pub mod key;
 pub mod password;
 pub mod rnd1;
 pub mod seal;
+pub mod sigv4;
 pub mod spake2;
 pub mod token;
 pub mod window;

@@ -18,6 +18,7 @@
 //! | [`method`] | the table of JSON-RPC methods |
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
+//! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |

@@ -9,6 +9,7 @@ use roundel_base::limit;
 use roundel_base::text::without_mark;
 
 use crate::jsonrpc::{Fault, Json};
+use crate::percent;
 
 /// The maximum number of parameters in a query or a form.
 pub const PARAMETERS_MAX: usize = 16;
@@ -66,9 +67,14 @@ pub fn encode(text: &str) -> String {
 /// # Errors
 /// An invalid escape, a repeated name, or too many parameters.
 pub fn parameters(text: &str) -> Result<Vec<(String, String)>, FormError> {
+    parameters_up_to(text, PARAMETERS_MAX)
+}
+
+/// Like [`parameters`], with another limit on their number.
+pub(crate) fn parameters_up_to(text: &str, max: usize) -> Result<Vec<(String, String)>, FormError> {
     let mut all: Vec<(String, String)> = Vec::new();
     for part in text.split('&').filter(|part| !part.is_empty()) {
-        if all.len() == PARAMETERS_MAX {
+        if all.len() == max {
             return Err(FormError::TooMany);
         }
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
@@ -138,19 +144,7 @@ fn storable(text: &str) -> Result<&str, Fault> {
 }
 
 fn decode_with_plus(text: &str, plus: u8) -> Result<String, FormError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => plus,
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                let (high, low) = digit().zip(digit()).ok_or(FormError::Escape)?;
-                (high << 4 | low) as u8
-            }
-            other => other,
-        });
-    }
+    let bytes = percent::decode(text, plus).ok_or(FormError::Escape)?;
     String::from_utf8(bytes).map_err(|_| FormError::Encoding)
 }
 

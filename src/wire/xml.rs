@@ -264,7 +264,7 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
 }
 
 /// Whether XML allows the character (XML 1.0 §2.2, Char).
-fn is_xml_char(c: char) -> bool {
+pub(crate) fn is_xml_char(c: char) -> bool {
     !matches!(c, '\0'..'\t' | '\u{b}' | '\u{c}' | '\u{e}'..' ' | '\u{fffe}' | '\u{ffff}')
 }
 
@@ -276,7 +276,7 @@ fn checked_text(text: &str) -> Result<&str, XmlError> {
     }
 }
 
-fn predefined_entity(entity: &str) -> Option<char> {
+pub(crate) fn predefined_entity(entity: &str) -> Option<char> {
     match entity {
         "lt" => Some('<'),
         "gt" => Some('>'),

@@ -8,6 +8,7 @@
 pub mod board;
 pub mod device;
 pub mod machine;
+pub mod s3;
 pub mod secret;
 pub mod session;
 pub mod store;
@@ -55,6 +56,9 @@ pub const TARGETS: &[Target] = &[
     ("description", description),
     ("gena", gena),
     ("device", device::device),
+    ("s3_signature", s3::signature),
+    ("s3_chunked", s3::chunked),
+    ("s3_xml", s3::xml),
     ("frame", frame),
     ("worker", worker),
     ("zmtp", zmtp),

@@ -36,8 +36,7 @@ use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
 pub(crate) use error::FileError;
-pub(crate) use transfer::Transfer;
-pub(crate) use upload::{Upload, UploadPlan, Uploaded, stored_headers, write_condition};
+pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
 
 use crate::{Backend, Service};
 

@@ -10,8 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-
 use roundel_base::sync::lock;
 
 use super::error::FileError;
@@ -125,32 +123,8 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// Reads a whole body, such as a document. It is charged until the request is answered.
-    ///
-    /// # Errors
-    /// [`FileError::TooLarge`] above `bytes_max`, [`FileError::Body`] or [`FileError::Overloaded`].
-    pub(crate) async fn read_body(
-        &self,
-        request: &mut StreamRequest,
-        bytes_max: usize,
-    ) -> Result<Bytes, FileError> {
-        let too_large = FileError::TooLarge(bytes_max as u64);
-        if request.length > Some(bytes_max as u64) {
-            return Err(too_large);
-        }
-        let mut body = BytesMut::new();
-        while let Some(piece) = request.next_piece().await? {
-            if body.len() + piece.len() > bytes_max {
-                return Err(too_large);
-            }
-            self.charge_body(request, body.len() + piece.len())?;
-            body.extend_from_slice(&piece);
-        }
-        Ok(body.freeze())
-    }
-
     /// Records that a request keeps `bytes` bytes of its body in memory.
-    pub(super) fn charge_body(
+    pub(crate) fn charge_body(
         &self,
         request: &StreamRequest,
         bytes: usize,

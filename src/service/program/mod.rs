@@ -52,7 +52,7 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, S3Key};
+pub(crate) use catalog::HookTarget;
 pub(crate) use route::params_of;
 
 use self::budget::Budgets;

@@ -1,20 +1,221 @@
-//! The front end for S3 clients.
+//! The S3 front end. A request with an AWS signature is an S3 request, whatever its path.
+//!
+//! A request passes these steps, and its body is not read before the last: the signature and its
+//! date, the limits of the source, parsing, the key's rights, the operation. Content becomes
+//! visible only after all its signatures and checksums have been verified.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `call` | the state of one request |
+//! | `access` | signatures, dates, and the rights of a key |
+//! | `body` | decodes and verifies bodies |
+//! | `bucket`, `list`, `object`, `multipart` | the operations |
+//! | `response` | the parts that responses share, and the response of a slow operation |
+//! | `error` | failures as S3's codes |
+
+mod access;
+mod body;
+mod bucket;
+mod call;
+mod error;
+mod list;
+mod multipart;
+mod object;
+mod response;
+
+use bytes::Bytes;
+
+use roundel_base::object::{BucketName, ObjectName};
+use roundel_base::rng::RngExt;
+use roundel_wire::conditional::format_date;
+use roundel_wire::s3::{
+    self, Authorization, BucketOperation, Error, Head, ObjectOperation, Operation, Payload,
+};
 
 use crate::stream::{StreamAnswer, StreamRequest};
 use crate::{Backend, Service};
+use call::{Outcome, S3Call};
 
-/// Returns whether a request has an AWS signature in its Authorization header or in its URL.
+/// Returns whether a request has an AWS signature. `authorization` is that header field's value.
 pub(crate) fn is_s3(authorization: Option<&str>, target: &str) -> bool {
-    let query = target.split_once('?').map_or("", |it| it.1);
-    let is_signature =
-        |it: &str| it.starts_with("X-Amz-Algorithm=") || it.starts_with("AWSAccessKeyId=");
-    authorization.is_some_and(|it| it.starts_with("AWS")) || query.split('&').any(is_signature)
+    s3::is_signed(authorization, target)
 }
 
 impl<B: Backend> Service<B> {
-    /// Handles an S3 request whose Host and Origin are checked.
-    pub(crate) async fn handle_s3(&self, _request: StreamRequest) -> StreamAnswer {
-        self.refuse_with(501, "S3 is not supported; use /files")
-            .into()
+    /// Handles an S3 request whose Host and Origin have been checked.
+    pub(crate) async fn handle_s3(&self, request: StreamRequest) -> StreamAnswer {
+        let id = format!("{:016X}", self.rng().random::<u64>());
+        let mut time_ms = self.ring_time_ms().await;
+        let answer = match self.admit_s3(request, &mut time_ms).await {
+            Ok((call, operation)) => call.answer(operation, &id).await,
+            Err(error) => {
+                error::count("s3_refused", Some(&error));
+                error::answer(&error, &id)
+            }
+        };
+        let answer = answer.with("x-amz-request-id", id);
+        match time_ms {
+            Some(time_ms) => answer.with("date", format_date(time_ms)),
+            None => answer,
+        }
+    }
+
+    /// Authenticates and parses a request. If no board has a clock, `time_ms` becomes the date of
+    /// the request, because clients adjust their clocks to the date of the response.
+    async fn admit_s3(
+        &self,
+        request: StreamRequest,
+        time_ms: &mut Option<u64>,
+    ) -> Result<(Box<S3Call<B>>, Operation), Error> {
+        let (method, target) = (&request.head.method, &request.head.target);
+        let head = Head::parse(method, target, &request.headers.0)?;
+        let authorization = Authorization::parse(&head)?;
+        let chain = self.verify_signature(&head, &authorization)?;
+        let time_ms = *time_ms.get_or_insert(authorization.time_ms);
+        access::check_date(&authorization, time_ms)?;
+        let is_authenticated = self.is_s3_authenticated(&request, &authorization.access_key);
+        self.admit(&request, is_authenticated).await?;
+        let operation = Operation::parse(&head, request.host_bucket.as_ref())?;
+        let call = S3Call {
+            service: self.clone(),
+            payload: Payload::parse(&head)?,
+            access_key: authorization.access_key,
+            request,
+            head,
+            chain,
+            time_ms,
+        };
+        Ok((Box::new(call), operation))
+    }
+}
+
+impl<B: Backend> S3Call<B> {
+    async fn answer(mut self: Box<Self>, operation: Operation, id: &str) -> StreamAnswer {
+        use ObjectOperation::{Complete, Copy, CopyPart};
+        let label = label(&operation);
+        let may_be_slow = matches!(
+            operation,
+            Operation::Object(_, Copy(..) | CopyPart(..) | Complete(_))
+        );
+        let document = self.prepare(&operation).await;
+        let (service, id) = (self.service.clone(), id.to_owned());
+        let work = Box::pin(async move {
+            let outcome = match document {
+                Ok(document) => self.run(operation, &document).await,
+                Err(error) => Err(error),
+            };
+            error::count(label, outcome.as_ref().err());
+            outcome.unwrap_or_else(|error| error::answer(&error, &id))
+        });
+        match may_be_slow {
+            true => response::keep_alive(service, work).await,
+            false => work.await,
+        }
+    }
+
+    /// Checks the client's rights, and reads the body unless it is content.
+    async fn prepare(&mut self, operation: &Operation) -> Result<Bytes, Error> {
+        use ObjectOperation::{Complete, Put, PutPart};
+        self.authorize(operation)?;
+        let takes_document = match operation {
+            _ if self.is_read() => return Ok(Bytes::new()),
+            Operation::Object(_, Put(..) | PutPart(..)) => return Ok(Bytes::new()),
+            Operation::Object(_, Complete(_)) => return self.read_document(None).await,
+            Operation::Bucket(_, BucketOperation::Create | BucketOperation::DeleteObjects) => true,
+            _ => false,
+        };
+        let document = self.read_document(self.payload.checksum.clone()).await?;
+        match takes_document || document.is_empty() {
+            true => Ok(document),
+            false => Err(Error::not_implemented("a body with this request")),
+        }
+    }
+
+    async fn run(&mut self, operation: Operation, document: &[u8]) -> Outcome {
+        match operation {
+            Operation::ListBuckets {
+                prefix,
+                after,
+                limit,
+            } => self.list_buckets(&prefix, &after, limit).await,
+            Operation::Bucket(bucket, it) => self.run_on_bucket(&bucket, it, document).await,
+            Operation::Object(name, it) => self.run_on_object(&name, it, document).await,
+        }
+    }
+
+    async fn run_on_bucket(
+        &self,
+        bucket: &BucketName,
+        operation: BucketOperation,
+        document: &[u8],
+    ) -> Outcome {
+        match operation {
+            BucketOperation::Create => self.create_bucket(bucket, document).await,
+            BucketOperation::Delete => self.delete_bucket(bucket).await,
+            BucketOperation::List(query) => self.list(bucket, &query).await,
+            BucketOperation::DeleteObjects => self.delete_objects(bucket, document).await,
+            BucketOperation::Setting(setting) => self.bucket_setting(bucket, setting).await,
+        }
+    }
+
+    async fn run_on_object(
+        &mut self,
+        name: &ObjectName,
+        operation: ObjectOperation,
+        document: &[u8],
+    ) -> Outcome {
+        match operation {
+            ObjectOperation::Get {
+                part,
+                overrides,
+                has_checksum,
+            } => self.get(name, part, &overrides, has_checksum).await,
+            ObjectOperation::Put(metadata, condition) => self.put(name, metadata, condition).await,
+            ObjectOperation::Copy(source, metadata, condition) => {
+                self.copy(name, &source, metadata, condition).await
+            }
+            ObjectOperation::Delete(condition) => self.delete(name, condition).await,
+            ObjectOperation::Setting(setting) => self.object_setting(name, setting).await,
+            ObjectOperation::CreateUpload {
+                metadata,
+                algorithm,
+                is_composite,
+            } => (self.create_upload(name, metadata, algorithm, is_composite)).await,
+            ObjectOperation::PutPart(id, number) => self.put_part(name, id, number, None).await,
+            ObjectOperation::CopyPart(id, number, source) => {
+                self.put_part(name, id, number, Some(&source)).await
+            }
+            ObjectOperation::Complete(request) => self.complete(name, request, document).await,
+            ObjectOperation::Abort(id) => self.abort(name, id).await,
+            ObjectOperation::ListParts { id, after, limit } => {
+                self.list_parts(name, id, after, limit).await
+            }
+        }
+    }
+}
+
+/// Returns the name under which an operation is counted.
+fn label(operation: &Operation) -> &'static str {
+    match operation {
+        Operation::ListBuckets { .. } => "s3_list_buckets",
+        Operation::Bucket(_, operation) => match operation {
+            BucketOperation::Create => "s3_create_bucket",
+            BucketOperation::Delete => "s3_delete_bucket",
+            BucketOperation::List(_) => "s3_list",
+            BucketOperation::DeleteObjects => "s3_delete_objects",
+            BucketOperation::Setting(_) => "s3_bucket_setting",
+        },
+        Operation::Object(_, operation) => match operation {
+            ObjectOperation::Get { .. } => "s3_get_object",
+            ObjectOperation::Put(..) => "s3_put_object",
+            ObjectOperation::Copy(..) => "s3_copy_object",
+            ObjectOperation::Delete(_) => "s3_delete_object",
+            ObjectOperation::Setting(_) => "s3_object_setting",
+            ObjectOperation::CreateUpload { .. } => "s3_create_upload",
+            ObjectOperation::PutPart(..) | ObjectOperation::CopyPart(..) => "s3_upload_part",
+            ObjectOperation::Complete(_) => "s3_complete_upload",
+            ObjectOperation::Abort(_) => "s3_abort_upload",
+            ObjectOperation::ListParts { .. } => "s3_list_parts",
+        },
     }
 }

@@ -15,6 +15,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurposeConfig};
 use super::code::Code;
 use super::request::{push_string, unknown_member_message};
 use super::scan::Json;
+use crate::percent;
 
 const CONFIG: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -153,23 +154,11 @@ fn decode_params(value: &str, encode: Option<&str>) -> Result<String, QueryError
 
 /// Undoes percent-encoding; with `plus`, a plus sign is a space.
 fn decode(name: &str, value: &str, plus: bool) -> Result<String, QueryError> {
-    let error = || QueryError::Encoding {
+    let plus = if plus { b' ' } else { b'+' };
+    let text = percent::decode(value, plus).and_then(|bytes| String::from_utf8(bytes).ok());
+    text.ok_or_else(|| QueryError::Encoding {
         name: name.to_owned(),
-    };
-    let mut bytes = Vec::with_capacity(value.len());
-    let mut rest = value.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' if plus => b' ',
-            b'%' => {
-                let mut digit = || (rest.next()? as char).to_digit(16);
-                let (high, low) = digit().zip(digit()).ok_or_else(error)?;
-                (high << 4 | low) as u8
-            }
-            other => other,
-        });
-    }
-    String::from_utf8(bytes).map_err(|_| error())
+    })
 }
 
 #[cfg(test)]

@@ -1,0 +1,166 @@
+//! Authenticates S3 requests, and decides what their keys may do.
+//!
+//! | Client | Reads, besides public buckets | Writes |
+//! |---|---|---|
+//! | an S3 key | its bucket, or all | the same, if its scope is `write` |
+//! | the pair `roundel`/`roundel` | all, if its address may write | the same |
+//!
+//! In a private ring, everything but reading a public bucket also needs TLS or a local client.
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::object::BucketName;
+use roundel_security::sigv4::{Chain, Signer};
+use roundel_wire::s3::{
+    Authorization, BucketOperation, Code, Error, Head, ListKind, ListQuery, ObjectOperation,
+    Operation, date, quoted,
+};
+
+use super::call::S3Call;
+use super::error::wrong_signature;
+use crate::file::check_writable;
+use crate::stream::StreamRequest;
+use crate::{Backend, Service};
+
+/// The access key and the secret of a client without credentials.
+const DEFAULT_KEY: &str = "roundel";
+/// The largest difference between a request's date and the ring's time, as in S3: 15 minutes.
+const SKEW_MS_MAX: u64 = 15 * 60 * 1_000;
+
+impl<B: Backend> Service<B> {
+    /// Verifies the signature of a request's head.
+    pub(super) fn verify_signature(
+        &self,
+        head: &Head,
+        authorization: &Authorization,
+    ) -> Result<Chain, Error> {
+        let secret = match authorization.access_key.as_str() {
+            DEFAULT_KEY => DEFAULT_KEY.to_owned(),
+            id => self.s3_key(id).ok_or_else(|| unknown_key(id))?.secret,
+        };
+        let signer = Signer::new(&secret, &authorization.timestamp, &authorization.scope);
+        let requests = authorization.canonical_requests(head);
+        let verify = |request: &String| signer.verify(request, &authorization.signature);
+        let chain = requests.iter().find_map(verify);
+        chain.ok_or_else(|| wrong_signature("the request"))
+    }
+
+    /// Returns whether a client with a valid signature is exempt from the limits on
+    /// unauthenticated clients.
+    pub(super) fn is_s3_authenticated(&self, request: &StreamRequest, access_key: &str) -> bool {
+        let caller = || self.identify_by_address(&request.head).caller;
+        access_key != DEFAULT_KEY || !matches!(caller(), Caller::Stranger { .. })
+    }
+}
+
+impl<B: Backend> S3Call<B> {
+    /// Checks the client's rights. The result does not depend on which buckets and objects exist.
+    pub(super) fn authorize(&self, operation: &Operation) -> Result<(), Error> {
+        if let Some(source) = operation.source() {
+            self.check_read(source.bucket())?;
+        }
+        match operation.bucket() {
+            None => self.check_list_buckets(),
+            Some(bucket) if !self.is_read() => self.check_write(bucket),
+            Some(bucket) if lists_uploads(operation) => self.check_key(Scope::Read, Some(bucket)),
+            Some(bucket) => self.check_read(bucket),
+        }
+    }
+
+    pub(super) fn check_read(&self, bucket: &BucketName) -> Result<(), Error> {
+        match self.service.is_bucket_public(bucket) {
+            true => Ok(()),
+            false => self.check_key(Scope::Read, Some(bucket)),
+        }
+    }
+
+    /// Uploads check this again before they commit, because the key may have been removed.
+    pub(super) fn check_write(&self, bucket: &BucketName) -> Result<(), Error> {
+        self.check_key(Scope::Write, Some(bucket))?;
+        Ok(check_writable(bucket)?)
+    }
+
+    /// A client that may read nothing is told why, and not that the ring has no buckets.
+    fn check_list_buckets(&self) -> Result<(), Error> {
+        let checked = self.check_key(Scope::Read, None);
+        match self.service.is_private() || self.service.public_buckets().is_empty() {
+            true => checked,
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the rights that do not depend on a bucket being public.
+    fn check_key(&self, needed: Scope, bucket: Option<&BucketName>) -> Result<(), Error> {
+        let (service, is_confidential) = (&self.service, self.request.is_confidential());
+        let denied = |message: String| Error::new(Code::AccessDenied, message);
+        if self.access_key == DEFAULT_KEY {
+            let caller = service.identify_by_address(&self.request.head).caller;
+            // Unauthenticated clients have the scope `read`, which does not extend to files.
+            let checked = service.check_privacy(caller, is_confidential);
+            let checked = checked.and_then(|()| service.authorize(caller, Scope::Write));
+            return checked.map_err(|_| {
+                denied(format!(
+                    "this ring does not accept the key '{DEFAULT_KEY}' from your address; create \
+                     an S3 key with `roundel key s3`, and use that"
+                ))
+            });
+        }
+        let key = service.s3_key(&self.access_key);
+        let key = key.ok_or_else(|| unknown_key(&self.access_key))?;
+        let privacy = service.check_privacy(Caller::Token(key.scope), is_confidential);
+        privacy.map_err(|denial| denied(denial.to_string()))?;
+        match key.bucket {
+            Some(own) if bucket.is_some_and(|bucket| *bucket != own) => Err(denied(format!(
+                "this S3 key is limited to the bucket '{own}'; create another with `roundel key s3`"
+            ))),
+            _ if key.scope < needed => Err(denied(
+                "this S3 key may only read; create another with `roundel key s3`".into(),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Checks that a signature is current at `now_ms`.
+pub(super) fn check_date(authorization: &Authorization, now_ms: u64) -> Result<(), Error> {
+    let signed_ms = authorization.time_ms;
+    let error = match authorization.expires_s {
+        Some(expires_s) if now_ms >= signed_ms + (expires_s + 1) * 1_000 => Error::new(
+            Code::AccessDenied,
+            "Request has expired; ask for a new link",
+        ),
+        Some(_) if signed_ms <= now_ms => return Ok(()),
+        _ if signed_ms.abs_diff(now_ms) <= SKEW_MS_MAX => return Ok(()),
+        _ => Error::new(
+            Code::RequestTimeTooSkewed,
+            format!(
+                "the request's date differs from the ring's time, {}, by over 15 minutes; set the \
+                 clock of the client or of the boards",
+                date::extended(now_ms)
+            ),
+        )
+        .with("RequestTime", authorization.timestamp.clone())
+        .with("MaxAllowedSkewMilliseconds", SKEW_MS_MAX.to_string()),
+    };
+    Err(error.with("ServerTime", date::extended(now_ms)))
+}
+
+/// Uploads in progress are not public, even in a public bucket.
+fn lists_uploads(operation: &Operation) -> bool {
+    match operation {
+        Operation::Bucket(_, BucketOperation::List(ListQuery { kind, .. })) => {
+            matches!(kind, ListKind::Uploads { .. })
+        }
+        _ => matches!(
+            operation,
+            Operation::Object(_, ObjectOperation::ListParts { .. })
+        ),
+    }
+}
+
+fn unknown_key(access_key: &str) -> Error {
+    let message = format!(
+        "this ring has no S3 key {}; create one with `roundel key s3`",
+        quoted(access_key)
+    );
+    Error::new(Code::InvalidAccessKeyId, message)
+}

@@ -1,0 +1,46 @@
+//! The state of one S3 request. The other modules add its operations as methods.
+
+use roundel_proto::object::{Condition, Objects};
+use roundel_security::sigv4::Chain;
+use roundel_wire::s3::{Error, Head, Payload, WriteCondition};
+
+use crate::file::ServiceRing;
+use crate::stream::{StreamAnswer, StreamRequest};
+use crate::{Backend, Service};
+
+/// The result of an operation.
+pub(super) type Outcome = Result<StreamAnswer, Error>;
+
+/// A request whose signature is valid.
+pub(super) struct S3Call<B> {
+    pub(super) service: Service<B>,
+    pub(super) request: StreamRequest,
+    pub(super) head: Head,
+    pub(super) payload: Payload,
+    pub(super) access_key: String,
+    /// Verifies the signatures of the body's chunks.
+    pub(super) chain: Chain,
+    /// The ring's time when the request arrived, or else the request's own date, in milliseconds
+    /// since 1970.
+    pub(super) time_ms: u64,
+}
+
+impl<B: Backend> S3Call<B> {
+    pub(super) fn objects(&self) -> Objects<ServiceRing<B>> {
+        self.service.objects()
+    }
+
+    /// Returns whether the request changes nothing.
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.head.method(), "GET" | "HEAD")
+    }
+}
+
+pub(super) fn condition(condition: WriteCondition) -> Condition {
+    match condition {
+        WriteCondition::None => Condition::None,
+        WriteCondition::Absent => Condition::Absent,
+        WriteCondition::Exists => Condition::Exists,
+        WriteCondition::Matches(etags) => Condition::Matches(etags),
+    }
+}

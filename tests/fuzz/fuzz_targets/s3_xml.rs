@@ -1,0 +1,5 @@
+//! Fuzzes `xml` of `s3.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::s3::xml(bytes));
