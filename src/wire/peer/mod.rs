@@ -448,8 +448,30 @@ fn read<'a, T: Deserialize<'a>>(payload: &'a [u8], kind: u8) -> Result<T, Messag
 const PAYLOAD_BYTES_USUAL: usize = 256;
 
 fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let bytes = Vec::with_capacity(PAYLOAD_BYTES_USUAL);
-    postcard::to_extend(value, bytes).map_err(|_| EncodeError::Layout)
+    let payload = Payload(Vec::with_capacity(PAYLOAD_BYTES_USUAL));
+    postcard::serialize_with_flavor(value, payload).map_err(|_| EncodeError::Layout)
+}
+
+/// An encoding buffer that copies a value at once. `postcard::to_extend` copies byte by byte unless
+/// it is fully optimised.
+struct Payload(Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Payload {
+    type Output = Vec<u8>;
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
 }
 
 // Released names, kept for programs that use them.
