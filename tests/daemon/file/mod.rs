@@ -2,6 +2,7 @@
 
 mod connection;
 mod refusal;
+mod s3;
 mod transfer;
 
 use roundel::security::hex;

@@ -180,7 +180,7 @@ fn file_without_room_is_refused_before_its_body() {
         connection.send_head("PUT /files/box/a", &["Content-Length: 500000000", EXPECT]);
         let refused = connection.read();
         assert_eq!(refused.status, 507, "{}", refused.text());
-        assert!(refused.text().contains("board is full"));
+        assert!(refused.text().contains("no room for this file: board"));
         assert_eq!(connection.0.read(&mut [0]).unwrap(), 0);
         expect(board, 201, "PUT /files/box/a", &[], &content(BLOCK));
     });
