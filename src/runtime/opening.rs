@@ -37,6 +37,11 @@ impl<S> Opened<S> {
         }
     }
 
+    /// Returns the buffered bytes that have not been replayed yet.
+    pub(crate) fn buffered(&self) -> &[u8] {
+        &self.first
+    }
+
     /// Returns the underlying stream.
     pub(crate) fn get_ref(&self) -> &S {
         &self.stream

@@ -318,6 +318,14 @@ pub enum Channel {
 }
 
 impl Channel {
+    /// Returns the first bytes of the connection, until they are read.
+    pub(crate) fn buffered(&self) -> &[u8] {
+        match self {
+            Channel::Plain(stream) => stream.buffered(),
+            Channel::Tls(stream) => stream.buffered(),
+        }
+    }
+
     /// Returns the TCP socket, so that its options can be set.
     pub(crate) fn socket(&self) -> &TcpStream {
         match self {

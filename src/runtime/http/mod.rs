@@ -204,6 +204,7 @@ async fn serve_http<B: Backend>(
             Ok::<_, Infallible>(response)
         }
     });
+    let is_title_case = !streamed::begins_with_s3(channel.buffered());
     let mut socket = Socket::new(channel, &mode);
     let ended = {
         let mut connection = std::pin::pin!(
@@ -213,7 +214,7 @@ async fn serve_http<B: Backend>(
                 .max_headers(limit::HEADERS_MAX)
                 .max_header_size(limit::HEAD_BYTES_MAX)
                 .max_buf_size(UPLOAD_READ_BYTES_MAX)
-                .title_case_headers(true)
+                .title_case_headers(is_title_case)
                 .half_close(true)
                 .serve_connection(TokioIo::new(&mut socket), exchange)
         );

@@ -20,8 +20,10 @@ use hyper::header::{EXPECT, HeaderMap};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use roundel_base::limit;
 use roundel_service::Backend;
 use roundel_service::exchange::Request;
+use roundel_service::http::streamed::is_s3;
 use roundel_service::stream::{
     BodyError, Carrier, Headers, PieceFuture, Pieces, StreamAnswer, StreamRequest,
 };
@@ -173,4 +175,20 @@ impl Carrier for ConnectionCarrier {
     fn offload(&self, job: Box<dyn FnOnce() + Send>) {
         self.offload.run(job);
     }
+}
+
+/// Returns whether the first request of a connection is for S3.
+///
+/// Such a connection gets header names in lower case, because boto3 and the AWS CLI take the names
+/// of an object's metadata from them as they are. hyper can set the case only for a connection.
+pub(super) fn begins_with_s3(first_bytes: &[u8]) -> bool {
+    let mut fields = [httparse::EMPTY_HEADER; limit::HEADERS_MAX];
+    let mut head = httparse::Request::new(&mut fields);
+    if head.parse(first_bytes).is_err() {
+        return false;
+    }
+    let mut fields = head.headers.iter();
+    let authorization = fields.find(|it| it.name.eq_ignore_ascii_case("authorization"));
+    let authorization = authorization.and_then(|it| str::from_utf8(it.value).ok());
+    is_s3(authorization, head.path.unwrap_or_default())
 }

@@ -18,6 +18,11 @@ pub fn is_streamed(authorization: Option<&str>, target: &str) -> bool {
     is_file_path(path(target)) || s3::is_s3(authorization, target)
 }
 
+/// Returns whether a request is for S3. The arguments are those of [`is_streamed`].
+pub fn is_s3(authorization: Option<&str>, target: &str) -> bool {
+    s3::is_s3(authorization, target)
+}
+
 impl<B: Backend> Service<B> {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
     pub async fn handle_stream(&self, request: StreamRequest) -> StreamAnswer {

@@ -36,7 +36,7 @@ fn huge_chunk_needs_flat_memory_and_unused_space_comes_back() {
     let before: Vec<_> = site.nodes.iter().map(peak_memory_bytes).collect();
     site.run("check space upload_one_chunk_of_100_mb");
     for (node, before) in site.nodes.iter().zip(before) {
-        let growth = peak_memory_bytes(node) - before;
+        let growth = peak_memory_bytes(node).saturating_sub(before);
         println!("{}: peak memory grew by {} MB", node.name, growth / MB);
         assert!(growth < 30 * MB, "{}: {growth} bytes", node.name);
     }
