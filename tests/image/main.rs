@@ -1,6 +1,7 @@
 //! Boots the image in QEMU on the LAN lab's bridge, alongside native boards. Needs root.
-//! `./tests/run` installs QEMU and the build tools, and the first test that needs the image builds
-//! it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG boots all of them.
+//! `./tests/run image` installs QEMU and the build tools, and the first test that needs the image
+//! builds it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG boots all of
+//! them.
 
 mod boards;
 mod boot;
