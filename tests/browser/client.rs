@@ -40,7 +40,7 @@ fn mock_phone() -> Receiver<String> {
 }
 
 /// Runs a command as it was copied from the page. Returns whether it succeeded, and its output.
-fn shell(line: &str) -> (bool, String) {
+pub fn shell(line: &str) -> (bool, String) {
     let script = format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {line} 2>&1");
     let output = process::command("sh").args(["-c", &script]).output();
     let output = output.expect("sh runs");
@@ -49,7 +49,7 @@ fn shell(line: &str) -> (bool, String) {
 }
 
 /// Submits the open form, and returns the texts that the page then offers to copy.
-fn create(browser: &Browser, screenshot: &str) -> Vec<String> {
+pub fn create(browser: &Browser, screenshot: &str) -> Vec<String> {
     browser.click("#form-go");
     browser.wait("the secret", "document.getElementById('notice').open");
     browser.capture_viewport(screenshot);

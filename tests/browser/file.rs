@@ -8,6 +8,7 @@ use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
 use crate::canned::{CannedBoard, CannedState};
+use crate::client::{create, shell};
 use crate::driver::{Browser, ENTER};
 use crate::process::{Board, Ring};
 use crate::remote::RemoteBoard;
@@ -209,14 +210,21 @@ fn get_as_visitor(target: &str) -> Response {
     RemoteBoard::client().get(target).unwrap()
 }
 
-/// Submits the open form, and returns the first text that the page then offers to copy.
-fn create_secret(browser: &Browser, screenshot: &str) -> String {
-    browser.click("#form-go");
-    browser.wait("the secret", "document.getElementById('notice').open");
-    browser.capture_viewport(screenshot);
-    let text = browser.text("#notice code");
-    browser.click("#notice-close");
-    text
+/// Creates an S3 key, and runs the page's commands for restic and rclone.
+fn connect_backup_programs(browser: &Browser, local: &Path) {
+    browser.click("#file-connect");
+    browser.fill("#field-name", "laptop");
+    let lines = create(browser, "files-s3-key").join(" && ");
+    write(local, "Documents/letter", "Dear");
+    let (is_done, printed) = shell(&format!(
+        "cd {0} && export HOME={0} RCLONE_CONFIG={0}/rclone.conf RESTIC_PASSWORD=secret && \
+         unset AWS_CA_BUNDLE && ({lines} && rclone ls roundel:backup)",
+        local.display()
+    ));
+    assert!(is_done, "{printed}");
+    for text in ["created restic repository", "4 Documents/letter"] {
+        assert!(printed.contains(text), "{printed}");
+    }
 }
 
 /// Opens a stored page in the owner's session. Its script would create a token.
@@ -234,7 +242,7 @@ fn assert_stored_page_is_powerless(browser: &Browser, local: &Path) {
         json!([null, "null"])
     );
     browser.open("https://10.0.0.1:38400/presentation#/access");
-    browser.wait_for_text("#s3-rows", "bucket photos");
+    browser.wait_for_text("#s3-rows", "bucket backup");
     assert_eq!(browser.text("#token-rows"), "");
 }
 
@@ -253,13 +261,7 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         browser.wait("a keyed ring", "document.body.matches('.admin.keyed')");
         create_bucket(&browser, "photos");
 
-        browser.click("#file-connect");
-        browser.fill("#field-name", "laptop");
-        let exports = create_secret(&browser, "files-s3-key");
-        assert!(
-            exports.ends_with("AWS_ENDPOINT_URL=http://10.0.0.1:38400"),
-            "{exports}"
-        );
+        connect_backup_programs(&browser, local.path());
         assert_stored_page_is_powerless(&browser, local.path());
         press(&browser, "Revoke laptop");
         answer(&browser, "Revoke laptop?", "#sure-go");
@@ -267,7 +269,7 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
 
         browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
         press(&browser, "Share link page.html");
-        let link = create_secret(&browser, "files-share");
+        let link = create(&browser, "files-share").remove(0);
         let target = link.strip_prefix("http://10.0.0.1:38400").unwrap();
         assert!(get_as_visitor(target).body.contains("Stored"));
         assert_eq!(get_as_visitor("/files/photos/page.html").status, 401);
@@ -297,7 +299,7 @@ fn problems_of_files_are_part_of_the_verdict() {
         let mut state = CannedState::ring(3);
         state.files = json!({"raised": true, "bytes": 30_000_000_000_u64, "room_bytes": 200_000_000,
             "limited_by": "attic", "under_replicated_bytes": 5_000_000,
-            "freeing_waits_for": [MARKUP], "damaged_buckets": ["photos"]});
+            "awaited": [{"id": "07".repeat(32), "name": MARKUP}], "damaged_buckets": ["photos"]});
         let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());
@@ -311,6 +313,8 @@ fn problems_of_files_are_part_of_the_verdict() {
         ] {
             browser.wait_for_text("#banner", text);
         }
+        browser.click("#banner > :last-child button");
+        answer(&browser, &format!("Remove {MARKUP}?"), "#sure-cancel");
         browser.click("#banner button");
         let usage = "30 GB stored · 200 MB of room left, limited by attic";
         browser.wait_for_text("#space-state", usage);

@@ -58,7 +58,7 @@ export function start() {
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
-  byId('file-connect').onclick = () => access.newS3Key(folder.bucket || 'backup');
+  byId('file-connect').onclick = () => access.newS3Key('backup');
   byId('file-back').onclick = () => turn(starts.slice(0, -1));
   byId('file-on').onclick = () => turn([...starts, next ?? undefined]);
   for (const id of ['file-upload', 'file-upload-folder']) {

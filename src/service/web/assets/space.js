@@ -2,7 +2,9 @@
 
 import { poll } from './wire.js';
 import { bytes, icon, make } from './word.js';
-import { byId, quoted, render } from './dom.js';
+import { byId, render } from './dom.js';
+import * as key from './key.js';
+import * as owner from './owner.js';
 import * as router from './router.js';
 
 /**
@@ -12,17 +14,21 @@ import * as router from './router.js';
  * @property {number} room_bytes
  * @property {?string} limited_by
  * @property {number} under_replicated_bytes
- * @property {string[]} freeing_waits_for
+ * @property {{id: string, name: string}[]} awaited The boards without which no space is freed.
  * @property {string[]} damaged_buckets
  */
 
 const REFRESH_MS = 5000;
 /** The owner is warned when less than this share of the space for files is left. */
 const ROOM_SHARE_MIN = 0.05;
+/** During uploads, the last replica lags by up to this many bytes. */
+const LAG_BYTES_MAX = 32e6;
 /** @type {import('./dom.js').Action[]} */
 const SHOW_FILES = [['Show files', () => router.go('data/files')]];
 /** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
 let state = null;
+/** Whether the missing replicas are only those of uploads in progress. */
+let isLagging = false;
 let onChange = () => {};
 
 /** @param {() => void} showVerdict */
@@ -35,6 +41,7 @@ export async function load() {
   /** @type {?FileState} */
   const answer = await poll('_get_file_state');
   if (answer === null) return;
+  isLagging = answer.bytes > (state?.bytes ?? Infinity) && answer.under_replicated_bytes <= LAG_BYTES_MAX && answer.awaited.length === 0;
   state = answer.raised ? answer : null;
   show();
   onChange();
@@ -46,7 +53,7 @@ export const roomBytes = () => state?.room_bytes ?? Infinity;
 /** @returns {import('./verdict.js').Finding[]} */
 export function findings() {
   if (state === null) return [];
-  const { room_bytes: room, under_replicated_bytes: lacking, freeing_waits_for: awaited } = state;
+  const { room_bytes: room, under_replicated_bytes: lacking, awaited } = state;
   /** @type {import('./verdict.js').Finding[]} */
   const all = state.damaged_buckets.map((name) => ({
     tone: 'bad',
@@ -57,21 +64,23 @@ export function findings() {
     const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`;
     all.push({ tone: 'warn', text, actions: SHOW_FILES });
   }
-  if (lacking > 0) {
+  if (lacking > 0 && !isLagging) {
     const text = `${bytes(lacking)} of files lack a replica. They are copied while all boards are online and have room.`;
     all.push({ tone: 'warn', canWait: true, text });
   }
   if (awaited.length > 0 && state.bytes > 0) {
-    const text = `The space of removed files is not freed without ${awaited.join(', ')}. `
-      + 'If a board will not return, run `roundel nodes --forget` with its name.';
-    all.push({ tone: 'warn', canWait: true, text });
+    const text = `The space of removed files is not freed without ${awaited.map((it) => it.name).join(', ')}. `
+      + 'If a board is lost for good, the owner can remove it on the Overview.';
+    /** @type {import('./dom.js').Action[]} */
+    const actions = awaited.slice(0, 3).map(({ id, name }) => [`Remove ${name}…`, () => key.forget({ hash: id, name })]);
+    all.push({ tone: 'warn', canWait: true, text, actions: owner.rules() ? actions : [] });
   }
   return all;
 }
 
 function show() {
   const now = state;
-  render(byId('space-state'), now, () => {
+  render(byId('space-state'), [now, isLagging], () => {
     if (now === null) return [make('p', {}, 'No files are stored yet.')];
     const limit = now.limited_by ? `, limited by ${now.limited_by}` : '';
     return [
@@ -79,7 +88,7 @@ function show() {
       make('progress', { value: now.bytes / (now.bytes + now.room_bytes) || 0, 'aria-label': 'Space used by files' }),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
       ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
-        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, ...quoted(text)))),
+        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, text))),
     ];
   });
 }
