@@ -96,30 +96,26 @@ fn unauthenticated_clients_share_eight_slots_and_block_nobody_else() {
             let mut late = request_film(board, 4);
             assert_waits(&mut late);
             assert_eq!(late.read().status, 503);
+            drop((players, ninth));
+            assert_only_public_file_may_pause(board);
         }
     });
 }
 
-#[test]
-fn only_a_public_file_may_be_paused_and_no_upload_may_stall() {
-    if !is_long() {
-        return;
-    }
-    with_board(|board| {
-        publish_film(board);
-        expect(board, 201, "PUT /files/own/film", &[], &content(FILM_BYTES));
-        let (mut public, mut private) = (request_film(board, 1), Connection::local(board));
-        private.send_head("GET /files/own/film", &[]);
-        let mut stalled = Connection::local(board);
-        stalled.send_head("PUT /files/own/a", &["Content-Length: 1000000"]);
-        let timeout = Some(limit::IDLE_TIME_MAX + DEADLINE);
-        stalled.0.get_ref().set_read_timeout(timeout).unwrap();
-        assert_eq!(stalled.read().status, 408);
-        assert!(public.read().body == content(FILM_BYTES));
-        let mut received = Vec::new();
-        let _reset = private.0.read_to_end(&mut received);
-        assert!(received.len() < FILM_BYTES);
-    });
+/// Waits until a stalled upload times out, which is longer than a private file may be paused.
+fn assert_only_public_file_may_pause(board: &Daemon) {
+    expect(board, 201, "PUT /files/own/film", &[], &content(FILM_BYTES));
+    let (mut public, mut private) = (request_film(board, 1), Connection::local(board));
+    private.send_head("GET /files/own/film", &[]);
+    let mut stalled = Connection::local(board);
+    stalled.send_head("PUT /files/own/a", &["Content-Length: 1000000"]);
+    let timeout = Some(limit::IDLE_TIME_MAX + DEADLINE);
+    stalled.0.get_ref().set_read_timeout(timeout).unwrap();
+    assert_eq!(stalled.read().status, 408);
+    assert!(public.read().body == content(FILM_BYTES));
+    let mut received = Vec::new();
+    let _reset = private.0.read_to_end(&mut received);
+    assert!(received.len() < FILM_BYTES);
 }
 
 #[test]
