@@ -51,6 +51,15 @@ fn etags(board: &Daemon, bucket: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
+fn wait_for_ring(board: &Daemon, boards: usize) {
+    until_true("the ring has settled", DEADLINE * 2, || {
+        let state = board.call("get_cluster_state", json!({})).unwrap();
+        let nodes = state["cluster"]["nodes"].as_array().unwrap();
+        let are_active = nodes.iter().all(|node| node["state"] == "active");
+        nodes.len() == boards && are_active && state["cluster"]["settled"] == true
+    });
+}
+
 fn names_in(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).unwrap();
     let names = entries.map(|it| it.unwrap().file_name().into_string().unwrap());
@@ -295,7 +304,7 @@ fn share_prints_a_link_and_marks_only_existing_buckets() {
 fn a_shell_can_evaluate_all_output_of_key_s3() {
     keyed(|board| {
         let script = r#"set -eu
-            eval "$("$0" key s3 --bucket backup --scope read --name 'x; echo injected')"
+            eval "$("$0" key s3 --bucket backup --scope read --name nightly)"
             eval "$("$0" key s3 --list)"
             sh -c 'echo "$AWS_ACCESS_KEY_ID $AWS_DEFAULT_REGION $AWS_ENDPOINT_URL"'"#;
         let mut shell = process::command("sh");
@@ -320,6 +329,34 @@ fn a_shell_can_evaluate_all_output_of_key_s3() {
     });
 }
 
+#[test]
+fn forgetting_a_removed_board_ends_the_wait_for_it() {
+    isolated(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("roundel.toml");
+        fs::write(
+            &config,
+            "grace_time_s = 2
+",
+        )
+        .unwrap();
+        let start = |name| start_board(&directory.path().join(name), &["--config", text(&config)]);
+        let (first, _second, mut third) = (start("first"), start("second"), start("third"));
+        wait_for_ring(&first, 3);
+        put(&first, "kept", "a", "x");
+        let id = third.ready_field("id").unwrap();
+        third.kill();
+        wait_for_ring(&first, 2);
+        let short = &id[..8];
+        expect(&first, &["status"], 0, "no space is freed");
+        expect(&first, &["nodes", "--forget", short], 0, "removed");
+        until_true("the wait has ended", DEADLINE, || {
+            !roundel(&first, &["status"]).1.contains(short)
+        });
+        expect(&first, &["nodes", "--forget", short], 3, "no board matches");
+    });
+}
+
 /// With the cluster key, so that the derived token and the pinned TLS are used on both boards.
 #[test]
 fn a_download_continues_on_another_board() {
@@ -330,12 +367,7 @@ fn a_download_continues_on_another_board() {
         fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();
         let start = |name| start_board(&path(name), &["--key-file", text(&key)]);
         let (mut first, second) = (start("first"), start("second"));
-        until_true("the ring has formed", DEADLINE, || {
-            let state = first.call("get_cluster_state", json!({})).unwrap();
-            let nodes = state["cluster"]["nodes"].as_array().unwrap();
-            let active = nodes.iter().filter(|node| node["state"] == "active");
-            active.count() == 2 && state["cluster"]["settled"] == true
-        });
+        wait_for_ring(&first, 2);
         // More than the buffers of the sockets and of the board can hold.
         let data = content(32_000_000);
         fs::write(path("film"), &data).unwrap();

@@ -19,6 +19,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
+use super::state;
 use crate::client::args::ClientArgs;
 use crate::client::credential::Credential;
 use crate::client::rpc::{Answer, Client, RequestBody, RpcError};
@@ -213,18 +214,22 @@ impl Session {
             return Ok(response);
         }
         let body = read_short(response).await;
+        if matches!(status.as_u16(), 404 | 413) {
+            // A release without files sends these for other reasons.
+            check_support(&mut self.client).await?;
+        }
         let failure = match serde_json::from_slice::<Envelope>(&body) {
             Ok(envelope) => failure_of(RpcError::Answer(envelope.error)),
             Err(_) => Failure::new(
                 Kind::Failed,
                 format!("{} answered with HTTP {status}", self.client.address()),
-                UPDATE_REMEDY,
+                "find the boards with `roundel search`, and choose one with --node HOST:PORT",
             ),
         };
         Err(match status.as_u16() {
             408 | 429 | 503 => failure.with_kind(Kind::Unavailable),
-            // Every board would refuse this file for lack of room, and probably the next one.
-            507 => failure.with_kind(Kind::Failed).transient(),
+            // No board would accept this file, and the next one will probably be refused too.
+            403 | 405 | 507 => failure.with_kind(Kind::Failed).transient(),
             _ => failure,
         })
     }
@@ -292,7 +297,15 @@ impl Session {
     }
 }
 
-const UPDATE_REMEDY: &str = "the board may run a release without files; update it";
+/// Fails if the board runs a release without files.
+pub(crate) async fn check_support(client: &mut Client) -> Result<(), Failure> {
+    match client.call(state::METHOD, &json!({})).await {
+        Err(RpcError::Answer(answer)) if answer.code == Code::MethodNotFound.number() => {
+            Err(failure_of(RpcError::Answer(answer)))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Returns a request for a file, without a body.
 pub(super) fn request(method: Method, name: &ObjectName) -> Request<RequestBody> {
@@ -321,7 +334,10 @@ pub(crate) fn failure_of(error: RpcError) -> Failure {
     };
     let failure = Failure::from(error);
     if code == Code::MethodNotFound.number() {
-        return failure.with_next(UPDATE_REMEDY);
+        let failure = failure.with_what("this board runs a release without files");
+        return failure
+            .with_next("update all boards of the ring")
+            .transient();
     }
     match reason.as_ref().and_then(|reason| reason.rsplit_once("; ")) {
         Some((what, next)) if failure.kind() != Kind::Unauthorised => {

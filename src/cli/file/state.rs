@@ -67,7 +67,7 @@ impl FileState {
         }
         let (stored, room) = (format_bytes(self.bytes), format_bytes(self.room_bytes));
         let limit = self.limited_by.as_deref().map(escaped);
-        let limit = limit.map(|name| format!(" (limited by {name})"));
+        let limit = limit.map(|name| format!(", limited by {name}"));
         let usage = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
         let mut lines = vec![match self.room_bytes {
             0 => (Severity::Warning, usage),
@@ -80,8 +80,8 @@ impl FileState {
         }
         if !self.freeing_waits_for.is_empty() {
             let text = format!(
-                "no space is freed while waiting for {}; reconnect it, or run `roundel nodes \
-                 --forget ID`",
+                "no space is freed until these boards return: {}; to stop waiting, run `roundel \
+                 nodes --forget ID`",
                 escaped(&self.freeing_waits_for.join(", "))
             );
             lines.push((Severity::Warning, text));
@@ -129,7 +129,7 @@ mod tests {
         );
         assert_eq!(
             lines[0],
-            "2.0 KiB stored, 1.0 GiB free (limited by at\\u{1b}tic)"
+            "2.0 KiB stored, 1.0 GiB free, limited by at\\u{1b}tic"
         );
         assert_eq!(lines[1], "a replica is missing for 1.0 KiB");
         assert!(lines[2].contains("shed (1a2b3c4d)") && lines[3].contains("photos"));

@@ -13,7 +13,7 @@ use crate::client::rpc::Client;
 use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::file::session::failure_of;
+use crate::file::session::{check_support, failure_of};
 use crate::file::share::origin;
 use crate::output::out::{Out, escaped, note, table};
 
@@ -84,13 +84,7 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
     let pair = match state.cluster.access.as_deref() {
         Some(access @ ("open" | "provisional")) => {
-            // Fails on a board that has no S3.
-            let files = client.call(crate::file::state::METHOD, &json!({})).await;
-            if let Err(failure) = files.map_err(failure_of)
-                && !failure.is_transient()
-            {
-                return Err(failure);
-            }
+            check_support(client).await?;
             well_known_pair(access, args)
         }
         _ => {

@@ -122,14 +122,17 @@ impl<B: Backend> Service<B> {
         let usage = self.objects().usage().await?;
         let mut damaged = self.damaged_buckets().await;
         damaged.retain(|bucket| self.may_read_bucket(caller, bucket).is_ok());
-        let awaited = usage.freeing_waits_for.into_iter().map(|(_, name)| name);
+        let boards = usage.freeing_waits_for.iter();
+        let names = boards.clone().map(|(_, name)| name.as_str());
+        let awaited = boards.map(|(id, name)| json!({"id": id.to_string(), "name": name}));
         Ok(json!({
             "raised": usage.is_raised,
             "bytes": usage.bytes,
             "room_bytes": usage.room_bytes,
             "limited_by": usage.limited_by,
             "under_replicated_bytes": usage.under_replicated_bytes,
-            "freeing_waits_for": awaited.collect::<Value>(),
+            "freeing_waits_for": names.collect::<Value>(),
+            "awaited": awaited.collect::<Value>(),
             "damaged_buckets": damaged.iter().map(BucketName::as_str).collect::<Value>(),
         }))
     }

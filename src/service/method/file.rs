@@ -156,7 +156,7 @@ pub(super) const METHODS: &[Method] = &[
         FileMethod::GetFileState,
         &[],
         "{raised, bytes, room_bytes, limited_by, under_replicated_bytes, freeing_waits_for, \
-         damaged_buckets}",
+         awaited, damaged_buckets}",
         "Reports the space that files take, the room that is left, and missing replicas.",
     ),
     method(
