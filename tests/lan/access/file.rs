@@ -140,6 +140,16 @@ impl Files {
         wrong
     }
 
+    /// Checks that an S3 key outlives a rotation, and that a public mark does not outlive its
+    /// bucket.
+    pub(super) fn remove_public_bucket_after_rotation(&self, node: &Node<'_>, caller: &Caller<'_>) {
+        let call = |method, params| node.call(method, params).expect(method);
+        call("rotate_key", json!({}));
+        assert_eq!(self.s3(caller, "write", "DELETE", "/shown/a.jpg"), 204);
+        assert_eq!(self.s3(caller, "write", "DELETE", "/shown"), 204);
+        assert_eq!(call("set_bucket", json!(["shown"]))["public"], false);
+    }
+
     fn compare_s3(&self, caller: &mut Caller<'_>, cell: &str, needs_tls: bool) -> Vec<String> {
         let mut wrong = Vec::new();
         let (status, body) = caller.request("GET", "/closed/a.jpg", "");
@@ -181,13 +191,7 @@ impl Files {
     }
 
     /// Sends a request without a body, with Signature V4, and returns the status.
-    pub(super) fn s3(
-        &self,
-        caller: &Caller<'_>,
-        key: &str,
-        method: &'static str,
-        path: &str,
-    ) -> u16 {
+    fn s3(&self, caller: &Caller<'_>, key: &str, method: &'static str, path: &str) -> u16 {
         const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
         let member = |name: &str| self.keys[key][name].as_str().expect("a key has it");
         let sha256 = |text: &str| hex::encode(Id::of(text.as_bytes()).as_bytes());

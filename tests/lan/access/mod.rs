@@ -21,6 +21,7 @@ use roundel::security::rnd1::client::{ClientSession, Sent};
 use roundel::security::token::Token;
 use roundel::service::method::Table;
 use roundel_test_support::lab::netns::Agent;
+use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -419,12 +420,16 @@ fn cookie(answer: String) -> Result<String, String> {
 
 /// Claims the ring at its first board. Returns the owner's session cookie for each of the two
 /// boards.
-fn claim_ring(lab: &Lab, at: SocketAddr) -> [String; 2] {
+fn claim_ring(lab: &Lab, second: &Node<'_>, at: SocketAddr) -> [String; 2] {
     let agents = [0, 1].map(|board| lab.board(board).agent());
     let code = post(agents[0], at, OWNER_CODE, &json!({}));
     let code: Value = serde_json::from_str(status_and_body(&code).1).expect("a code");
     let claim = json!({"code": code["code"], "password": PASSWORD});
     let first = cookie(post(agents[0], at, "/presentation/claim", &claim));
+    // Logins that come too early would use up the attempts.
+    wait::until_true("the password arrives", Duration::from_secs(30), || {
+        second.log().contains("password was updated")
+    });
     let second = wait::until("the other knows", Duration::from_secs(10), || {
         let password = json!({"password": PASSWORD});
         cookie(post(agents[1], at, "/presentation/login", &password))
@@ -539,7 +544,7 @@ fn access_matches_table_for_every_caller_and_route() {
     std::fs::write(lab.directory().join("n2.toml"), "loopback = \"read\"\n").expect("room");
     let nodes = ring::form(&lab, 0..2);
     let port = nodes[0].endpoint().port();
-    let cookies = claim_ring(&lab, SocketAddr::from(([127, 0, 0, 1], port)));
+    let cookies = claim_ring(&lab, &nodes[1], SocketAddr::from(([127, 0, 0, 1], port)));
     let routes = routes(&lab, port);
     let files = Files::create(&nodes[0]);
     for (from, route) in routes
@@ -576,10 +581,6 @@ fn access_matches_table_for_every_caller_and_route() {
     }
     println!("{cells} cells");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    nodes[0]
-        .call("rotate_key", json!({}))
-        .expect("the ring is keyed");
     let caller = Caller::anonymous(lab.board(0).agent(), &routes[0].1);
-    let status = files.s3(&caller, "read", "GET", "/closed/a.jpg");
-    assert_eq!(status, 200, "an S3 key outlives a rotation");
+    files.remove_public_bucket_after_rotation(&nodes[0], &caller);
 }
