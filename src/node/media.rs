@@ -15,7 +15,7 @@ impl Node {
     /// aborted before the store can close.
     pub(super) fn start_media_server(&self) -> AbortHandle {
         let (service, discovery) = (self.service.clone(), self.discovery.clone());
-        let changes = self.handle.changes();
+        let (changes, mut raised) = (self.handle.changes(), self.handle.raised());
         let (updated, updates) = watch::channel(());
         let rng = seeded(self.info.seed, 3);
         let publisher = gena::start_media(service.media_update_id(), updates, rng);
@@ -25,8 +25,11 @@ impl Node {
             }
         };
         let task = tokio::spawn(async move {
-            let server = service.run_media_server(changes, publisher, updated, &announce);
-            server.await;
+            // A ring without files never wakes the task.
+            if raised.wait_for(|is_raised| *is_raised).await.is_ok() {
+                let server = service.run_media_server(changes, publisher, updated, &announce);
+                server.await;
+            }
         });
         task.abort_handle()
     }

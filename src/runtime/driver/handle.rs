@@ -21,6 +21,7 @@ pub struct Handle {
     pub(super) commands: mpsc::UnboundedSender<Command>,
     pub(super) hints: mpsc::Sender<Hint>,
     pub(super) changes: watch::Receiver<()>,
+    pub(super) raised: watch::Receiver<bool>,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) program: watch::Receiver<Arc<Program>>,
 }
@@ -56,6 +57,11 @@ impl Handle {
     /// went, or something was stored. It costs nothing while nobody waits on it.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.clone()
+    }
+
+    /// Subscribes to whether the board is raised, so that the ring may have files.
+    pub fn raised(&self) -> watch::Receiver<bool> {
+        self.raised.clone()
     }
 
     /// Subscribes to the cluster keys.

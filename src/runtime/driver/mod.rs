@@ -228,7 +228,7 @@ impl Driver {
         let (changed, changes) = watch::channel(());
         let (keys_in, keys) = watch::channel(keys_of(&parts.board));
         let (program_in, program) = watch::channel(Arc::default());
-        let owner = parts.owner;
+        let (owner, raised) = (parts.owner, parts.store.raised());
         owner.set_generation(parts.board.keys().generation());
         let (keyrings, keyrings_written) =
             keyring::writer_with_owner(parts.keyring, Some(owner.clone()));
@@ -270,6 +270,7 @@ impl Driver {
                 commands: commands_in,
                 hints: hints_in,
                 changes,
+                raised,
                 keys,
                 program,
             },

@@ -60,8 +60,6 @@ pub(super) struct Committer {
     rolled_back: bool,
     /// The `used` marker, which records that items were stored here, has been written.
     marked_used: bool,
-    /// The store has format 3.
-    is_raised: bool,
 }
 
 impl Committer {
@@ -88,7 +86,6 @@ impl Committer {
             measure_due: false,
             rolled_back: false,
             marked_used: false,
-            is_raised: false,
         }
     }
 
@@ -107,7 +104,7 @@ impl Committer {
         }
         // The reader starts serving loads only now.
         self.shared.opening_ended();
-        if self.is_raised {
+        if *self.shared.is_raised.borrow() {
             self.shared.blocks.send(Job::Start);
         }
         while let Some(batches) = self.next_batches() {
@@ -219,13 +216,13 @@ impl Committer {
     }
 
     /// Raises the store if the batch asks for that, and refuses own keys before.
-    fn check_format(&mut self, batch: &Batch) -> Result<(), StoreError> {
+    fn check_format(&self, batch: &Batch) -> Result<(), StoreError> {
         for change in &batch.changes {
             match change {
-                _ if self.is_raised => break,
+                _ if *self.shared.is_raised.borrow() => break,
                 Change::Meta { name, .. } if *name == META_RAISED => {
                     start::raise(&self.path).map_err(|it| StoreError::ReadOnly(it.to_string()))?;
-                    self.is_raised = true;
+                    self.shared.is_raised.send_replace(true);
                 }
                 Change::Merge(item) if item.key.is_own() => {
                     let reason = "its format has not been upgraded for files yet";
@@ -359,7 +356,7 @@ impl Committer {
     fn try_open(&mut self) -> Result<Opened, OpenError> {
         let db = start::open(&self.path, self.keep_format)?;
         self.rolled_back = db.is_newly_damaged;
-        self.is_raised = db.is_raised;
+        self.shared.is_raised.send_replace(db.is_raised);
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,

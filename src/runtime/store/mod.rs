@@ -56,6 +56,7 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
 
 use roundel_base::limit;
 use roundel_base::store::{Batch, Load, LoadId, Loaded, Outcome, StoreError, StoreId};
@@ -267,6 +268,11 @@ impl Store {
         self.shared.status().clone()
     }
 
+    /// Subscribes to whether the store has format 3, so that the ring may have files.
+    pub fn raised(&self) -> watch::Receiver<bool> {
+        self.shared.is_raised.subscribe()
+    }
+
     /// Returns [`Tree::total`] of all durable items.
     pub fn tree_digest(&self) -> u128 {
         self.shared.tree().total()
@@ -309,6 +315,8 @@ struct Shared {
     /// The totals, as persisted.
     counts: Mutex<Counts>,
     blocks: BlockThread,
+    /// The store has format 3.
+    is_raised: watch::Sender<bool>,
 }
 
 impl Shared {

@@ -32,7 +32,7 @@ const REFRESH_DELAY: Duration = Duration::from_secs(1);
 struct Presence {
     /// A public bucket that existed at the last refresh.
     bucket: Option<BucketName>,
-    is_raised: bool,
+
     /// The UDN that this board announces.
     announced: Option<String>,
     /// When SystemUpdateID last changed.
@@ -44,7 +44,7 @@ struct Presence {
 }
 
 impl<B: Backend> Service<B> {
-    /// Runs the media server until the board stops.
+    /// Runs the media server until the board stops. It is started once the ring is raised.
     ///
     /// `changes` signals that the board has stored something or that its ring has changed.
     /// `publisher` holds the subscriptions to [`topics`](super::topics), and `updated` is signalled
@@ -116,7 +116,8 @@ impl<B: Backend> Service<B> {
         presence.bucket.take_if(|name| !self.is_bucket_public(name));
         presence.must_poll = false;
         let mut overview = None;
-        if self.can_have_public_buckets() && self.find_public_bucket(presence).await {
+        if self.can_have_public_buckets() {
+            self.find_public_bucket(presence).await;
             let Ok(current) = self.overview().await else {
                 presence.must_poll = true;
                 return;
@@ -149,24 +150,18 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Updates [`Presence::bucket`], and keeps it if the ring cannot be asked. Returns false if the
-    /// ring has never stored a file.
-    async fn find_public_bucket(&self, presence: &mut Presence) -> bool {
+    /// Updates [`Presence::bucket`], and keeps it if the ring cannot be asked.
+    async fn find_public_bucket(&self, presence: &mut Presence) {
         let objects = self.objects();
-        presence.is_raised =
-            presence.is_raised || objects.usage().await.is_ok_and(|it| it.is_raised);
-        if !presence.is_raised {
-            return false;
-        }
+
         if let Some(name) = &presence.bucket
             && objects.check_bucket(name).await != Err(ObjectError::NoSuchBucket)
         {
-            return true;
+            return;
         }
         let buckets = self.media_buckets().await;
         presence.must_poll = buckets.is_err();
         presence.bucket = buckets.unwrap_or_default().pop();
-        true
     }
 
     /// Changes SystemUpdateID and clears the cache if the content may have changed, but at most
