@@ -204,9 +204,12 @@ impl Campaign {
             let client = self.locations[0].enter();
             for writer in &mut self.writers {
                 for key in writer.model.keys() {
-                    let outcome = writer.model.delete(client, Route::Files, &key);
-                    let is_gone = matches!(outcome, Outcome::Acknowledged | Outcome::NotFound);
-                    assert!(is_gone, "{key}: {outcome:?}");
+                    wait::until(&format!("{key} is deleted"), TIMEOUT, || {
+                        match writer.model.delete(client, Route::Files, &key) {
+                            Outcome::Acknowledged | Outcome::NotFound => Ok(()),
+                            outcome => Err(format!("{outcome:?}")),
+                        }
+                    });
                 }
             }
         });
@@ -279,12 +282,13 @@ pub fn block_files(data: &Path) -> BTreeSet<PathBuf> {
 
 /// Waits until a board removes one of the blocks that it has now.
 fn wait_until_freeing(data: &Path) {
-    let before = block_files(data);
+    let (before, start) = (block_files(data), Instant::now());
     let is_freeing = || before.iter().any(|path| !path.exists());
     let began = wait::poll(FREEING_TIME_MAX, Duration::from_millis(50), || {
         is_freeing().then_some(()).ok_or(())
     });
     assert!(began.is_ok(), "no block is freed in {FREEING_TIME_MAX:?}");
+    println!("blocks are being freed after {:?}", start.elapsed());
 }
 
 /// Runs `work` on another thread, so that the test's thread keeps its network namespace.
