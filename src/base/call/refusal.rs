@@ -168,8 +168,8 @@ pub enum Unavailability {
     FilesUnknown,
     /// A transfer's blocks are no longer protected from being freed.
     #[error(
-        "the transfer stalled for too long, or this board was removed from the ring meanwhile, so \
-         nothing was written; try again"
+        "this board has left or rejoined the ring during the transfer, or the transfer stalled for \
+         too long, so nothing was written; try again"
     )]
     HoldExpired,
     /// Another writer took over the claim of a conditional write.

@@ -127,7 +127,7 @@ async fn select(
 ) -> Result<Vec<Selection>, Failure> {
     let mut selections = Vec::new();
     // With -r, a key that ends in a slash is listed as part of its folder.
-    if !location.key.is_empty() && !(is_recursive && location.is_folder()) {
+    if !(location.key.is_empty() || (is_recursive && location.is_folder())) {
         let name = location.name("")?;
         // Unlike a listing, this works while one of two boards is offline.
         let size = match session.stat(&name).await? {

@@ -426,6 +426,7 @@ impl Bucket {
                 "the write was not confirmed by enough replicas and may or may not be stored",
                 acked,
             ),
+            (_, false) if online < needed && key.is_own() => ("too few boards are online", online),
             (_, false) if online < needed => ("too few of the key's replicas are online", online),
             _ => ("too few replicas responded", acked),
         };
