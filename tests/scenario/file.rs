@@ -310,6 +310,30 @@ fn blocks_are_freed_when_their_last_name_is_gone_and_the_ring_is_then_idle() {
 }
 
 #[test]
+fn unused_block_that_repair_copies_back_is_freed_again() {
+    let mut world = ring(3);
+    put(&mut world, 0, "a", (1, 9_000)).unwrap();
+    world.run_for(SECOND);
+    let items = world.nodes[2].storage.items.clone();
+    let (block, record) = items
+        .into_iter()
+        .find(|(key, _)| key::is_block(key))
+        .unwrap();
+    delete(&mut world, 0, "a");
+    put(&mut world, 0, "b", (2, 9_000)).unwrap();
+    for _ in 0..5 {
+        world.run_for(CYCLES);
+        assert_eq!(blocks(&world), [1; 3]);
+        // As if the board had missed the decision. Anti-entropy finds the block within a minute.
+        world.nodes[2]
+            .storage
+            .items
+            .insert(block.clone(), record.clone());
+        world.run_for(CYCLES + SECOND * 7);
+    }
+}
+
+#[test]
 fn abandoned_upload_is_freed_and_cannot_be_committed_later() {
     let mut world = ring(3);
     put(&mut world, 0, "a", (1, 1)).unwrap();
@@ -439,13 +463,13 @@ fn copies_made_by_removed_boards_keep_their_blocks() {
 }
 
 #[test]
-fn removed_board_keeps_its_blocks_and_is_sent_only_new_ones() {
+fn removed_board_keeps_its_blocks_and_is_sent_each_new_one_once() {
     let mut world = ring(3);
     put(&mut world, 0, "old", (1, 4 * BLOCK_BYTES)).unwrap();
     world.run_for(SECOND);
     world.kill(2);
     world.run_for(CYCLES);
-    put(&mut world, 0, "new", (2, BLOCK_BYTES)).unwrap();
+    put(&mut world, 0, "new", (2, 10 * BLOCK_BYTES)).unwrap();
     let read = |world: &World| {
         world
             .nodes
@@ -457,9 +481,9 @@ fn removed_board_keeps_its_blocks_and_is_sent_only_new_ones() {
     world.start(2);
     world.run_for(SECOND * 20);
     world.converge(&all(3), SECOND * 30);
-    assert_eq!(blocks(&world), [5; 3]);
+    assert_eq!(blocks(&world), [14; 3]);
     assert!(
-        read(&world) - before < 3 * BLOCK_BYTES,
+        read(&world) - before < 11 * BLOCK_BYTES,
         "{}",
         read(&world) - before
     );

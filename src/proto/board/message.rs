@@ -64,6 +64,7 @@ impl Board {
             }
             Notice::DropLinks => self.links.drop_links(&mut self.cx),
             Notice::Raised => self.links.drop_links_to_outsiders(&mut self.cx),
+            Notice::BlockCopied => self.files.note_garbage(&mut self.cx),
             Notice::UploadsExpired(records) => self.bucket.expire(records),
             Notice::RingAbandoned(boards) => self.files.await_former_ring(&mut self.cx, boards),
             Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),

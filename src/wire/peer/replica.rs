@@ -130,8 +130,8 @@ pub enum RangePage {
     Missing {
         /// The source's operation number.
         operation: u64,
-        /// The positions in ascending order. `None` if the roster differs or the store could not be
-        /// read.
+        /// The positions in ascending order. `None` if the roster differs, the store could not be
+        /// read, or another board is sending the same blocks.
         positions: Option<Vec<u32>>,
     },
     /// The requester has confirmed every item that it should hold.

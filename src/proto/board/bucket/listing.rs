@@ -14,6 +14,8 @@ use roundel_wire::peer::RingReply;
 /// Values up to this size in bytes are loaded with their versions. Larger ones are loaded on
 /// demand.
 const INLINE_BYTES_MAX: usize = 2_048;
+/// Heads that are loaded beyond the number that the peer's page has.
+const SURPLUS_ITEMS: usize = 32;
 
 /// A page that waits for large values to load.
 #[derive(Debug)]
@@ -87,11 +89,17 @@ impl Bucket {
         page: PageRequest,
         peer_page: PeerPage,
     ) {
+        // The peer's page may have ended early because of large values. This one should end there
+        // too.
+        let items_max = match peer_page.until {
+            Some(_) => page.limit.min(peer_page.digests.len() + SURPLUS_ITEMS),
+            None => page.limit,
+        };
         let load = Load::Heads {
             which: ItemFilter::for_listing(page.after.as_ref()),
             after: page.after,
             prefix: page.prefix,
-            items_max: page.limit.clamp(1, limit::PAGE_ITEMS_MAX),
+            items_max: items_max.clamp(1, limit::PAGE_ITEMS_MAX),
             whole_max: INLINE_BYTES_MAX,
         };
         let purpose = LoadPurpose::PeerDiffering {

@@ -16,6 +16,9 @@ use roundel_wire::peer::{
     Message, PlacementDigest, RangePage, ReadResult, ReplicaWrite, WriteResult,
 };
 
+/// A board that has sent no requested block for this long is replaced by another that offers it.
+const BLOCK_SOURCE_TIME: Duration = Duration::from_secs(5);
+
 /// A comparison of another board's list of versions with the local store.
 #[derive(Debug)]
 struct VersionCheck {
@@ -33,6 +36,31 @@ struct VersionCheck {
 #[derive(Debug, Default)]
 pub(in crate::board) struct VersionChecks {
     tasks: BTreeMap<u64, VersionCheck>,
+    /// The blocks that each board was last asked for, and when it last sent one.
+    requested: Table<Id, (BTreeSet<Key>, Time)>,
+}
+
+impl VersionChecks {
+    /// Records that the missing blocks of an offer are requested. Returns false if another board is
+    /// sending one of them. The offer is then refused and repeated later, so that a board that
+    /// returns does not receive each block from every replica.
+    fn request_blocks(&mut self, now: Time, check: &VersionCheck) -> bool {
+        let missing = check.missing.iter().map(|at| &check.items[*at as usize].0);
+        let blocks: BTreeSet<Key> = missing
+            .filter(|key| object::key::is_block(key))
+            .cloned()
+            .collect();
+        self.requested
+            .retain(|id, (_, at)| *id != check.from && now.since(*at) < BLOCK_SOURCE_TIME);
+        let is_new = self
+            .requested
+            .values()
+            .all(|(others, _)| others.is_disjoint(&blocks));
+        if is_new && !blocks.is_empty() {
+            self.requested.insert(check.from, (blocks, now));
+        }
+        is_new
+    }
 }
 
 /// Converts the store's result into the result for the coordinator.
@@ -76,6 +104,11 @@ impl Bucket {
             return;
         }
         cx.clock.observe(write.item.record.version.stamp);
+        if let Some((blocks, at)) = self.version_checks.requested.get_mut(&from)
+            && blocks.contains(&write.item.key)
+        {
+            *at = cx.now.time;
+        }
         let accepted = AcceptedWrite {
             key: write.item.key.clone(),
             hint: write.hint,
@@ -240,7 +273,8 @@ impl Bucket {
             return;
         };
         check.missing.sort_unstable();
-        let positions = (!check.failed).then_some(check.missing);
+        let is_accepted = !check.failed && self.version_checks.request_blocks(cx.now.time, &check);
+        let positions = is_accepted.then_some(check.missing);
         let operation = check.operation;
         let message = Message::RangePage(RangePage::Missing {
             operation,

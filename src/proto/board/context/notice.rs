@@ -149,6 +149,8 @@ pub(in crate::board) enum Notice {
     Scan { call: CallId, page: PageRequest },
     /// The strong keys for a scan's page, or `None` if no voter could provide them.
     StrongPage { scan: u64, page: Option<StrongPage> },
+    /// A handoff has copied a block of a file, which the other board may just have freed.
+    BlockCopied,
     /// Remove these records of multipart uploads, which are too old.
     UploadsExpired(Vec<(Key, Version)>),
     /// This board left a ring with these other storage members, in order to merge into another.

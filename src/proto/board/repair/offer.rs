@@ -103,6 +103,9 @@ impl Repair {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
                 cx.counters.count("items_handed_over");
+                if is_block(&pass.page[position].key) {
+                    cx.notify(Notice::BlockCopied);
+                }
             }
             WriteResult::OtherView => {
                 pass.failed.insert(from);
