@@ -1,4 +1,4 @@
-//! roundel: a replicated key-value store for boards that discover each other on a LAN.
+//! roundel: a replicated store of keys and files for boards that discover each other on a LAN.
 //!
 //! This page describes the architecture: the layers, the contract between them, and the
 //! invariants. `docs/decisions.md` gives the reasons and the rejected alternatives.
@@ -105,6 +105,8 @@
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
+//! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
+//! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
@@ -138,6 +140,10 @@
 //! - A board drops an item for which it is not a replica only after every replica has confirmed
 //!   it, or, for an old hint, after a write quorum has.
 //! - A tombstone is collected only when no board in the roster holds an older version.
+//! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
+//!   board has shown that no record and no transfer refers to it.
+//! - A store changes to format 3 only when its ring is raised, and never while an update is on
+//!   trial.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
 //! - Discovery only provides hints. A board is trusted only after its signed hello is verified.
 //! - No payload of a link or datagram is parsed before its tag is verified, and none is accepted
