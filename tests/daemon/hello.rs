@@ -126,7 +126,7 @@ fn invalid_hello_is_rejected() {
         let cases = [
             (wrong_id, "the peer's id is not the hash of its public key"),
             (other_cluster, "the peer belongs to cluster 'elsewhere'"),
-            (newer, "supports protocol versions [200]"),
+            (newer, "supports only the protocol versions [200]"),
         ];
         for (hello, reason) in cases {
             let mut peer = Peer::connect(daemon.address);
