@@ -22,7 +22,7 @@ const JOBS_MAX: usize = 6;
 /// The batch stops after this many consecutive files fail for an outage or a full disk.
 const OUTAGES_MAX: u32 = 12;
 
-/// What is printed for each file that succeeds.
+/// The output for each file that is processed successfully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
     Nothing,

@@ -27,7 +27,7 @@ pub(super) struct Job {
     pub(super) action: Action,
 }
 
-/// What a [`Job`] does.
+/// The operation of a [`Job`].
 #[derive(Clone, Debug)]
 pub(super) enum Action {
     /// Uploads this file, or standard input for `-`.

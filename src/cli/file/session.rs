@@ -57,7 +57,7 @@ pub(super) struct Session {
     client: Client,
 }
 
-/// What the sessions of one command share.
+/// The state shared by all sessions of one command.
 #[derive(Debug)]
 struct Ring {
     /// The board that the arguments selected, then the other online boards.

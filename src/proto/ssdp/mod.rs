@@ -107,7 +107,7 @@ pub struct FoundBoard {
     pub usn: Usn,
 }
 
-/// What a board does about the ring's shared device.
+/// A board's role in announcing the ring's shared device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedDevice {
     /// This board announces the device.

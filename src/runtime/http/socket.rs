@@ -25,7 +25,7 @@ const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 /// Time for the response to reach a client that is still sending, before the connection is reset.
 const RESET_DELAY: Duration = Duration::from_millis(500);
 
-/// What the current request asks of its socket.
+/// The socket settings that the current request needs.
 #[derive(Debug, Default)]
 pub(super) struct Mode {
     /// A large body is being read.
