@@ -29,6 +29,7 @@
 //! | `dry_run` | the changes that a dry run records instead of applying them |
 //! | [`exchange`] | HTTP requests and responses as plain values |
 //! | [`stream`] | HTTP requests and responses whose bodies come in pieces |
+//! | [`duplex`] | responses over HTTP/2, which end with trailers |
 //! | `file` | what the front ends for files share: rights, limits, uploads, downloads |
 //! | [`address`] | parsing of the addresses in requests |
 //! | `principal` | the authenticated sender of a request |
@@ -44,6 +45,7 @@ pub mod call;
 mod cause;
 mod context;
 mod dry_run;
+pub mod duplex;
 pub mod exchange;
 mod failure;
 mod file;

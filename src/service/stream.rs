@@ -15,7 +15,7 @@ use roundel_base::sync::lock;
 
 use crate::exchange::{Answer, Request};
 use crate::principal::is_confidential;
-use crate::quota::{Class, RequestMemory, Source, Ticket};
+use crate::quota::{Class, Connection, RequestMemory, Source, Ticket};
 
 /// The next piece of a body, or `None` at its end.
 pub type PieceFuture<'a> =
@@ -36,6 +36,13 @@ pub enum BodyError {
 pub trait Pieces: Send {
     /// Returns the next piece. It is not called again after the end or an error.
     fn next(&mut self) -> PieceFuture<'_>;
+
+    /// Returns whether this response waits for events, so that its pieces may be far apart. The
+    /// runtime then counts its connection as waiting, and drops the body when the client
+    /// disconnects or the board stops.
+    fn is_open_ended(&self) -> bool {
+        false
+    }
 }
 
 /// The services that the runtime provides for one request.
@@ -48,6 +55,11 @@ pub trait Carrier: Send + Sync {
 
     /// Runs a computation on another thread. Jobs run one at a time, in order.
     fn offload(&self, job: Box<dyn FnOnce() + Send>);
+
+    /// Returns the connection, for [`Client::connection`](crate::call::Client::connection).
+    fn connection(&self) -> Option<Arc<dyn Connection>> {
+        None
+    }
 }
 
 /// Header fields in order, with lower-case names. A name may repeat.
@@ -164,6 +176,13 @@ impl StreamRequest {
         self.account.release_permit();
         let body = self.body.get_mut().unwrap_or_else(PoisonError::into_inner);
         body.next().await
+    }
+
+    /// Returns the rest of the body. Over HTTP/2 it may be read while the response is sent, and a
+    /// future of its [`Pieces::next`] may be dropped without losing a piece.
+    pub fn into_body(self) -> Box<dyn Pieces> {
+        let body = self.body.into_inner();
+        body.unwrap_or_else(PoisonError::into_inner)
     }
 }
 
