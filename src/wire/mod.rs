@@ -5,6 +5,7 @@ pub mod conditional;
 pub mod control;
 pub mod description;
 pub mod device;
+pub mod etcd;
 pub mod form;
 pub mod frame;
 pub mod gena;
