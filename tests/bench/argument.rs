@@ -59,7 +59,7 @@ pub struct FileArgs {
     /// The program of Garage 2.2.
     #[arg(long, value_name = "FILE", env = "GARAGE_BINARY")]
     pub garage: Option<PathBuf>,
-    /// A roundel from before files, for row 43.
+    /// An earlier roundel, for rows 43 and 48.
     #[arg(long, value_name = "FILE")]
     pub previous_binary: Option<PathBuf>,
     /// The size of the large object in rows 31, 32, 37 to 39 and 41.

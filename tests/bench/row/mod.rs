@@ -15,6 +15,7 @@ mod file;
 mod forming;
 mod gap;
 mod get;
+mod grpc;
 mod idle;
 mod kill;
 mod kv;
@@ -71,6 +72,10 @@ pub const ROWS: &[Row] = &[
     file::disk::RETURN_ROW,
     file::memory::LIMITED_ROW,
     file::absent::ROW,
+    grpc::MANY_CLIENTS,
+    grpc::EVENT,
+    grpc::WATCHES,
+    strong::AGAINST_PREVIOUS,
 ];
 
 /// Settings and working directory shared by all rows.

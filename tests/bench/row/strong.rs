@@ -1,7 +1,9 @@
 //! Rows 23 to 26: strong keys compared with etcd, where all keys are linearizable. Measures puts
 //! and gets by 64 clients, puts by one client, and the write outage after the leader is killed.
+//! Row 48 compares the puts with those of an earlier release.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +18,7 @@ use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{Measurement, fill, measure_load, strong_clients};
 use crate::ours::{Access, Ring, call_method};
-use crate::process::{Process, START_TIME_MAX};
+use crate::process::{Process, START_TIME_MAX, free_ports};
 use crate::row::{Context, Row, rotated};
 
 const PUTS: (&str, &str) = ("strong puts", "/s");
@@ -63,11 +65,24 @@ pub const LEADER: Row = Row {
     goals: &[Goal::at_most(26, PAUSE.0, 0.5, "etcd").when_quiet()],
 };
 
+/// Strong puts over JSON-RPC must not become slower from one release to the next.
+pub const AGAINST_PREVIOUS: Row = Row {
+    numbers: &[48],
+    name: "strong puts, 64 clients, against --previous-binary",
+    run: against_previous,
+    goals: &[Goal::at_least(48, PUTS.0, 0.97, "previous").when_quiet()],
+};
+
 /// Measurements of the puts and of the subsequent gets.
 type PutsAndGets = (Measurement, Measurement);
 
 fn measure_roundel(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
-    let ring = Ring::of_three(context, Access::Keyed)?;
+    measure_program(context, &context.binary, count)
+}
+
+fn measure_program(context: &Context, program: &Path, count: usize) -> Result<PutsAndGets, Fault> {
+    let mut ring = Ring::start_program(context, program, Access::Keyed, &free_ports::<3>()?, "")?;
+    ring.settle()?;
     let Ring {
         addresses,
         processes,
@@ -131,6 +146,24 @@ fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
     Ok(figures.into_vec())
 }
 
+fn against_previous(context: &Context) -> Result<Vec<Figure>, Fault> {
+    let mut programs = vec![("roundel", context.binary.clone())];
+    if let Some(previous) = &context.files.previous_binary {
+        programs.push(("previous", previous.canonicalize()?));
+    }
+    let mut figures = Figures::default();
+    for rep in context.repetitions() {
+        for (system, program) in rotated(&programs, rep) {
+            let (puts, gets) =
+                measure_program(context, program, MANY).map_err(|it| it.context(system))?;
+            figures.add(48, system, PUTS, puts.per_second);
+            figures.add(48, system, CPU, puts.cpu_s_per_1000);
+            figures.add(48, system, GETS, gets.per_second);
+        }
+    }
+    Ok(figures.into_vec())
+}
+
 /// A consensus group of three servers, with the functions to access it.
 struct Group {
     addresses: Vec<SocketAddr>,
@@ -172,7 +205,7 @@ impl Group {
 
 /// Waits until all boards are voters, like etcd's members, and returns the leader's index. The
 /// group starts with a single voter.
-fn roundel_leader(addresses: &[SocketAddr]) -> Result<usize, Fault> {
+pub fn roundel_leader(addresses: &[SocketAddr]) -> Result<usize, Fault> {
     roundel_put(addresses[0])?;
     let start = Instant::now();
     while start.elapsed() < START_TIME_MAX {

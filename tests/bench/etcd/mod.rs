@@ -3,6 +3,8 @@
 //! etcd is fastest over gRPC with one connection to each member, shared by many clients. The
 //! gateway accepts the same calls as JSON over HTTP, which is comparable to roundel's protocol.
 
+pub mod watch;
+
 use std::net::SocketAddr;
 
 use base64::Engine;
@@ -125,17 +127,7 @@ impl Etcd {
 
     /// Creates gRPC clients that share one connection to each member.
     pub async fn clients(&self, count: usize, call: Call) -> Result<Vec<Client>, Fault> {
-        let mut channels = Vec::new();
-        for address in &self.addresses {
-            let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
-            channels.push(endpoint.connect().await?);
-        }
-        let client = |index: usize| Client {
-            grpc: Grpc::new(channels[index % channels.len()].clone()),
-            call,
-            random: StdRng::seed_from_u64(index as u64),
-        };
-        Ok((0..count).map(client).collect())
+        grpc_clients(&self.addresses, count, call).await
     }
 
     /// Creates gateway clients, each with its own connection.
@@ -152,6 +144,25 @@ impl Etcd {
         }
         Ok(clients)
     }
+}
+
+/// Creates gRPC clients that share one connection to each server, be it etcd or roundel.
+pub async fn grpc_clients(
+    servers: &[SocketAddr],
+    count: usize,
+    call: Call,
+) -> Result<Vec<Client>, Fault> {
+    let mut channels = Vec::new();
+    for address in servers {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
+        channels.push(endpoint.connect().await?);
+    }
+    let client = |index: usize| Client {
+        grpc: Grpc::new(channels[index % channels.len()].clone()),
+        call,
+        random: StdRng::seed_from_u64(index as u64),
+    };
+    Ok((0..count).map(client).collect())
 }
 
 /// The operation that a client performs.
@@ -202,6 +213,8 @@ struct RangeResponse {
 /// The fields of `mvccpb.KeyValue` that are used here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct KeyValue {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     value: Vec<u8>,
 }
@@ -216,8 +229,11 @@ pub enum EtcdError {
     #[error(transparent)]
     Status(#[from] Box<tonic::Status>),
     /// A key that was written is missing or has an empty value.
-    #[error("etcd lacks a key that was put")]
+    #[error("a key that was put is missing")]
     MissingKey,
+    /// A watch ended, or sent something other than what was expected next.
+    #[error("a watch did not send {0}")]
+    Watch(&'static str),
     /// The connection to the gateway failed.
     #[error(transparent)]
     Gateway(#[from] std::io::Error),
@@ -248,7 +264,8 @@ impl Client {
         Ok(answer.map_err(Box::new)?.into_inner())
     }
 
-    async fn put(&mut self, number: usize) -> Result<Kind, EtcdError> {
+    /// Puts a random value under the key with this number.
+    pub async fn put(&mut self, number: usize) -> Result<Kind, EtcdError> {
         let put = PutRequest {
             key: key(number).into_bytes(),
             value: value(self.random.random()).into_bytes(),
@@ -257,7 +274,8 @@ impl Client {
         Ok(Kind::Write)
     }
 
-    async fn get(&mut self, number: usize) -> Result<Kind, EtcdError> {
+    /// Reads the key with this number, which must exist.
+    pub async fn get(&mut self, number: usize) -> Result<Kind, EtcdError> {
         let range = RangeRequest {
             key: key(number).into_bytes(),
         };
