@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests need and is missing: Debian packages, and below target/ a foreign control point,
-# JSON-RPC libraries, boto3 and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
+# JSON-RPC libraries, boto3, etcd's clients and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -46,6 +46,7 @@ javac default-jdk-headless
 restic restic
 rclone rclone
 s3cmd s3cmd
+etcdctl etcd-client
 LIST
 [ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"
 if [ "${1:-}" = --log-writes ]; then
@@ -81,6 +82,12 @@ if ! [ -x target/promtool/usr/bin/promtool ]; then
         rm prom*.deb
     )
 fi
+# Unpacked and not installed: its package would start a server on port 2379.
+if ! [ -x target/etcd/usr/bin/etcd ]; then
+    mkdir -p target/etcd
+    apt-get update -q
+    (cd target/etcd && apt-get download -q etcd-server && dpkg-deb -x etcd*.deb . && rm etcd*.deb)
+fi
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client
@@ -95,6 +102,10 @@ if ! target/venv/bin/python -c 'import boto3' 2>/dev/null; then
     # From 1.36 on, boto3 sends and verifies checksums by default.
     target/venv/bin/pip install --quiet 'boto3>=1.36'
 fi
+if ! cmp -s tests/requirements.txt target/venv/requirements.txt; then
+    target/venv/bin/pip install --quiet -r tests/requirements.txt
+    cp tests/requirements.txt target/venv/
+fi
 if ! [ -d target/axe/node_modules/axe-core ]; then
     npm install --silent --no-audit --no-fund --prefix target/axe axe-core
 fi
@@ -107,4 +118,7 @@ if ! [ -d target/library/node_modules/ethers ]; then
 fi
 if ! [ -d target/library/node_modules/@open-rpc/schema-utils-js ]; then
     npm install --silent --no-audit --no-fund --prefix target/library @open-rpc/schema-utils-js@2
+fi
+if ! [ -d target/library/node_modules/etcd3 ]; then
+    npm install --silent --no-audit --no-fund --prefix target/library etcd3@1
 fi
