@@ -1,6 +1,8 @@
 //! The board's status report: members, health and counters.
 
 use super::{Board, Phase};
+use crate::consensus::Log;
+use crate::consensus::state::State;
 use roundel_base::call::{
     EVERY_ITEM, Health, HealthProblem, MemberView, NodeState, Overview, Reply, Risk,
 };
@@ -8,6 +10,12 @@ use roundel_base::id::Id;
 use roundel_base::member::Standing;
 
 impl Board {
+    /// Returns this board's log of the strong keys and the state to which it is applied, if it has
+    /// them. They may lag behind the leader's; the simulator compares them between boards.
+    pub fn strong_replica(&self) -> Option<(&Log, &State)> {
+        self.strong.replica()
+    }
+
     pub(super) fn overview(&mut self) -> Reply {
         let (predecessor, successors) = self.own_pointers();
         let roster = self

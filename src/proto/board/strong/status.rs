@@ -11,12 +11,19 @@ use roundel_wire::peer::strong::Stats;
 
 use super::Strong;
 use crate::board::context::Context;
+use crate::consensus::Log;
+use crate::consensus::state::State;
 use crate::roster::absence::majority;
 
 /// The maximum number of keys that are named in [`HealthProblem::StrongKeysOrdinary`].
 const NAMED_KEYS_MAX: usize = 3;
 
 impl Strong {
+    pub(in crate::board) fn replica(&self) -> Option<(&Log, &State)> {
+        let voter = self.voter.as_ref()?;
+        Some((voter.group.log(), &voter.state))
+    }
+
     /// Returns the voters, and whether enough of them are online to commit.
     pub(in crate::board) fn voters_view(&self, cx: &Context) -> VotersView {
         let voters = self.known_voters();
