@@ -14,6 +14,7 @@ mod light;
 mod mdns;
 mod media;
 mod multicast;
+mod oracle;
 mod recipe;
 mod s3;
 mod search;
