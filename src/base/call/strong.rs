@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::id::Id;
 use crate::item::{Key, Value};
+use crate::strong::etcd::{EtcdCall, EtcdReply};
 use crate::strong::request::{Answer, Condition, Revision, Step, Transaction, WatchPage};
 
 use super::Coverage;
@@ -50,6 +51,8 @@ pub enum StrongCall {
     End(Revision),
     /// Requests the voters and the usage. Answered by [`StrongReply::State`].
     State,
+    /// A call of etcd's API. Answered by [`StrongReply::Etcd`].
+    Etcd(EtcdCall),
 }
 
 /// The reply to a [`StrongCall`].
@@ -73,6 +76,8 @@ pub enum StrongReply {
     },
     /// The state of the strong keys.
     State(Box<StrongView>),
+    /// The reply to a call of etcd's API.
+    Etcd(Box<EtcdReply>),
 }
 
 /// The voters of the strong keys, as far as a board knows them.

@@ -5,7 +5,9 @@
 
 pub mod bounds;
 pub mod capacity;
+pub mod etcd;
 pub mod request;
+mod revision;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -5,43 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::LogPosition;
+use super::etcd::{EtcdCall, EtcdError, EtcdResult};
 use crate::id::Id;
 use crate::item::{Key, Value};
 use crate::member::ClusterId;
-use crate::version::{Stamp, Version};
 
-/// Numbers the committed entries. A revision identifies a version of a key, and the lease that was
-/// granted with it.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-pub struct Revision(pub u64);
-
-/// The bits of a revision that hold the log index.
-const INDEX_BITS: u32 = 40;
-
-impl Revision {
-    /// Returns the revision of a log index in an epoch.
-    pub fn new(epoch: u16, index: u64) -> Self {
-        Revision(u64::from(epoch) << INDEX_BITS | index)
-    }
-}
-
-impl From<Revision> for Version {
-    /// Converts a revision to the version that clients see. Its board id is zero.
-    fn from(revision: Revision) -> Self {
-        Version {
-            stamp: Stamp(revision.0),
-            node: Id::ZERO,
-        }
-    }
-}
-
-impl From<Version> for Revision {
-    fn from(version: Version) -> Self {
-        Revision(version.stamp.0)
-    }
-}
+pub use super::revision::Revision;
 
 /// A request as it is stored in a log entry. It may be committed twice, but is applied once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +47,11 @@ pub enum Request {
     Inherit(MergeChunk),
     /// Records how many quarters of each lease's time to live have elapsed since its last renewal.
     Pass(Vec<(Revision, u8)>),
+    /// Marks the raise of the ring in the log. From this entry on, puts keep a key's creation
+    /// revision and count its versions. Protocol 4.
+    Raise,
+    /// A write of etcd's API. It follows [`Request::Raise`]. Protocol 4.
+    Etcd(EtcdCall),
 }
 
 /// A range of the strong keys of a ring that ended in a merge. Each of its voters sends what it has
@@ -179,6 +153,8 @@ pub enum Answer {
     Ended(usize),
     /// The keys of a merged ring were imported, except for these conflicts.
     Inherited(Vec<MergeConflict>),
+    /// The revision and the result of a write of etcd's API.
+    Etcd(Revision, Result<EtcdResult, EtcdError>),
 }
 
 /// The result of one step.

@@ -2,8 +2,9 @@
 
 use super::Board;
 use super::own::uses_own_keys;
-use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply};
+use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
+use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
 
@@ -12,12 +13,17 @@ impl Board {
     pub fn handle_call(&mut self, now: Now, id: CallId, call: Call) {
         self.cx.now = now;
         self.cx.counters.count("calls");
+        self.run_call(id, call);
+        self.settle();
+    }
+
+    /// Starts a call, and answers it if it is complete at once.
+    pub(super) fn run_call(&mut self, id: CallId, call: Call) {
         match self.dispatch(id, call) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
             Ok(None) => {}
             Err(error) => self.cx.out.answer(id, Err(error)),
         }
-        self.settle();
     }
 
     // Long function: one arm for each call.
@@ -26,6 +32,9 @@ impl Board {
             _ if !self.cx.files.is_raised && uses_own_keys(&call) => {
                 self.answer_without_files(&call).map(Some)
             }
+            Call::Strong(StrongCall::Etcd(ref etcd)) if self.needs_raise(etcd) => self
+                .files
+                .raise_ring(&mut self.cx, id, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
@@ -99,6 +108,11 @@ impl Board {
             }
             Call::Relay { dest, request } => self.forward(id, dest, request),
         }
+    }
+
+    /// Returns whether a call of etcd's API is the first valid write of a ring.
+    fn needs_raise(&self, call: &EtcdCall) -> bool {
+        !self.cx.files.is_raised && !self.cx.is_partial() && call.is_write() && call.check().is_ok()
     }
 
     fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {

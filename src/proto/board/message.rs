@@ -156,6 +156,10 @@ impl Board {
             Notice::KeysExpired { keys, version } => {
                 self.scheduler.on_keys_expired(&mut self.cx, keys, version);
             }
+            Notice::KeysRemoved { keys, version } => {
+                self.scheduler.on_keys_removed(&mut self.cx, keys, version);
+            }
+            Notice::Resume { id, call } => self.run_call(id, *call),
             Notice::Ordinary { id, call } => match self.call_ordinary(id, *call) {
                 Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
                 Ok(None) => {}

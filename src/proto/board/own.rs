@@ -25,7 +25,7 @@ impl Board {
     ) -> Result<Option<Reply>, CallError> {
         let cx = &mut self.cx;
         let reply = match call {
-            FileCall::Raise => return self.files.raise_ring(cx, id),
+            FileCall::Raise => return self.files.raise_ring(cx, id, None),
             FileCall::Usage => return self.files.ask_usage(cx, id),
             FileCall::Hold { extents, last } => {
                 return self.files.hold(cx, &extents, last).map(Some);

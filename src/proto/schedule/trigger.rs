@@ -64,13 +64,18 @@ impl Scheduler {
 
     /// Handles this board's removal of a key whose lease ran out.
     pub fn handle_expired(&mut self, now: Now, key: Key, version: Version, ring: &mut dyn Ring) {
-        let write = wire::KeyChange {
-            key,
-            version,
-            removed: true,
-            hops: 0,
-        };
-        self.notify_boards(now, None, &write, Some(&Change::Expired), ring);
+        self.notify_boards(
+            now,
+            None,
+            &removal(key, version),
+            Some(&Change::Expired),
+            ring,
+        );
+    }
+
+    /// Handles this board's removal of a key for a client that does not wait for the triggers.
+    pub fn handle_removed(&mut self, now: Now, key: Key, version: Version, ring: &mut dyn Ring) {
+        self.notify_boards(now, None, &removal(key, version), None, ring);
     }
 
     /// Notifies the boards that may have to run a trigger for a change. `call` waits for them.
@@ -306,5 +311,14 @@ impl Scheduler {
         if let Some(pending) = self.pending_writes.remove(&number) {
             self.out.push_back(Output::Answer(pending.call));
         }
+    }
+}
+
+fn removal(key: Key, version: Version) -> wire::KeyChange {
+    wire::KeyChange {
+        key,
+        version,
+        removed: true,
+        hops: 0,
     }
 }

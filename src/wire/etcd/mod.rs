@@ -13,6 +13,7 @@ mod kv;
 mod lease;
 #[allow(dead_code)]
 mod schema;
+pub mod value;
 mod watch;
 
 pub use cluster::{

@@ -8,6 +8,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
 use roundel_base::strong::capacity::{Limit, Usage};
+use roundel_base::strong::etcd::{EtcdCall, EtcdError, EtcdResult};
 use roundel_base::strong::request::{Answer, Request, Revision, WatchPage};
 use roundel_base::strong::{self as base, Ballot, Entry, LogId, LogPosition, Snapshot, Voter};
 
@@ -186,6 +187,27 @@ pub enum ClientOp {
         /// The client waits at most this long.
         wait_ms: u32,
     },
+    /// A call of etcd's API that does not write. Answered by [`ClientReply::Etcd`], or by the first
+    /// [`ClientReply::Chunk`]. Protocol 4.
+    Etcd(EtcdCall),
+    /// Requests the next chunk of a large reply. Protocol 4.
+    Chunk {
+        /// The reply.
+        reply: LargeReply,
+        /// The bytes received so far.
+        offset: u32,
+    },
+}
+
+/// Identifies a reply that exceeds a frame. The leader keeps it for a few seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LargeReply {
+    /// The number of the request on its board.
+    pub number: u64,
+    /// The revision at which the keys were read.
+    pub revision: Revision,
+    /// The bytes of the encoded [`EtcdResult`].
+    pub length: u32,
 }
 
 /// The reply to a [`ClientRequest`].
@@ -219,6 +241,17 @@ pub enum ClientReply {
     NoRoom(Limit),
     /// Try to take the lock now: it is the client's turn, or its wait is over. Protocol 5.
     Turn,
+    /// The revision at which a call of etcd's API was served, and its result. Protocol 4.
+    Etcd(Revision, Result<EtcdResult, EtcdError>),
+    /// A chunk of a large reply. Protocol 4.
+    Chunk {
+        /// The reply.
+        reply: LargeReply,
+        /// The byte offset of this chunk.
+        offset: u32,
+        /// The bytes. Empty if the leader no longer has the reply, so the call must be repeated.
+        bytes: Bytes,
+    },
 }
 
 /// Usage statistics of the strong keys.

@@ -52,12 +52,17 @@ impl Context {
 
     /// Returns whether a board lists protocol 5. Its hello is more recent than the roster.
     pub(in crate::board) fn lists_current_protocol(&self, id: &Id) -> bool {
+        self.lists_protocol(id, VERSION_ENCRYPTED)
+    }
+
+    /// Returns whether a board lists a protocol version.
+    pub(in crate::board) fn lists_protocol(&self, id: &Id, version: u8) -> bool {
         if *id == self.me {
-            return self.protocols.contains(&VERSION_ENCRYPTED);
+            return self.protocols.contains(&version);
         }
         let linked = self.linked.get(id).map(|linked| &linked.contact);
         let contact = linked.or_else(|| self.roster.as_ref()?.contact(id));
-        contact.is_some_and(|contact| contact.lists_protocol(VERSION_ENCRYPTED))
+        contact.is_some_and(|contact| contact.lists_protocol(version))
     }
 
     /// Returns the link that carries frames to a board.

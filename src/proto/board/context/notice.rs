@@ -159,6 +159,10 @@ pub(in crate::board) enum Notice {
     TimerFinished { name: String, version: Version },
     /// This board, as the leader, has removed strong keys whose leases expired.
     KeysExpired { keys: Vec<Key>, version: Version },
+    /// This board, as the leader, has removed strong keys for a call of etcd's API.
+    KeysRemoved { keys: Vec<Key>, version: Version },
+    /// The ring is raised, so a call that was waiting for that can run.
+    Resume { id: CallId, call: Box<Call> },
     /// A call on a key that is an ordinary key in this ring.
     Ordinary { id: CallId, call: Box<Call> },
 }

@@ -22,7 +22,9 @@ use bytes::Bytes;
 use super::Files;
 use crate::board::context::{Context, Notice, StorePurpose};
 use crate::session::VERSION_RAISED;
-use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
+use roundel_base::call::{
+    Call, CallError, CallId, HealthProblem, Rejection, Reply, Unavailability,
+};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::store::{Batch, Change, META_RAISED, StoreError};
@@ -41,7 +43,8 @@ const PROBLEM_SHOWN_TIME: Duration = Duration::from_secs(120);
 pub(super) struct Raise {
     /// The members that have not answered the probe, and the deadline.
     probe: Option<(BTreeSet<Id>, Time)>,
-    calls: Vec<CallId>,
+    /// The calls that wait for the raise, each with the call to run afterwards, if any.
+    calls: Vec<(CallId, Option<Box<Call>>)>,
     is_storing: bool,
     retry_at: Option<Time>,
     /// The probe was started by a meeting with a raised ring.
@@ -68,17 +71,18 @@ impl Files {
         self.note_garbage(cx);
     }
 
-    /// Raises the ring for a client.
+    /// Raises the ring for a client, and then runs `next`. With `next`, it must not be raised yet.
     pub(in crate::board) fn raise_ring(
         &mut self,
         cx: &mut Context,
         call: CallId,
+        next: Option<Box<Call>>,
     ) -> Result<Option<Reply>, CallError> {
         if cx.files.is_raised && !self.raise.is_storing {
             return Ok(Some(Reply::Done));
         }
         self.probe(cx)?;
-        self.raise.calls.push(call);
+        self.raise.calls.push((call, next));
         Ok(None)
     }
 
@@ -218,8 +222,11 @@ impl Files {
             self.tick_soon(cx);
             return self.fail_raise(cx, Unavailability::StoreFailed(error.to_string()).into());
         }
-        for call in std::mem::take(&mut self.raise.calls) {
-            cx.out.answer(call, Ok(Reply::Done));
+        for (id, next) in std::mem::take(&mut self.raise.calls) {
+            match next {
+                Some(call) => cx.notify(Notice::Resume { id, call }),
+                None => cx.out.answer(id, Ok(Reply::Done)),
+            }
         }
     }
 
@@ -239,7 +246,7 @@ impl Files {
             let problem = HealthProblem::ApartFromFiles(error.to_string());
             self.raise.problem = Some((problem, cx.now.time));
         }
-        for call in std::mem::take(&mut self.raise.calls) {
+        for (call, _) in std::mem::take(&mut self.raise.calls) {
             cx.out.answer(call, Err(error.clone()));
         }
     }

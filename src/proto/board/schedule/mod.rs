@@ -185,6 +185,14 @@ impl Scheduling {
         }
     }
 
+    /// Notifies triggers of strong keys that this board has removed as the leader.
+    pub(super) fn on_keys_removed(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
+        for key in keys {
+            self.machine
+                .handle_removed(cx.now, key, version, &mut ReplicaLookup(cx));
+        }
+    }
+
     /// Handles another board's message about runs.
     pub(super) fn handle_message(&mut self, cx: &mut Context, from: Id, message: Wire) {
         // An idle scheduler gets no membership updates, and this message may bring its first delay.

@@ -6,11 +6,13 @@ use roundel_base::call::{
     Call, CallError, CallId, PageRequest, Rejection, StrongCall, Unavailability,
 };
 use roundel_base::strong::PREFIX;
+use roundel_base::strong::request::Revision;
 use roundel_wire::peer::strong::ClientOp;
 
 use super::Strong;
-use super::client::{ReplyKind, Submission};
+use super::client::{self, ReplyKind, Submission};
 use crate::board::context::{Context, Notice};
+use crate::session::VERSION_RAISED;
 
 /// How long a scan waits for a page of strong keys.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,6 +52,18 @@ impl Strong {
                 let reply = self.state_reply(cx, stats.unwrap_or_default());
                 cx.out.answer(id, Ok(reply));
             }
+            StrongCall::Etcd(call) => match call.check() {
+                Ok(()) => {
+                    self.check_etcd_support(cx)?;
+                    let submission = Submission::for_strong_call(cx, id, StrongCall::Etcd(call))?;
+                    self.submit(cx, submission)?;
+                    self.process(cx);
+                }
+                Err(error) => {
+                    let reply = client::etcd_reply(cx, Revision::default(), Err(error));
+                    cx.out.answer(id, reply);
+                }
+            },
             call => {
                 let submission = Submission::for_strong_call(cx, id, call)?;
                 self.submit(cx, submission)?;
@@ -90,6 +104,18 @@ impl Strong {
             cx.notify(Notice::StrongPage { scan, page: None });
         }
         self.process(cx);
+    }
+
+    /// Refuses a call of etcd's API that would reach a board whose release cannot decode it.
+    fn check_etcd_support(&self, cx: &Context) -> Result<(), CallError> {
+        if cx.files.is_raised {
+            return Ok(());
+        }
+        let mut boards = cx.online_peers().into_iter().chain([cx.me]);
+        match boards.find(|id| !cx.lists_protocol(id, VERSION_RAISED)) {
+            Some(id) => Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&id)).into()),
+            None => Ok(()),
+        }
     }
 
     fn check_available(&self, cx: &Context) -> Result<(), CallError> {

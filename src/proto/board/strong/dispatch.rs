@@ -13,6 +13,7 @@ use super::Strong;
 use super::request::{PendingRequest, RequestId};
 use super::storage::Voter;
 use crate::board::context::Context;
+use crate::session::VERSION_RAISED;
 
 /// Receiving.
 impl Strong {
@@ -204,6 +205,8 @@ impl Strong {
     ) {
         if to == cx.me {
             self.loopback.push_back(body);
+        } else if needs_protocol_4(&body) && !cx.lists_protocol(&to, VERSION_RAISED) {
+            // The board was rolled back during the call, and would close the link.
         } else if let Some(ring) = cx.ring_id() {
             let epoch = self.storage.meta.epoch;
             cx.send_after(&to, &Message::Strong(Envelope { ring, epoch, body }), after);
@@ -245,6 +248,17 @@ impl Strong {
             leader.cancel_ack(id, to);
         }
         self.send_reply(cx, to, id, reply);
+    }
+}
+
+/// Returns whether a message belongs to a read of etcd's API. Those also occur before the raise.
+fn needs_protocol_4(body: &Body) -> bool {
+    match body {
+        Body::Ask(request) => matches!(request.wish, ClientOp::Etcd(_) | ClientOp::Chunk { .. }),
+        Body::Told { told, .. } => {
+            matches!(**told, ClientReply::Etcd(..) | ClientReply::Chunk { .. })
+        }
+        _ => false,
     }
 }
 

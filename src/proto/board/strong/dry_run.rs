@@ -92,6 +92,7 @@ impl DryRun {
             Call::Get { key, .. } if self.keys.contains(&key) => return Some(self.get(&key)),
             Call::Put { key, value, .. } => (ReplyKind::Put, client::put_op(key, value)),
             Call::Remove { key, .. } => (ReplyKind::Remove, client::remove_op(key)),
+            Call::Strong(StrongCall::Etcd(_)) => return None,
             Call::Strong(call) => {
                 let (kind, op, _) = client::strong_op(call, now);
                 (kind, op)
@@ -243,7 +244,11 @@ fn leases_of(request: &Request) -> Vec<Revision> {
     } = match request {
         Request::Transact(transaction) => transaction,
         Request::End(leases) => return leases.clone(),
-        Request::Adopt { .. } | Request::Inherit(_) | Request::Pass(_) => return Vec::new(),
+        Request::Adopt { .. }
+        | Request::Inherit(_)
+        | Request::Pass(_)
+        | Request::Raise
+        | Request::Etcd(_) => return Vec::new(),
     };
     let checked = conditions.iter().filter_map(|condition| match condition {
         Condition::Held(lease) => Some(*lease),

@@ -40,7 +40,7 @@
 //! | `output` | carries out the outputs of the client, the leader and the forwarder |
 //! | `client/` | requests of this board: retries, timeouts, replies |
 //! | `forward` | requests at a follower; starts elections |
-//! | `leader/` | proposals, reads, watches, leases, lock queues, quota, the voter set |
+//! | `leader/` | proposals, reads, watches, leases, lock queues, quota, large replies, the voters |
 //! | `snapshot` | transfer of messages that exceed a frame |
 //! | `storage/` | the log and the keys, on disk and in memory |
 //! | `group/` | life cycle of the voter group: bootstrap, stop, leave, merge, recovery |

@@ -138,6 +138,9 @@ impl Strong {
             Output::KeysExpired { keys, version } => {
                 cx.notify(Notice::KeysExpired { keys, version })
             }
+            Output::KeysRemoved { keys, version } => {
+                cx.notify(Notice::KeysRemoved { keys, version })
+            }
             Output::AnnounceVoters(board) => self.send_known_voters(cx, board),
             Output::ReportUsage(boards, usage) => {
                 // Voters have the keys, and compute the usage themselves.

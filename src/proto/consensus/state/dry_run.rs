@@ -4,14 +4,14 @@
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::Revision;
 
-use super::{Lease, State};
+use super::{Lease, LeaseOwner, State};
 
 impl State {
     /// Inserts a value as if it had been written at `revision`. It is attached to the lease of that
     /// revision, if there is one.
     pub fn assume(&mut self, key: Key, value: Value, revision: Revision) {
         let lease = self.leases.get_mut(&revision).map(|lease| {
-            lease.key = key.clone();
+            lease.owner = LeaseOwner::Key(key.clone());
             revision
         });
         let last = std::mem::replace(&mut self.revision, revision);
@@ -21,6 +21,7 @@ impl State {
 
     /// Inserts an active lease that was granted with this key.
     pub fn assume_lease(&mut self, lease: Revision, ttl_s: u32, key: Key) {
-        self.leases.insert(lease, Lease::new(ttl_s, key));
+        self.leases
+            .insert(lease, Lease::new(ttl_s, LeaseOwner::Key(key)));
     }
 }

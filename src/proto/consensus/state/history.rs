@@ -1,22 +1,51 @@
-//! The history of recent changes, for watchers.
+//! The history of recent changes, for watchers and for reads of older revisions. It is only in
+//! memory, and differs between voters, so the result of a log entry must never depend on it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use roundel_base::item::Key;
 use roundel_base::strong::request::Revision;
 
+use super::Item;
+
 /// The number of changes retained. A watcher that is further behind receives all keys.
 const CHANGES_MAX: usize = 4_096;
 /// The bytes of the keys of the retained changes.
-const BYTES_MAX: usize = 1024 * 1_024;
+const KEY_BYTES_MAX: usize = 1_024 * 1_024;
+/// The bytes of the retained values that were replaced or removed.
+const VALUE_BYTES_MAX: usize = 2 * 1_024 * 1_024;
+
+/// One change of a key. Its items are dropped when the history has too many bytes of values.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) revision: Revision,
+    pub(super) key: Key,
+    pub(super) before: Option<Arc<Item>>,
+    /// This is also the current item or the `before` of a later change, so it takes no memory.
+    pub(super) after: Option<Arc<Item>>,
+    is_removal: bool,
+}
+
+impl Change {
+    fn value_bytes(&self) -> usize {
+        let before = self.before.as_ref();
+        before.map_or(0, |item| item.value.bytes().len())
+    }
+}
 
 /// The recent changes, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
-    /// The history has every change after this revision.
+    /// The history has the key of every change after this revision.
     since: Revision,
-    list: VecDeque<(Revision, Key)>,
-    bytes: usize,
+    /// The history has the items of every change after this revision.
+    items_since: Revision,
+    list: VecDeque<Change>,
+    /// The number of changes at the front of `list` whose items were dropped.
+    without_items: usize,
+    key_bytes: usize,
+    value_bytes: usize,
 }
 
 impl Changes {
@@ -24,22 +53,48 @@ impl Changes {
     pub(super) fn new(since: Revision) -> Self {
         Changes {
             since,
+            items_since: since,
             ..Changes::default()
         }
     }
 
+    /// Creates the history of keys that nothing has changed yet. In the first epoch that is known
+    /// for all lower revisions too, so that a watch from revision 1 works as in a new etcd.
+    pub(super) fn of_new_keys(since: Revision) -> Self {
+        let mut changes = Changes::new(since);
+        if since.epoch() == 1 {
+            changes.items_since = Revision::default();
+        }
+        changes
+    }
+
     /// Records a change, unless it is of an own key, which nobody watches.
-    pub(super) fn record(&mut self, revision: Revision, key: &Key) {
+    pub(super) fn record(
+        &mut self,
+        revision: Revision,
+        key: &Key,
+        before: Option<Arc<Item>>,
+        after: Option<Arc<Item>>,
+    ) {
         if key.is_own() {
             return;
         }
-        self.bytes += key.as_str().len();
-        self.list.push_back((revision, key.clone()));
-        while self.list.len() > CHANGES_MAX || self.bytes > BYTES_MAX {
-            let Some((revision, key)) = self.list.pop_front() else {
-                return;
-            };
-            (self.since, self.bytes) = (revision, self.bytes - key.as_str().len());
+        let change = Change {
+            revision,
+            key: key.clone(),
+            is_removal: after.is_none(),
+            before,
+            after,
+        };
+        self.key_bytes += key.as_str().len();
+        self.value_bytes += change.value_bytes();
+        // Making room first keeps the list within its allocation.
+        while self.list.len() >= CHANGES_MAX || self.key_bytes > KEY_BYTES_MAX {
+            self.drop_oldest();
+        }
+        self.list.push_back(change);
+        while self.value_bytes > VALUE_BYTES_MAX {
+            self.drop_oldest_items();
         }
     }
 
@@ -50,22 +105,69 @@ impl Changes {
         revision: Revision,
         prefix: &str,
     ) -> Option<BTreeMap<Key, Revision>> {
-        if revision < self.since {
-            return None;
+        let changes = self.list_after(revision);
+        let matching = changes.filter(|it| it.key.as_str().starts_with(prefix));
+        (revision >= self.since).then(|| matching.map(|it| (it.key.clone(), it.revision)).collect())
+    }
+
+    /// Returns the changes after a revision with their items.
+    ///
+    /// # Errors
+    /// The first revision of which all changes are known, if the history does not reach back.
+    pub(super) fn with_items_after(
+        &self,
+        revision: Revision,
+    ) -> Result<impl DoubleEndedIterator<Item = &Change> + ExactSizeIterator, Revision> {
+        match revision >= self.items_since {
+            true => Ok(self.list_after(revision)),
+            false => Err(self.first_complete()),
         }
-        let first = self.list.partition_point(|(at, _)| *at <= revision);
-        let changes = self.list.range(first..);
-        let matching = changes.filter(|(_, key)| key.as_str().starts_with(prefix));
-        Some(matching.map(|(at, key)| (key.clone(), *at)).collect())
+    }
+
+    /// Returns the first revision of which all changes are known with their items.
+    pub(super) fn first_complete(&self) -> Revision {
+        Revision(self.items_since.0 + 1)
+    }
+
+    fn list_after(&self, revision: Revision) -> std::collections::vec_deque::Iter<'_, Change> {
+        let first = self.list.partition_point(|it| it.revision <= revision);
+        self.list.range(first..)
+    }
+
+    fn at(&self, revision: Revision) -> impl Iterator<Item = &Change> {
+        let changes = self.list_after(Revision(revision.0.saturating_sub(1)));
+        changes.take_while(move |it| it.revision == revision)
+    }
+
+    fn drop_oldest(&mut self) {
+        if self.without_items == 0 {
+            self.drop_oldest_items();
+        }
+        let oldest = self.list.pop_front().expect("one key is within the limits");
+        self.without_items -= 1;
+        self.key_bytes -= oldest.key.as_str().len();
+        self.since = oldest.revision;
+    }
+
+    fn drop_oldest_items(&mut self) {
+        let oldest = &mut self.list[self.without_items];
+        self.value_bytes -= oldest.value_bytes();
+        (oldest.before, oldest.after) = (None, None);
+        self.items_since = oldest.revision;
+        self.without_items += 1;
     }
 }
 
 impl super::State {
     /// Returns the keys that the entry with this revision changed, if it is a recent one.
     pub fn changed_at(&self, revision: Revision) -> Vec<Key> {
-        let list = &self.changes.list;
-        let changes = list.range(list.partition_point(|(at, _)| *at < revision)..);
-        let changes = changes.take_while(|(at, _)| *at == revision);
-        changes.map(|(_, key)| key.clone()).collect()
+        let changes = self.changes.at(revision);
+        changes.map(|it| it.key.clone()).collect()
+    }
+
+    /// Returns the keys that the entry with this revision removed, if it is a recent one.
+    pub fn removed_at(&self, revision: Revision) -> Vec<Key> {
+        let removals = self.changes.at(revision).filter(|it| it.is_removal);
+        removals.map(|it| it.key.clone()).collect()
     }
 }

@@ -16,7 +16,7 @@ use roundel_base::strong::request::{
 };
 
 use super::State;
-use super::row::RowName;
+use super::row_name::RowName;
 
 /// The number of merged rings that are tracked. The voters of an evicted one can bring back removed
 /// keys.

@@ -4,35 +4,41 @@
 //! results. No clock is read: a lease ends through an entry that the leader proposes.
 
 mod dry_run;
+mod etcd;
 mod history;
+mod item;
+mod lease;
 mod merge;
 mod ordinary;
 mod result_cache;
 mod row;
+mod row_name;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::Limit;
+use roundel_base::strong::etcd::LeaseId;
 use roundel_base::strong::request::{
     Answer, Call, Condition, LeaseBinding, LeaseInfo, Outcome, Request, Revision, Step,
     Transaction, WatchPage,
 };
 
 use history::Changes;
+use item::Item;
+pub use lease::LeaseAge;
+use lease::{Lease, LeaseOwner};
 use merge::Merges;
 use result_cache::ResultCache;
-use row::{DirtyRows, RowName};
+use row_name::{DirtyRows, RowName};
 
 pub use row::{Damaged, Row};
 
@@ -52,76 +58,8 @@ const CHANGE_OVERHEAD_BYTES: usize = 16;
 /// The maximum number of leases, including those of keys with a time to live.
 const LEASES_MAX: usize = Limit::Leases.max() as usize;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Item {
-    value: Value,
-    revision: Revision,
-    lease: Option<Revision>,
-}
-
-impl Item {
-    fn bytes(&self, key: &Key) -> usize {
-        size(key, &self.value)
-    }
-}
-
 fn size(key: &Key, value: &Value) -> usize {
     key.as_str().len() + value.bytes().len()
-}
-
-/// For leases longer than this many seconds, the elapsed quarters are replicated. A new leader
-/// knows no more than that about their age.
-const SHORT_LEASE_S: u32 = 300;
-
-/// The replicated age of a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaseAge {
-    /// The time to live in seconds, as granted.
-    pub ttl_s: u32,
-    /// The quarters of the time to live that have elapsed since the last renewal.
-    pub passed: u8,
-}
-
-impl LeaseAge {
-    /// Creates the age of a lease that has just been granted or renewed.
-    pub fn new(ttl_s: u32) -> Self {
-        LeaseAge { ttl_s, passed: 0 }
-    }
-
-    /// Returns the time until the next check: a quarter of a long lease, or all of a short one.
-    pub fn step(&self) -> Duration {
-        let whole = Duration::from_secs(self.ttl_s.into());
-        match self.ttl_s > SHORT_LEASE_S {
-            true => whole / 4,
-            false => whole,
-        }
-    }
-
-    /// Returns the age after one step, or `None` if the lease has then expired.
-    pub fn next(self) -> Option<Self> {
-        let passed = self.passed + 1;
-        let goes_on = self.ttl_s > SHORT_LEASE_S && passed < 4;
-        goes_on.then_some(LeaseAge { passed, ..self })
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Lease {
-    age: LeaseAge,
-    /// The key that the lease was granted with. Removing it ends the lease.
-    key: Key,
-    /// All keys attached to the lease.
-    keys: BTreeSet<Key>,
-}
-
-impl Lease {
-    fn new(ttl_s: u32, key: Key) -> Self {
-        Lease {
-            age: LeaseAge::new(ttl_s),
-            key,
-            keys: BTreeSet::new(),
-        }
-    }
 }
 
 /// The entry was written by a later release. A voter that cannot read it must not skip it.
@@ -136,8 +74,11 @@ pub struct Unreadable;
 #[derive(Clone, Debug)]
 pub struct State {
     revision: Revision,
-    items: BTreeMap<Key, Item>,
+    items: BTreeMap<Key, Arc<Item>>,
+    /// By the revision that granted them.
     leases: BTreeMap<Revision, Lease>,
+    /// The leases of etcd's API, by id.
+    grants: BTreeMap<LeaseId, Revision>,
     results: ResultCache,
     changes: Changes,
     merges: Merges,
@@ -146,6 +87,8 @@ pub struct State {
     bytes: usize,
     /// The ordinary items with the names of strong keys have been searched for and adopted.
     has_adopted: bool,
+    /// The entry `Raise` has been applied.
+    is_raised: bool,
     /// Rows that differ from the stored ones.
     unsaved: DirtyRows,
 }
@@ -157,12 +100,14 @@ impl State {
             revision,
             items: BTreeMap::new(),
             leases: BTreeMap::new(),
+            grants: BTreeMap::new(),
             results: ResultCache::default(),
-            changes: Changes::new(revision),
+            changes: Changes::of_new_keys(revision),
             merges: Merges::default(),
             ordinary: BTreeMap::new(),
             bytes: 0,
             has_adopted: false,
+            is_raised: false,
             unsaved: DirtyRows::default(),
         }
     }
@@ -187,7 +132,9 @@ impl State {
         let lease = self.leases.get(&self.items.get(key)?.lease?)?;
         Some(LeaseInfo {
             ttl_s: lease.age.ttl_s,
-            is_locked: lease.key.as_str().starts_with(LOCKS),
+            is_locked: lease
+                .key()
+                .is_some_and(|key| key.as_str().starts_with(LOCKS)),
         })
     }
 
@@ -218,6 +165,11 @@ impl State {
         self.has_adopted
     }
 
+    /// Whether the entry `Raise` has been applied.
+    pub fn is_raised(&self) -> bool {
+        self.is_raised
+    }
+
     /// Returns the changes below a prefix after a revision. A watcher without a revision, or with
     /// one that is too old or not part of this history, gets the first page of all keys instead.
     ///
@@ -233,7 +185,7 @@ impl State {
         let mut items: Vec<(Key, Option<Value>, Revision)> = Vec::new();
         let (mut bytes, mut since) = (0, self.revision);
         for entry in changes.chunk_by(|(_, one), (_, other)| one == other) {
-            let value = |key| self.items.get(key).map(|item: &Item| &item.value);
+            let value = |key| self.items.get(key).map(|item: &Arc<Item>| &item.value);
             let sizes = entry
                 .iter()
                 .map(|(key, _)| value(key).map_or(key.as_str().len(), |value| size(key, value)));
@@ -352,6 +304,12 @@ impl State {
                 Some(conflicts) => Answer::Inherited(conflicts),
                 None => Answer::Full,
             },
+            Request::Raise => {
+                self.is_raised = true;
+                self.unsaved.mark_changed(RowName::Raised);
+                Answer::Ended(0)
+            }
+            Request::Etcd(call) => Answer::Etcd(self.revision, self.execute_etcd(&call)),
             Request::Pass(quarters) => {
                 for (lease, passed) in quarters {
                     self.set_elapsed_quarters(lease, passed);
@@ -387,7 +345,7 @@ impl State {
         }
         let granted = steps.iter().find_map(|step| match step {
             Step::Put(key, _, LeaseBinding::Granted(ttl_s)) => {
-                Some(Lease::new(*ttl_s, key.clone()))
+                Some(Lease::new(*ttl_s, LeaseOwner::Key(key.clone())))
             }
             _ => None,
         });
@@ -396,10 +354,11 @@ impl State {
             Step::Put(..) | Step::Remove(_) => None,
         });
         let reads_too_much = steps.len() > 1 && reads.sum::<usize>() > READ_BYTES_MAX;
-        if reads_too_much
-            || !self.has_room(&steps)
-            || granted.is_some() && self.leases.len() >= LEASES_MAX
-        {
+        // Older releases also refuse a lease that only replaces another.
+        let lacks_lease = granted.is_some()
+            && self.leases.len() >= LEASES_MAX
+            && (!self.is_raised || self.growth(&steps).leases > 0);
+        if reads_too_much || !self.has_room(&steps) || lacks_lease {
             return Answer::Full;
         }
         if let Some(lease) = granted {
@@ -464,75 +423,6 @@ impl State {
         }
     }
 
-    fn put(&mut self, key: Key, value: Value, lease: Option<Revision>) {
-        self.remove_ordinary(&key);
-        let existed = self.detach(&key, lease);
-        if let Some(lease) = lease {
-            // An earlier step may have ended the lease. The key is then removed at once.
-            let Some(lease) = self.leases.get_mut(&lease) else {
-                if existed {
-                    self.changes.record(self.revision, &key);
-                }
-                return;
-            };
-            lease.keys.insert(key.clone());
-        }
-        let item = Item {
-            value,
-            revision: self.revision,
-            lease,
-        };
-        self.changes.record(self.revision, &key);
-        self.bytes += item.bytes(&key);
-        self.items.insert(key, item);
-    }
-
-    fn remove(&mut self, key: &Key) -> bool {
-        let existed = self.detach(key, None);
-        if existed {
-            self.changes.record(self.revision, key);
-        }
-        self.remove_ordinary(key) || existed
-    }
-
-    /// Removes a key's item. A lease that was granted with the key ends, unless it is `kept_lease`.
-    fn detach(&mut self, key: &Key, kept_lease: Option<Revision>) -> bool {
-        self.unsaved.mark_changed(RowName::Item(key.clone()));
-        let Some(item) = self.items.remove(key) else {
-            return false;
-        };
-        self.bytes -= item.bytes(key);
-        if let Some(lease) = item.lease.filter(|lease| Some(*lease) != kept_lease) {
-            let is_first = self.leases.get_mut(&lease).is_some_and(|lease| {
-                lease.keys.remove(key);
-                lease.key == *key
-            });
-            if is_first {
-                self.end_lease(lease, Some(key));
-            }
-        }
-        true
-    }
-
-    fn set_elapsed_quarters(&mut self, lease: Revision, passed: u8) {
-        if let Some(it) = self.leases.get_mut(&lease) {
-            it.age.passed = passed.min(3);
-            self.unsaved.mark_changed(RowName::Lease(lease));
-        }
-    }
-
-    /// Ends a lease and removes its keys, apart from `except`, which the caller handles.
-    fn end_lease(&mut self, lease: Revision, except: Option<&Key>) -> bool {
-        let Some(ended) = self.leases.remove(&lease) else {
-            return false;
-        };
-        self.unsaved.mark_removed(RowName::Lease(lease));
-        for key in ended.keys.iter().filter(|key| Some(*key) != except) {
-            self.remove(key);
-        }
-        true
-    }
-
     /// Checks the state's invariants.
     ///
     /// # Panics
@@ -559,6 +449,8 @@ impl State {
             .count();
         let listed: usize = self.leases.values().map(|lease| lease.keys.len()).sum();
         assert_eq!(attached, listed, "a lease lists keys that were removed");
+        let granted = self.leases.values().filter(|it| it.key().is_none());
+        assert_eq!(granted.count(), self.grants.len(), "each grant has its id");
     }
 }
 

@@ -7,7 +7,7 @@ use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{LeaseBinding, Revision, Step, WatchPage};
 
 use super::State;
-use super::row::RowName;
+use super::row_name::RowName;
 
 /// The number of names recorded. Each voter holds them in memory.
 const NAMES_MAX: usize = 65_536;

@@ -1,54 +1,17 @@
 //! The persistent form of the strong keys: rows of plain bytes.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use roundel_base::id::Id;
-use roundel_base::item::{Key, Value};
-use roundel_base::member::ClusterId;
+use roundel_base::item::Value;
 use roundel_base::strong::request::{Answer, Revision};
 
 use super::result_cache::Caller;
-use super::{Item, Lease, State};
-
-/// The name of a row.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum RowName {
-    Item(Key),
-    Lease(Revision),
-    Caller(Id),
-    Answer(Id, u64),
-    Adopted,
-    MergedRing(ClusterId),
-    MergedKey(ClusterId, Key),
-    Ordinary(Key),
-}
-
-/// The rows that differ from the stored ones, each with whether storage may have a row of that
-/// name. A row that was created and removed since the last write costs no write.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DirtyRows(BTreeMap<RowName, bool>);
-
-impl DirtyRows {
-    /// Marks a new row. Unless it is already marked, storage has no row of that name.
-    pub(super) fn mark_created(&mut self, name: RowName) {
-        self.0.entry(name).or_insert(false);
-    }
-
-    pub(super) fn mark_changed(&mut self, name: RowName) {
-        self.0.insert(name, true);
-    }
-
-    pub(super) fn mark_removed(&mut self, name: RowName) {
-        match self.0.entry(name) {
-            Entry::Occupied(entry) if !entry.get() => _ = entry.remove(),
-            entry => _ = entry.or_insert(true),
-        }
-    }
-}
+use super::row_name::RowName;
+use super::{Changes, Item, Lease, LeaseOwner, State};
 
 /// A row's name and its new contents; `None` if the row was removed.
 pub type Row = (Bytes, Option<Bytes>);
@@ -69,24 +32,51 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Damaged> {
     postcard::from_bytes(bytes).map_err(|_| Damaged)
 }
 
+/// Encodes an item. Older releases have only the first three fields, and until the entry `Raise`
+/// the others follow from them.
+fn encode_item(item: &Item) -> Bytes {
+    let released = (&item.value, item.revision, item.lease);
+    match item.version {
+        1 => encode(&released),
+        _ => encode(&(released, item.created, item.version)),
+    }
+}
+
+fn decode_item(bytes: &[u8]) -> Result<Item, Damaged> {
+    let (released, rest) = postcard::take_from_bytes(bytes).map_err(|_| Damaged)?;
+    let (value, revision, lease): (Value, _, _) = released;
+    let (created, version) = match rest {
+        [] => (revision, 1),
+        rest => decode(rest)?,
+    };
+    Ok(Item {
+        value,
+        revision,
+        created,
+        version,
+        lease,
+        lease_id: None,
+    })
+}
+
 impl State {
     /// Returns the rows that have changed since the last call.
     pub fn take_rows(&mut self) -> Vec<Row> {
         let names = std::mem::take(&mut self.unsaved);
-        let rows = names.0.keys().map(|name| (encode(name), self.row(name)));
+        let rows = names.names().map(|name| (encode(name), self.row(name)));
         rows.collect()
     }
 
     fn row(&self, name: &RowName) -> Option<Bytes> {
         match name {
-            RowName::Item(key) => self
-                .items
-                .get(key)
-                .map(|item| encode(&(&item.value, item.revision, item.lease))),
-            RowName::Lease(lease) => self
-                .leases
-                .get(lease)
-                .map(|lease| encode(&(lease.age, &lease.key))),
+            RowName::Item(key) => self.items.get(key).map(|item| encode_item(item)),
+            RowName::Lease(lease) | RowName::Grant(lease) => {
+                self.leases.get(lease).map(|lease| match &lease.owner {
+                    LeaseOwner::Key(key) => encode(&(lease.age, key)),
+                    LeaseOwner::Grant(id) => encode(&(lease.age, id)),
+                })
+            }
+            RowName::Raised => self.is_raised.then(Bytes::new),
             RowName::Caller(board) => self.results.callers.get(board).map(encode),
             RowName::Answer(board, call) => self.results.cached.get(&(*board, *call)).map(encode),
             RowName::Adopted => self.has_adopted.then(Bytes::new),
@@ -102,7 +92,7 @@ impl State {
     /// Returns all rows, for storage that has none.
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let items = self.items.keys().cloned().map(RowName::Item);
-        let leases = self.leases.keys().copied().map(RowName::Lease);
+        let leases = self.leases.iter().map(|(at, lease)| lease.row_name(*at));
         let callers = self.results.callers.keys().copied().map(RowName::Caller);
         let cached = self.results.cached.keys();
         let answers = cached.map(|(board, call)| RowName::Answer(*board, *call));
@@ -112,7 +102,7 @@ impl State {
         let merges = rings.chain(keys.map(|(ring, key)| RowName::MergedKey(ring, key)));
         let ordinary = self.ordinary.keys().cloned().map(RowName::Ordinary);
         let rows = names
-            .chain([RowName::Adopted])
+            .chain([RowName::Adopted, RowName::Raised])
             .chain(ordinary)
             .chain(merges)
             .filter_map(|name| Some((encode(&name), self.row(&name)?)));
@@ -131,20 +121,25 @@ impl State {
         for (name, bytes) in rows {
             match decode(&name)? {
                 RowName::Item(key) => {
-                    let (value, revision, lease): (Value, _, _) = decode(&bytes)?;
-                    let item = Item {
-                        value,
-                        revision,
-                        lease,
-                    };
+                    let item = decode_item(&bytes)?;
                     state.bytes += item.bytes(&key);
-                    state.items.insert(key, item);
+                    state.items.insert(key, Arc::new(item));
                 }
                 RowName::Lease(lease) => {
                     let (age, key) = decode(&bytes)?;
-                    let keys = BTreeSet::new();
-                    state.leases.insert(lease, Lease { age, key, keys });
+                    let (owner, keys) = (LeaseOwner::Key(key), BTreeSet::new());
+                    state.leases.insert(lease, Lease { age, owner, keys });
                 }
+                RowName::Grant(lease) => {
+                    let (age, id) = decode(&bytes)?;
+                    let (owner, keys) = (LeaseOwner::Grant(id), BTreeSet::new());
+                    state.leases.insert(lease, Lease { age, owner, keys });
+                    state
+                        .grants
+                        .insert(id, lease)
+                        .map_or(Ok(()), |_| Err(Damaged))?;
+                }
+                RowName::Raised => state.is_raised = true,
                 RowName::Caller(board) => {
                     let caller: Caller = decode(&bytes)?;
                     state.results.callers.insert(board, caller);
@@ -166,18 +161,25 @@ impl State {
                 }
             }
         }
-        for (key, item) in &state.items {
-            if let Some(lease) = item.lease {
-                let lease = state.leases.get_mut(&lease).ok_or(Damaged)?;
+        if !state.results.callers.is_empty() || !state.items.is_empty() {
+            state.changes = Changes::new(revision);
+        }
+        state.attach_keys().map(|()| state)
+    }
+
+    /// Connects the loaded items and leases.
+    fn attach_keys(&mut self) -> Result<(), Damaged> {
+        for (key, item) in &mut self.items {
+            if let Some(at) = item.lease {
+                let lease = self.leases.get_mut(&at).ok_or(Damaged)?;
                 lease.keys.insert(key.clone());
+                Arc::make_mut(item).lease_id = Some(lease.id(at));
             }
         }
-        let is_consistent = |lease: &Lease| lease.keys.contains(&lease.key);
-        state
-            .leases
-            .values()
-            .all(is_consistent)
-            .then_some(state)
-            .ok_or(Damaged)
+        let is_consistent = |lease: &Lease| lease.key().is_none_or(|key| lease.keys.contains(key));
+        match self.leases.values().all(is_consistent) {
+            true => Ok(()),
+            false => Err(Damaged),
+        }
     }
 }

@@ -1,5 +1,4 @@
-//! The usage of the strong keys, and how much a transaction would add. No entry's result depends on
-//! this.
+//! The usage of the strong keys, and how much a transaction would add.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +52,7 @@ impl State {
             let ended = left.and_then(|lease| self.leases.get(&lease));
             freed.keys += 1;
             freed.bytes += item.bytes(key) as u64;
-            freed.leases += u64::from(ended.is_some_and(|lease| lease.key == *key));
+            freed.leases += u64::from(ended.is_some_and(|lease| lease.key() == Some(key)));
         }
         added.minus(freed)
     }

@@ -127,6 +127,8 @@ fn strong_variant(body: &strong::Body) -> u8 {
             ClientOp::Renew(_) => 13,
             ClientOp::Figures => 14,
             ClientOp::Queue { .. } => 29,
+            ClientOp::Etcd(_) => 31,
+            ClientOp::Chunk { .. } => 32,
         },
         Body::Told { told, .. } => match **told {
             ClientReply::Done { .. } => 15,
@@ -138,6 +140,8 @@ fn strong_variant(body: &strong::Body) -> u8 {
             ClientReply::Ordinary => 24,
             ClientReply::NoRoom(_) => 27,
             ClientReply::Turn => 30,
+            ClientReply::Etcd(..) => 33,
+            ClientReply::Chunk { .. } => 34,
         },
         Body::Pauses => 21,
         Body::Lead => 22,

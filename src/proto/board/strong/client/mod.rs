@@ -13,6 +13,7 @@
 //!
 //! Methods that may send take `targets`: the online voters, the preferred one first.
 
+mod etcd;
 mod lock;
 mod operation;
 mod reply;
@@ -23,10 +24,12 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::request::{self, Request};
 use roundel_base::time::Time;
 use roundel_wire::peer::strong::{ClientOp, ClientReply, ClientRequest, Stats};
 
+pub(super) use self::etcd::etcd_reply;
 use self::lock::has_lock_queues;
 pub(super) use self::operation::{Recipient, ReplyKind, Submission, put_op, remove_op, strong_op};
 pub(super) use self::reply::{scan_page_of, write_reply};
@@ -94,13 +97,18 @@ impl InFlight {
     fn is_long_poll(&self, now: Time) -> bool {
         let waits = matches!(
             self.request.wish,
-            ClientOp::Watch { .. } | ClientOp::Queue { .. }
+            ClientOp::Watch { .. } | ClientOp::Queue { .. } | ClientOp::Etcd(EtcdCall::Events(_))
         );
         self.is_acked && self.deadline > now && waits
     }
 
+    /// Returns whether the reply may come without a quorum.
     fn is_stale_read(&self) -> bool {
-        matches!(self.request.wish, ClientOp::Read { may_be_old, .. } if may_be_old)
+        match self.request.wish {
+            ClientOp::Read { may_be_old, .. } => may_be_old,
+            ClientOp::Etcd(EtcdCall::Events(_)) | ClientOp::Chunk { .. } => true,
+            _ => false,
+        }
     }
 
     /// Returns the outcome to report for a write that gets no reply, and `None` for a read.
@@ -222,25 +230,31 @@ impl Client {
         }
     }
 
-    /// Completes a request, or continues a wait for a lock. `leader` is reported for a write.
+    /// Completes a request, or continues a wait for a lock or a large reply. `leader` is reported
+    /// for a write.
     pub(super) fn handle_reply(
         &mut self,
         cx: &Context,
         targets: &[Id],
         number: u64,
-        reply: ClientReply,
+        mut reply: ClientReply,
         leader: Id,
     ) {
-        let Some(in_flight) = self.in_flight.remove(&number) else {
+        let Some(mut in_flight) = self.in_flight.remove(&number) else {
             return;
         };
         let is_stale_read = in_flight.is_stale_read();
         if !is_stale_read {
             self.outputs.push_back(Output::QuorumResponded);
         }
-        if let ReplyKind::Lock(lock) = &in_flight.recipient.kind
-            && let Some(op) = lock.next_op(&reply, cx.now, has_lock_queues(cx))
-        {
+        let next_op = match &mut in_flight.recipient.kind {
+            ReplyKind::Lock(lock) => lock.next_op(&reply, cx.now, has_lock_queues(cx)),
+            ReplyKind::Etcd(download) => {
+                etcd::next_op(download, &in_flight.request.wish, &mut reply)
+            }
+            _ => None,
+        };
+        if let Some(op) = next_op {
             let next = Submission {
                 recipient: in_flight.recipient.clone(),
                 fallback: None,
@@ -366,6 +380,11 @@ impl Client {
         {
             // Less time is left than before, and a board may have been rolled back.
             request.wish = lock.wait_op(cx.now, has_lock_queues(cx), None);
+        }
+        if let ClientOp::Etcd(EtcdCall::Events(query)) = &mut request.wish {
+            // A new leader must not start the whole wait again.
+            let time_left = in_flight.deadline.since(cx.now.time);
+            query.wait = time_left.saturating_sub(limit::OPERATION_TIME_MAX);
         }
         request.heard = answered.min(number.saturating_sub(1));
         in_flight.was_sent = true;

@@ -5,10 +5,13 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, CallId, Consistency, StrongCall};
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
+use roundel_base::strong::bounds::WATCH_WAIT_S;
+use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::request::{LeaseBinding, Request, Revision, Step, Transaction};
 use roundel_base::time::Now;
 use roundel_wire::peer::strong::ClientOp;
 
+use super::etcd::Download;
 use super::lock::{LockRequest, has_lock_queues};
 use crate::board::context::Context;
 use crate::board::strong::size;
@@ -30,6 +33,8 @@ pub(in crate::board) enum ReplyKind {
     Lock(Box<LockRequest>),
     /// As a page for the scan with this number.
     Scan(u64),
+    /// As the reply to a call of etcd's API, with the chunks received so far if it is large.
+    Etcd(Option<Box<Download>>),
     /// Internal: the result of merging the keys of a retired ring.
     Merge,
     /// Internal: a step in reconciling a stray put.
@@ -142,6 +147,19 @@ pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Cli
         StrongCall::End(lease) => (ReplyKind::Raw, ClientOp::Act(Request::End(vec![lease]))),
         StrongCall::Renew(lease) => (ReplyKind::Renew(lease), ClientOp::Renew(lease)),
         StrongCall::State => (ReplyKind::Raw, ClientOp::Figures),
+        StrongCall::Etcd(call) if call.is_write() => {
+            (ReplyKind::Etcd(None), ClientOp::Act(Request::Etcd(call)))
+        }
+        StrongCall::Etcd(EtcdCall::Events(mut query)) => {
+            query.wait = query.wait.min(Duration::from_secs(*WATCH_WAIT_S.end()));
+            let wait = query.wait;
+            return (
+                ReplyKind::Etcd(None),
+                ClientOp::Etcd(EtcdCall::Events(query)),
+                wait,
+            );
+        }
+        StrongCall::Etcd(call) => (ReplyKind::Etcd(None), ClientOp::Etcd(call)),
         StrongCall::Watch {
             prefix,
             since,

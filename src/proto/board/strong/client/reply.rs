@@ -3,10 +3,12 @@
 use roundel_base::call::{CallError, Coverage, Reply, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Record};
+use roundel_base::strong::etcd::EtcdError;
 use roundel_base::strong::request::{Answer, Condition, Outcome, Revision};
 use roundel_base::version::Version;
 use roundel_wire::peer::strong::ClientReply;
 
+use super::etcd::etcd_reply;
 use super::{Output, Recipient, ReplyKind};
 use crate::board::context::{Context, StrongPage};
 use crate::board::strong::refusal::Refusal;
@@ -22,6 +24,14 @@ pub(super) fn complete(
     let result = match reply {
         ClientReply::Figures(stats) => return Output::Stats(recipient, stats),
         ClientReply::Refused(reason) => Err(CallError::unavailable(reason)),
+        ClientReply::Etcd(revision, result)
+        | ClientReply::Done {
+            answer: Answer::Etcd(revision, result),
+            ..
+        } => etcd_reply(cx, revision, result),
+        ClientReply::NoRoom(limit) if matches!(recipient.kind, ReplyKind::Etcd(_)) => {
+            etcd_reply(cx, Revision::default(), Err(EtcdError::NoRoom(limit)))
+        }
         ClientReply::NoRoom(limit) => Err(CallError::NoRoom(limit)),
         ClientReply::Lease(ttl_s) => {
             let lease = match recipient.kind {
@@ -32,10 +42,8 @@ pub(super) fn complete(
             renewed.ok_or(CallError::Over(lease.0))
         }
         ClientReply::Ordinary | ClientReply::Value { found: None, .. } => Err(CallError::NotFound),
-        ClientReply::Turn => Err(CallError::Internal(
-            "unexpected reply: the request was not \
-            waiting for a lock"
-                .into(),
+        ClientReply::Turn | ClientReply::Chunk { .. } => Err(CallError::Internal(
+            "the leader's reply does not match the request".into(),
         )),
         ClientReply::Seen(page) => Ok(Reply::Strong(StrongReply::Seen(page))),
         ClientReply::Value {
@@ -86,7 +94,7 @@ pub(in crate::board) fn write_reply(
     let (revision, unmet, results) = match answer {
         Answer::Over(lease) => return Err(CallError::Over(lease.0)),
         Answer::Full => return Err(CallError::Full),
-        Answer::Ended(_) | Answer::Inherited(_) => {
+        Answer::Ended(_) | Answer::Inherited(_) | Answer::Etcd(..) => {
             let answer = StrongReply::Done { answer, coverage };
             return Ok(Reply::Strong(answer));
         }
@@ -100,6 +108,7 @@ pub(in crate::board) fn write_reply(
     match kind {
         ReplyKind::Raw
         | ReplyKind::Renew(_)
+        | ReplyKind::Etcd(_)
         | ReplyKind::Merge
         | ReplyKind::Stray
         | ReplyKind::Scan(_)

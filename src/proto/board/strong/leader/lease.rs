@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use roundel_base::strong::capacity::Limit;
 use roundel_base::strong::request::Revision;
 use roundel_base::time::Time;
 
@@ -49,6 +50,25 @@ impl LeaseTimers {
     /// Sets the timer of a lease of this age to its next checkpoint, or to its expiry.
     pub(super) fn start(&mut self, now: Time, lease: Revision, age: LeaseAge) {
         self.set(now + age.step(), lease, age);
+    }
+
+    /// Drops the timers of leases that have ended early, once they are as many as the others.
+    pub(super) fn drop_ended(&mut self, state: &State) {
+        if self.timers.len() as u64 > 2 * Limit::Leases.max() {
+            let exists = |lease: &Revision| state.lease(*lease).is_some();
+            self.timers.retain(|lease, _| exists(lease));
+            self.by_deadline.retain(|(_, lease)| exists(lease));
+            self.expiring.retain(exists);
+        }
+    }
+
+    /// Returns the time until a lease expires.
+    pub(super) fn remaining(&self, now: Time, lease: &Revision) -> Duration {
+        let timer = self.timers.get(lease).filter(|_| !self.is_expiring(lease));
+        timer.map_or(Duration::ZERO, |(deadline, age)| {
+            let later_steps = std::iter::successors(age.next(), |age| age.next()).count();
+            deadline.since(now) + age.step() * later_steps as u32
+        })
     }
 
     pub(super) fn due(&self) -> Option<Time> {

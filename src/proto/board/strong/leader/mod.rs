@@ -15,6 +15,8 @@
 //! A request without a reply after [`ACK_DELAY`] is acknowledged, so that the follower that
 //! forwarded it does not start an election.
 
+mod etcd;
+mod large_reply;
 mod lease;
 mod lock_queue;
 mod quota;
@@ -34,6 +36,7 @@ use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
+use self::large_reply::LargeReplies;
 use self::lease::LeaseTimers;
 use self::lock_queue::LockQueues;
 use self::quota::Quota;
@@ -85,6 +88,11 @@ pub(super) enum Output {
         keys: Vec<Key>,
         version: Version,
     },
+    /// These keys were removed by a call of etcd's API.
+    KeysRemoved {
+        keys: Vec<Key>,
+        version: Version,
+    },
     /// Send the voter set to this board.
     AnnounceVoters(Id),
     /// Send the usage to those of these boards that have no vote.
@@ -102,6 +110,8 @@ pub(super) enum Purpose {
     Expiry,
     /// Records the age of long leases for the next leader.
     Checkpoint,
+    /// Marks the raise of the ring in the log.
+    Raise,
 }
 
 /// One copy of a request. A client that retries may reach the leader through several followers,
@@ -129,9 +139,12 @@ pub(super) struct Leader {
     backlog: Vec<PendingRequest>,
     /// Writes that are proposed and not yet applied.
     proposed: BTreeMap<Delivery, PendingRequest>,
-    /// Writes for which the quota depends on entries that are not yet applied.
+    /// Writes that wait for earlier entries: the entry `Raise`, or those that the quota depends on.
     deferred: BTreeMap<Delivery, PendingRequest>,
+    /// This leader has proposed the entry `Raise`.
+    has_proposed_raise: bool,
     reads: Reads,
+    large_replies: LargeReplies,
     quota: Quota,
     lock_queues: LockQueues,
     leases: LeaseTimers,
@@ -168,11 +181,16 @@ impl Leader {
             if let Some(reply) = write::immediate_reply(lx.voter, &pending.request, request) {
                 return self.reply(delivery, reply);
             }
-            if self.is_proposed(delivery.id) || self.propose(lx.voter, &pending, request) {
+            if self.is_proposed(delivery.id)
+                || !self.awaits_raise(lx, request) && self.propose(lx.voter, &pending, request)
+            {
                 self.proposed.insert(delivery, pending);
             } else if self.deferred.len() < DEFERRED_MAX {
                 self.deferred.insert(delivery, pending);
             }
+        } else if let Some(reply) = self.unconfirmed_reply(lx, &pending) {
+            self.reply(delivery, reply);
+            return self.resume_large_reads(lx);
         } else {
             self.reads.start(lx.voter, pending);
         }
@@ -227,6 +245,8 @@ impl Leader {
             }
         }
         self.advance_lock_queues(lx);
+        self.large_replies.expire(now);
+        self.resume_large_reads(lx);
         let due = self.leases.take_due(now, &lx.voter.state);
         if !due.expired.is_empty() {
             self.outputs
@@ -245,7 +265,7 @@ impl Leader {
         match purpose {
             Purpose::Renewal(pending) => _ = self.renewals.insert(number, *pending),
             Purpose::Expiry => _ = self.expiries.insert(number),
-            Purpose::Checkpoint => {}
+            Purpose::Checkpoint | Purpose::Raise => {}
         }
     }
 
@@ -277,6 +297,7 @@ impl Leader {
         let deadlines = [
             self.leases.due(),
             self.reads.due(),
+            self.large_replies.due(),
             self.membership.due(),
             self.adoption_retry_at,
             self.lock_queues.due(),
@@ -294,6 +315,7 @@ impl Leader {
             .chain(self.backlog)
             .chain(self.proposed.into_values())
             .chain(reads)
+            .chain(self.large_replies.into_waiting())
             .chain(self.renewals.into_values())
             .chain(self.deferred.into_values())
             .chain(watches)

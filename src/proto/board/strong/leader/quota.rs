@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::{Limit, Usage};
+use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::request::{Answer, LeaseBinding, Request, Step, Transaction};
 
 use crate::board::strong::refusal::Refusal;
@@ -38,20 +39,27 @@ pub(super) struct Quota {
 impl Quota {
     /// Decides whether a request fits. Acquiring a lock may use the reserve.
     pub(super) fn admit(&self, state: &State, request: &Request) -> Admission {
-        let Request::Transact(transaction) = request else {
-            return Admission::Fits(Usage::default());
-        };
         let expected = state.usage().plus(self.pending_total);
         // Far from the limits no key has to be looked up.
-        let bound = upper_bound(transaction);
+        let bound = match request {
+            Request::Transact(transaction) => upper_bound(transaction),
+            Request::Etcd(call) => etcd_upper_bound(call),
+            _ => Usage::default(),
+        };
         if exceeded(expected, bound, Limit::reserved).is_none() {
             return Admission::Fits(bound);
         }
-        let steps = state.branch(transaction);
-        let growth = state.growth(steps);
-        if is_lock(steps) {
-            return Admission::Fits(growth);
-        }
+        let growth = match request {
+            Request::Transact(transaction) => {
+                let steps = state.branch(transaction);
+                if is_lock(steps) {
+                    return Admission::Fits(state.growth(steps));
+                }
+                state.growth(steps)
+            }
+            Request::Etcd(call) => state.etcd_growth(call),
+            _ => Usage::default(),
+        };
         match exceeded(state.usage(), growth, Limit::reserved) {
             Some(limit) => Admission::Exceeds(limit),
             None if exceeded(expected, growth, Limit::reserved).is_some() => Admission::Undecided,
@@ -89,8 +97,11 @@ impl Quota {
 
 /// Returns the limit that made a request fail with this answer, if one did.
 pub(super) fn limit_of(state: &State, request: &Request, answer: &Answer) -> Option<Limit> {
-    let Request::Transact(transaction) = request else {
-        return None;
+    let no_conditions = Transaction::default();
+    let transaction = match request {
+        Request::Transact(transaction) => transaction,
+        Request::Etcd(_) => &no_conditions,
+        _ => return None,
     };
     match answer {
         Answer::Done {
@@ -125,6 +136,23 @@ fn upper_bound(transaction: &Transaction) -> Usage {
             bound.bytes += (key.as_str().len() + value.bytes().len()) as u64;
             bound.leases |= u64::from(matches!(binding, LeaseBinding::Granted(_)));
         }
+    }
+    bound
+}
+
+/// Like [`upper_bound`], for a call of etcd's API.
+fn etcd_upper_bound(call: &EtcdCall) -> Usage {
+    let mut bound = Usage::default();
+    match call {
+        EtcdCall::Txn(txn) => {
+            for put in txn.puts() {
+                let value = put.value.as_ref().map_or(0, |value| value.bytes().len());
+                bound.keys += 1;
+                bound.bytes += (put.key.as_str().len() + value) as u64;
+            }
+        }
+        EtcdCall::Grant { .. } => bound.leases = 1,
+        _ => {}
     }
     bound
 }

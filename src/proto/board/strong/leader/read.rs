@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::limit;
+use roundel_base::strong::etcd::{EtcdCall, EtcdResult};
 use roundel_base::strong::request::{Request, Revision};
 use roundel_base::time::Time;
 use roundel_wire::peer::strong::{ClientOp, ClientReply};
@@ -82,7 +83,27 @@ impl Reads {
         (self.unconfirmed.into_values(), watches)
     }
 
-    fn watch(&mut self, pending: PendingRequest, deadline: Time) {
+    /// Removes the watches of etcd's API that have a result. The others skip the changes so far.
+    pub(super) fn take_ready_event_watches(&mut self, state: &State) -> Vec<PendingRequest> {
+        let ready = self.watches.extract_if(.., |watch| {
+            let ClientOp::Etcd(EtcdCall::Events(query)) = &mut watch.pending.request.wish else {
+                return false;
+            };
+            state.skip_to_event(query)
+        });
+        ready.map(|watch| watch.pending).collect()
+    }
+
+    pub(super) fn watch(&mut self, pending: PendingRequest, deadline: Time) {
+        // A client repeats a request that waits. Its first deadline is the one that counts.
+        let delivery = Delivery::of(&pending);
+        if self
+            .watches
+            .iter()
+            .any(|it| Delivery::of(&it.pending) == delivery)
+        {
+            return;
+        }
         if self.watches.len() >= WATCHES_MAX {
             self.watches.remove(0);
         }
@@ -98,7 +119,7 @@ impl Leader {
         };
         let delivery = Delivery::of(&pending);
         let reply = match &pending.request.wish {
-            ClientOp::Act(_) => return,
+            ClientOp::Act(_) | ClientOp::Chunk { .. } => return,
             ClientOp::Queue { .. } => {
                 if let Some(reply) = self.lock_queues.join(lx.now(), pending) {
                     self.reply(delivery, reply);
@@ -109,7 +130,8 @@ impl Leader {
                 let replicas = lx.voter.group.log().voters().0.now.len().div_ceil(2);
                 lx.voter.read(key, replicas as u8)
             }
-            &ClientOp::Renew(lease) => return self.renew(lx, lease, pending),
+            ClientOp::Renew(_) => return self.renew(lx, pending),
+            ClientOp::Etcd(_) => return self.serve_etcd_read(lx, pending),
             ClientOp::Figures => ClientReply::Figures(lx.voter.stats()),
             ClientOp::Watch {
                 prefix,
@@ -138,8 +160,10 @@ impl Leader {
         let now = lx.now();
         let expired = self.reads.watches.extract_if(.., |it| it.deadline <= now);
         for Watch { mut pending, .. } in expired.collect::<Vec<_>>() {
-            if let ClientOp::Watch { wait_ms, .. } = &mut pending.request.wish {
-                *wait_ms = 0;
+            match &mut pending.request.wish {
+                ClientOp::Watch { wait_ms, .. } => *wait_ms = 0,
+                ClientOp::Etcd(EtcdCall::Events(query)) => query.wait = Duration::ZERO,
+                _ => {}
             }
             self.reads.start(lx.voter, pending);
         }
@@ -147,19 +171,36 @@ impl Leader {
 
     /// Restarts the timer of a lease. If the log records that part of its time has passed, the
     /// reply waits until that is reset: the next leader would otherwise expire the lease early.
-    fn renew(&mut self, lx: &LeaderContext, lease: Revision, pending: PendingRequest) {
-        let ttl_s = lx.voter.state.lease(lease);
-        let ttl_s = ttl_s.filter(|_| !self.leases.is_expiring(&lease));
-        let has_checkpoint = self.leases.has_checkpoint(&lease);
-        if let Some(ttl_s) = ttl_s {
+    pub(super) fn renew(&mut self, lx: &LeaderContext, pending: PendingRequest) {
+        let (state, op) = (&lx.voter.state, &pending.request.wish);
+        let lease = renewed_lease(state, op).filter(|lease| !self.leases.is_expiring(lease));
+        let ttl_s = lease.and_then(|lease| state.lease(lease));
+        if let Some((lease, ttl_s)) = lease.zip(ttl_s) {
+            let has_checkpoint = self.leases.has_checkpoint(&lease);
             self.leases.start(lx.now(), lease, LeaseAge::new(ttl_s));
+            if has_checkpoint {
+                let reset = Request::Pass(vec![(lease, 0)]);
+                let purpose = Purpose::Renewal(Box::new(pending));
+                return self.outputs.push_back(Output::Propose(reset, purpose));
+            }
         }
-        if ttl_s.is_some() && has_checkpoint {
-            let reset = Request::Pass(vec![(lease, 0)]);
-            let purpose = Purpose::Renewal(Box::new(pending));
-            self.outputs.push_back(Output::Propose(reset, purpose));
-        } else {
-            self.reply(Delivery::of(&pending), ClientReply::Lease(ttl_s));
-        }
+        self.reply(Delivery::of(&pending), renewal_reply(state, op, ttl_s));
+    }
+}
+
+/// Returns the lease that an operation renews.
+pub(super) fn renewed_lease(state: &State, op: &ClientOp) -> Option<Revision> {
+    match op {
+        ClientOp::Renew(lease) => Some(*lease),
+        ClientOp::Etcd(EtcdCall::KeepAlive(id)) => state.find_lease(*id),
+        _ => None,
+    }
+}
+
+/// Returns the reply to a renewal, in the form of its operation.
+pub(super) fn renewal_reply(state: &State, op: &ClientOp, ttl_s: Option<u32>) -> ClientReply {
+    match op {
+        ClientOp::Etcd(_) => ClientReply::Etcd(state.revision(), Ok(EtcdResult::KeptAlive(ttl_s))),
+        _ => ClientReply::Lease(ttl_s),
     }
 }

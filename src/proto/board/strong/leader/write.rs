@@ -8,7 +8,7 @@ use roundel_base::strong::request::{Call, Request, Revision};
 use roundel_wire::peer::strong::{ClientOp, ClientReply, ClientRequest};
 
 use super::quota::{self, Admission};
-use super::{Delivery, Leader, LeaderContext, Output};
+use super::{Delivery, Leader, LeaderContext, Output, Purpose, etcd, read};
 use crate::board::strong::refusal::Refusal;
 use crate::board::strong::request::{PendingRequest, RequestId};
 use crate::board::strong::size;
@@ -39,6 +39,7 @@ impl Leader {
         for (delivery, reply) in replies {
             self.reply(delivery, reply);
         }
+        self.trigger_event_watches(lx);
         for pending in std::mem::take(&mut self.deferred).into_values() {
             self.handle_request(lx, pending);
         }
@@ -52,6 +53,20 @@ impl Leader {
 
     pub(super) fn is_proposed(&self, id: RequestId) -> bool {
         find_delivery(&self.proposed, id).is_some()
+    }
+
+    /// Returns whether a write has to wait for the entry `Raise`, and proposes that entry once this
+    /// board is raised. Every voter is then raised too, or learns of it before this entry.
+    pub(super) fn awaits_raise(&mut self, lx: &LeaderContext, request: &Request) -> bool {
+        if lx.voter.state.is_raised() {
+            return false;
+        }
+        let is_raised = lx.cx.files.is_raised;
+        if is_raised && !std::mem::replace(&mut self.has_proposed_raise, true) {
+            self.outputs
+                .push_back(Output::Propose(Request::Raise, Purpose::Raise));
+        }
+        is_raised || matches!(request, Request::Etcd(_))
     }
 
     /// Proposes a request, or its refusal. Returns `false` if the choice between the two depends on
@@ -96,6 +111,7 @@ impl Leader {
         let revision = Revision::new(epoch, applied.index);
         if let Some(ttl_s) = state.lease(revision) {
             self.leases.start(lx.now(), revision, LeaseAge::new(ttl_s));
+            self.leases.drop_ended(state);
         }
         let is_own = applied.id.board == lx.cx.me;
         if is_own && self.expiries.remove(&applied.id.number) {
@@ -103,14 +119,20 @@ impl Leader {
             self.outputs
                 .push_back(Output::KeysExpired { keys, version });
         }
-        if is_own
-            && let Some(pending) = self.renewals.remove(&applied.id.number)
-            && let ClientOp::Renew(lease) = pending.request.wish
-        {
+        if is_own && let Some(pending) = self.renewals.remove(&applied.id.number) {
+            let op = &pending.request.wish;
+            let ttl_s = read::renewed_lease(state, op).and_then(|lease| state.lease(lease));
             return replies.push((
                 Delivery::of(&pending),
-                ClientReply::Lease(state.lease(lease)),
+                read::renewal_reply(state, op, ttl_s),
             ));
+        }
+        if etcd::is_applied_call(state, applied.id, revision) {
+            let (keys, version) = (state.removed_at(revision), revision.into());
+            if !keys.is_empty() {
+                self.outputs
+                    .push_back(Output::KeysRemoved { keys, version });
+            }
         }
         while let Some(delivery) = find_delivery(&self.proposed, applied.id)
             && let Some(pending) = self.proposed.remove(&delivery)

@@ -1,5 +1,6 @@
 //! Proptest strategies that generate every valid message between boards.
 
+mod etcd;
 mod file;
 mod program;
 mod strong;

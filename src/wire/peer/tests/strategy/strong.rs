@@ -4,6 +4,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
+use super::etcd;
 use super::{bytes, id, key, text};
 use crate::peer::strong::{
     Body, ClientOp, ClientReply, ClientRequest, Consensus, LogReport, LogSummary, Part, Stats,
@@ -157,6 +158,8 @@ fn request() -> impl Strategy<Value = Request> {
             })
         }),
         vec(revision(), 0..4).prop_map(Request::End),
+        Just(Request::Raise),
+        etcd::call().prop_map(Request::Etcd),
         adopted.prop_map(|(items, is_last)| Request::Adopt { items, is_last }),
     ]
 }
@@ -179,6 +182,9 @@ fn client_op() -> impl Strategy<Value = ClientOp> {
         }),
         revision().prop_map(ClientOp::Renew),
         Just(ClientOp::Figures),
+        etcd::call().prop_map(ClientOp::Etcd),
+        (etcd::large_reply(), any::<u32>())
+            .prop_map(|(reply, offset)| ClientOp::Chunk { reply, offset }),
         (key(), id(), any::<u32>()).prop_map(|(key, holder, wait_ms)| ClientOp::Queue {
             key,
             holder,
@@ -218,6 +224,7 @@ fn answer() -> impl Strategy<Value = Answer> {
         }),
         revision().prop_map(Answer::Over),
         Just(Answer::Full),
+        (revision(), etcd::result()).prop_map(|(at, result)| Answer::Etcd(at, result)),
         (0..9usize).prop_map(Answer::Ended),
     ]
 }
@@ -227,6 +234,14 @@ fn client_reply() -> impl Strategy<Value = ClientReply> {
     let page = (items, any::<bool>(), revision(), option::of(key()));
     prop_oneof![
         (answer(), any::<u8>()).prop_map(|(answer, copies)| ClientReply::Done { answer, copies }),
+        (revision(), etcd::result()).prop_map(|(at, result)| ClientReply::Etcd(at, result)),
+        (etcd::large_reply(), any::<u32>(), bytes(40)).prop_map(|(reply, offset, bytes)| {
+            ClientReply::Chunk {
+                reply,
+                offset,
+                bytes,
+            }
+        }),
         (option::of((value(), revision())), any::<u8>())
             .prop_map(|(found, copies)| ClientReply::Value { found, copies }),
         page.prop_map(|(items, whole, since, next)| {
