@@ -12,6 +12,7 @@ mod card;
 mod corruption;
 mod credential;
 mod diskless;
+mod etcd_client;
 mod failover;
 mod fault;
 mod file_crash;

@@ -1,0 +1,164 @@
+//! etcd's clients, unchanged, on another host of the LAN while the leader is killed.
+//!
+//! Each client is a script in this folder, and also passes against three members of etcd. A script
+//! writes keys, opens a watch and takes a lease and a lock. It then prints `ready`, waits for the
+//! kill, and checks that all of them still work. Its environment:
+//!
+//! | Variable | Value |
+//! |---|---|
+//! | `LEADER` | the URL of the board that will be killed |
+//! | `FOLLOWERS` | the URLs of the other two boards, separated by a comma |
+//! | `KILLED` | a file that exists once the leader is dead |
+//! | `TOKEN`, `CERTIFICATES` | for TLS only: the password, and a PEM file for all three boards |
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::process::Process;
+use roundel_test_support::wait;
+use serde_json::json;
+
+use crate::ROUNDEL;
+use crate::keys::give_key;
+use crate::strong::wait_for_voters;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+/// The interpreter and the script of each client.
+const CLIENTS: [(&str, &str); 4] = [
+    ("sh", "etcdctl.sh"),
+    ("python3", "python_grpc.py"),
+    ("python3", "python_gateway.py"),
+    ("node", "node.cjs"),
+];
+/// The clients' host. The hosts before it are the boards.
+const CLIENT_HOST: usize = 3;
+/// Deadline for each half of a script. The scripts' own deadlines are shorter, and report more.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Starts three boards and waits until all are voters.
+fn form_voters(lab: &Lab) -> Vec<Node<'_>> {
+    let nodes = ring::form(lab, 0..CLIENT_HOST);
+    nodes[0].put("strong/greeting", "hello").unwrap();
+    wait_for_voters(&nodes[0], nodes.len());
+    nodes
+}
+
+/// Returns a command that finds the clients which `tests/install.sh` has installed.
+fn command(program: &str) -> Command {
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut command = Command::new(program);
+    // Proxy settings would divert the clients from the lab.
+    command
+        .env_clear()
+        .env("PATH", format!("{ROOT}/target/venv/bin:{path}"))
+        .env("NODE_PATH", format!("{ROOT}/target/library/node_modules"))
+        .env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+}
+
+/// Runs all scripts at once, and kills the leader when all are ready. Returns the other boards.
+fn run_clients_across_kill<'a>(
+    lab: &Lab,
+    mut nodes: Vec<Node<'a>>,
+    scheme: &str,
+    credentials: &[(&str, &str)],
+) -> Vec<Node<'a>> {
+    let state = nodes[0].call("get_strong_state", json!({})).unwrap();
+    let leads = |node: &Node| state["leader"] == node.id.as_str();
+    let mut leader = nodes.remove(nodes.iter().position(leads).expect("a board leads"));
+    let url = |node: &Node| format!("{scheme}://{}", node.endpoint());
+    let followers: Vec<_> = nodes.iter().map(url).collect();
+    let killed = lab.directory().join("killed");
+    let mut clients = CLIENTS.map(|(interpreter, script)| {
+        let mut command = command(interpreter);
+        command
+            .arg(format!("{ROOT}/tests/lan/etcd_client/{script}"))
+            .current_dir(lab.directory())
+            .env("LEADER", url(&leader))
+            .env("FOLLOWERS", followers.join(","))
+            .env("KILLED", &killed)
+            .envs(credentials.iter().copied());
+        let spawn = move || Process::spawn(&mut command);
+        (script, lab.board(CLIENT_HOST).agent().run(spawn))
+    });
+    for (script, client) in &mut clients {
+        wait::until_true(script, SCRIPT_TIMEOUT, || {
+            assert!(client.is_running(), "{script}: {}", client.log());
+            client.stdout().contains("ready\n")
+        });
+    }
+    leader.kill();
+    fs::write(killed, "").unwrap();
+    for (script, client) in &mut clients {
+        let status = client.wait_exit(SCRIPT_TIMEOUT);
+        assert!(status.success(), "{script}: {}", client.log());
+    }
+    nodes
+}
+
+/// Runs etcdctl on the clients' host, and returns its standard output and standard error.
+fn etcdctl(lab: &Lab, arguments: &[&str]) -> String {
+    let mut command = command("etcdctl");
+    command.args(["--dial-timeout=20s", "--command-timeout=20s"]);
+    command.args(arguments);
+    let output = lab.board(CLIENT_HOST).agent().run(move || command.output());
+    let output = output.expect("./tests/run installs etcdctl");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Fetches the boards' certificates as the manual does, and returns the path of their file.
+fn fetch_certificates(lab: &Lab, nodes: &[Node]) -> String {
+    let fetch = |node: &Node| {
+        let at = node.endpoint();
+        let line = format!("openssl s_client -connect {at} </dev/null 2>/dev/null | openssl x509");
+        lab.board(CLIENT_HOST).output("sh", &["-c", &line])
+    };
+    let path = lab.directory().join("boards.pem");
+    fs::write(&path, nodes.iter().map(fetch).collect::<String>()).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn etcd_clients_survive_the_leaders_death() {
+    let lab = Lab::new(ROUNDEL, "etcd-clients", CLIENT_HOST + 1);
+    let nodes = run_clients_across_kill(&lab, form_voters(&lab), "http", &[]);
+    let written = nodes[0].call("get", json!({"key": "strong/js/a"}));
+    assert_eq!(written.unwrap()["value"], 3);
+    let endpoint = format!("--endpoints={}", nodes[1].endpoint());
+    let read = etcdctl(&lab, &[&endpoint, "get", "greeting"]);
+    assert_eq!(read, "greeting\nhello\n");
+}
+
+#[test]
+fn etcd_clients_use_a_private_ring_with_tls_and_a_token() {
+    let lab = Lab::new(ROUNDEL, "etcd-clients-tls", CLIENT_HOST + 1);
+    (0..CLIENT_HOST).for_each(|board| give_key(&lab, board, 1));
+    let nodes = form_voters(&lab);
+    let created = nodes[0].call("create_token", json!({"name": "clients", "scope": "write"}));
+    let token = created.unwrap()["token"].as_str().unwrap().to_owned();
+    nodes[0].call("set_private", json!({"on": true})).unwrap();
+    let certificates = fetch_certificates(&lab, &nodes);
+    let (trust, user) = (
+        format!("--cacert={certificates}"),
+        format!("--user=anyone:{token}"),
+    );
+    for node in &nodes {
+        let endpoint = format!("--endpoints=https://{}", node.endpoint());
+        wait::until(
+            "only the token opens the ring",
+            ring::SETTLE_TIMEOUT,
+            || {
+                let without = etcdctl(&lab, &[&endpoint, &trust, "get", "greeting"]);
+                let with = etcdctl(&lab, &[&endpoint, &trust, &user, "get", "greeting"]);
+                let is_private =
+                    without.contains("Error: etcdserver: ") && with == "greeting\nhello\n";
+                is_private.then_some(()).ok_or(without + &with)
+            },
+        );
+    }
+    let credentials = [("TOKEN", &*token), ("CERTIFICATES", &*certificates)];
+    run_clients_across_kill(&lab, nodes, "https", &credentials);
+}
