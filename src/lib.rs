@@ -105,6 +105,8 @@
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
+//! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
+//! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |

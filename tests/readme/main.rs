@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 29] = [
+const PAGES: [(&str, &str); 30] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -54,6 +54,7 @@ const PAGES: [(&str, &str); 29] = [
     page!("s3"),
     page!("recipes"),
     page!("strong-keys"),
+    page!("etcd"),
     page!("scripts"),
     page!("devices"),
     page!("message-log"),
