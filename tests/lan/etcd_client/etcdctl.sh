@@ -53,13 +53,13 @@ prints OK etcdctl put ctl/leased x --lease "$lease"
 
 etcdctl lock ctl-lock --ttl 30 >holder &
 holder=$!
-etcdctl elect ctl-election first >first &
+etcdctl elect ctl-election first >winner &
 first=$!
 eventually grep -q ctl-lock/ holder
-eventually grep -q first first
+eventually grep -q first winner
 etcdctl lock ctl-lock --ttl 30 echo second >waiter &
 waiter=$!
-etcdctl elect ctl-election second >second &
+etcdctl elect ctl-election second >successor &
 started="$started $!"
 eventually prints 2 count ctl-lock/
 eventually prints 2 count ctl-election/
@@ -79,13 +79,13 @@ eventually prints \
     "PUT ctl/a 1 PUT ctl/a 2 PUT ctl/leased x PUT ctl/a 3 DELETE ctl/leased DELETE ctl/a" cat events
 
 # The lock and the leadership pass on only when their holders resign.
-prints "" cat waiter second
+prints "" cat waiter successor
 kill $holder $first
 wait $holder
 wait $first
 wait $waiter
 prints second cat waiter
-eventually grep -q second second
+eventually grep -q second successor
 prints 0 count ctl-lock/
 
 # One word for each process. The keep-alive has ended with its lease.

@@ -74,7 +74,8 @@ async function main() {
   await eventually('the leader is killed', () => fs.existsSync(KILLED));
 
   await eventually('a write', () => swap('2', '3'));
-  assert.deepEqual(await second.getAll().prefix('js/').strings(), { 'js/a': '3', 'js/leased': 'x' });
+  const stored = await second.getAll().prefix('js/').strings();
+  assert.deepEqual(stored, { 'js/a': '3', 'js/leased': 'x' });
   assert.equal((await lease.keepaliveOnce()).TTL, '30');
   await lease.revoke();
   await eventually('five events', () => events.length >= 5);

@@ -1,9 +1,7 @@
 """PyPI's etcd3gw, over the JSON gateway. It uses one endpoint and repeats no call."""
 
-import os
 import queue
-import sys
-import traceback
+from contextlib import ExitStack
 
 import environment as env
 from environment import equal
@@ -22,7 +20,7 @@ def connect(to: env.Endpoint) -> Etcd3Client:
     return client
 
 
-def main() -> None:
+def main(cleanup: ExitStack) -> None:
     client, rival = (connect(to) for to in env.FOLLOWERS)
     events: queue.Queue = queue.Queue()
 
@@ -33,7 +31,8 @@ def main() -> None:
     equal(client.create("gw/a", "1"), True)
     equal(client.create("gw/a", "9"), False)
     [(_, metadata)] = client.get("gw/a", metadata=True)
-    Watcher(client, "gw/a", events.put, start_revision=int(metadata["mod_revision"]))
+    watcher = Watcher(client, "gw/a", events.put, start_revision=int(metadata["mod_revision"]))
+    cleanup.callback(watcher.stop)
     equal(client.replace("gw/a", "1", "2"), True)
     equal([next_event(), next_event()], [("PUT", b"1"), ("PUT", b"2")])
     lease = client.lease(60)
@@ -60,11 +59,6 @@ def main() -> None:
     equal(rival.lock("gw").acquire(), True)
 
 
-# A normal exit would wait for the thread that reads the watch.
-try:
-    main()
-except Exception:
-    traceback.print_exc()
-    sys.stderr.flush()
-    os._exit(1)
-os._exit(0)
+# The interpreter cannot exit while a thread reads a watch.
+with ExitStack() as stack:
+    main(stack)
