@@ -7,6 +7,8 @@
 //! Keys that transactions access together form one object. Any other key is an object by itself.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
+use std::hash::Hash;
 
 use roundel_base::time::Time;
 
@@ -18,6 +20,18 @@ pub type ValueId = u32;
 
 /// The values of an object's keys.
 type State = [Option<ValueId>; KEYS_MAX];
+
+/// An operation on an object with a sequential specification.
+pub trait Sequential: Clone + Debug {
+    /// The state of the object, which begins as the default.
+    type State: Copy + Default + Eq + Hash;
+    /// The result that a client receives.
+    type Observed: Clone + Debug;
+
+    /// Applies the operation and returns the new state, or `None` if the observed result is
+    /// impossible in this state.
+    fn apply(&self, state: Self::State, observed: Option<&Self::Observed>) -> Option<Self::State>;
+}
 
 /// A step on one key of the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,12 +78,12 @@ pub struct Observed {
 
 /// One operation in a history, with its times and its result.
 #[derive(Clone, Debug)]
-pub struct HistoryEntry {
+pub struct HistoryEntry<Op: Sequential = Operation> {
     pub called: Time,
     pub answered: Time,
-    pub op: Operation,
+    pub op: Op,
     /// `None` if the outcome is unknown.
-    pub observed: Option<Observed>,
+    pub observed: Option<Op::Observed>,
 }
 
 impl KeyOp {
@@ -85,18 +99,25 @@ impl KeyOp {
     }
 }
 
-impl HistoryEntry {
-    /// Applies the operation and returns the new state, or `None` if the observed result is
-    /// impossible in this state.
-    fn apply(&self, mut state: State) -> Option<State> {
+impl<Op: Sequential> HistoryEntry<Op> {
+    fn apply(&self, state: Op::State) -> Option<Op::State> {
+        self.op.apply(state, self.observed.as_ref())
+    }
+}
+
+impl Sequential for Operation {
+    type State = State;
+    type Observed = Observed;
+
+    fn apply(&self, mut state: State, observed: Option<&Observed>) -> Option<State> {
         let is_unmet = |(key, value_id): &(usize, Option<ValueId>)| state[*key] != *value_id;
-        let unmet = self.op.conditions.iter().position(is_unmet);
+        let unmet = self.conditions.iter().position(is_unmet);
         let parts = match unmet {
-            None => &self.op.then,
-            Some(_) => &self.op.otherwise,
+            None => &self.then,
+            Some(_) => &self.otherwise,
         };
         let results = parts.iter().map(|part| part.run(&mut state));
-        let is_possible = match &self.observed {
+        let is_possible = match observed {
             None => results.count() == parts.len(),
             Some(observed) => {
                 observed.unmet == unmet && results.eq(observed.results.iter().copied())
@@ -113,8 +134,8 @@ const STEPS_MAX: usize = 20_000_000;
 ///
 /// # Errors
 /// Lists the entries around the furthest point that any order reached.
-pub fn check_linearizable(entries: &[HistoryEntry]) -> Result<(), String> {
-    let mut entries: Vec<HistoryEntry> = entries.to_vec();
+pub fn check_linearizable<Op: Sequential>(entries: &[HistoryEntry<Op>]) -> Result<(), String> {
+    let mut entries = entries.to_vec();
     entries.sort_by_key(|entry| (entry.called, entry.answered));
     let words = entries.len().div_ceil(64);
     let mut answered_set = vec![0; words];
@@ -129,7 +150,7 @@ pub fn check_linearizable(entries: &[HistoryEntry]) -> Result<(), String> {
         best: 0,
         steps: 0,
     };
-    if search.run(0, State::default(), None) {
+    if search.run(0, Op::State::default(), None) {
         return Ok(());
     }
     let is_finished = search.steps < STEPS_MAX;
@@ -159,26 +180,28 @@ pub fn check_linearizable(entries: &[HistoryEntry]) -> Result<(), String> {
 /// A set of history entries, with one bit for each.
 type EntrySet = Vec<u64>;
 
-struct Search<'a> {
-    entries: &'a [HistoryEntry],
+/// The answered entries applied so far, the state, and the state before an unanswered entry.
+type Visit<State> = (EntrySet, State, Option<State>);
+
+struct Search<'a, Op: Sequential> {
+    entries: &'a [HistoryEntry<Op>],
     done: EntrySet,
     /// The entries that have a reply.
     answered_set: EntrySet,
-    /// Memo of visited states. The key is the answered entries applied so far and the values; the
-    /// value is the full set of applied entries for each path there.
-    visited: HashMap<(EntrySet, State, Option<State>), Vec<EntrySet>>,
+    /// Memo of visited states. Each has the full set of applied entries for each path there.
+    visited: HashMap<Visit<Op::State>, Vec<EntrySet>>,
     best: usize,
     steps: usize,
 }
 
-impl Search<'_> {
+impl<Op: Sequential> Search<'_, Op> {
     fn is_done(&self, index: usize) -> bool {
         self.done[index / 64] >> (index % 64) & 1 == 1
     }
 
     /// Returns false if this state was already reached with a subset of the same unanswered
     /// entries. Those are optional, so the earlier visit could do everything that this one can.
-    fn is_new(&mut self, state: State, before: Option<State>) -> bool {
+    fn is_new(&mut self, state: Op::State, before: Option<Op::State>) -> bool {
         let answered_set = self.done.iter().zip(&self.answered_set).map(|(a, b)| a & b);
         let paths = self
             .visited
@@ -194,7 +217,7 @@ impl Search<'_> {
 
     /// Whether the entries from `first` on can be linearized starting at `state`. `before` is the
     /// state before the last applied entry, if that entry had no reply.
-    fn run(&mut self, mut first: usize, state: State, before: Option<State>) -> bool {
+    fn run(&mut self, mut first: usize, state: Op::State, before: Option<Op::State>) -> bool {
         while first < self.entries.len() && self.is_done(first) {
             first += 1;
         }

@@ -272,7 +272,7 @@ impl Clients for LockClients {
         self.acquired.iter().all(|acquired| *acquired > since)
     }
 
-    fn check(&mut self) {
+    fn check(&mut self, _: &World) {
         if let Err(why) = check(&self.holds, &self.expired, &self.committed) {
             panic!("{why}");
         }

@@ -27,6 +27,7 @@ mod disk;
 mod driver;
 mod early_expiry;
 mod entry;
+mod etcd;
 mod fault;
 mod file;
 mod forge;
@@ -171,11 +172,12 @@ fn invariants_hold_in_a_ring_of_two() {
 
 /// The strong key workloads: the name in `ROUNDEL_STRONG`, the runner, and the share of seeds
 /// relative to `locks`.
-const STRONG_WORKLOADS: [(&str, campaign::Run, u64); 4] = [
+const STRONG_WORKLOADS: [(&str, campaign::Run, u64); 5] = [
     ("keys", strong::run, 2),
     ("transactions", strong::run_transactions, 1),
     ("locks", strong::run_locks, 1),
     ("ruins", strong::run_storage_faults, 1),
+    ("etcd", strong::run_etcd, 2),
 ];
 
 fn strong_run(name: &str) -> campaign::Run {
@@ -254,6 +256,11 @@ fn locks_are_exclusive_under_random_faults() {
 #[test]
 fn strong_keys_recover_from_any_storage_faults() {
     run_strong_campaign("ruins");
+}
+
+#[test]
+fn calls_and_events_of_etcd_follow_the_log_under_random_faults() {
+    run_strong_campaign("etcd");
 }
 
 #[test]
@@ -351,7 +358,7 @@ fn time_to_form(seed: u64) -> Duration {
 
 /// Replays the seeds that once found a bug; each file in `seed/` describes its bug. A seed marked
 /// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `files`, `strong`,
-/// `transactions` or `locks` with that workload.
+/// `transactions`, `locks` or `etcd` with that workload.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn regression_seeds_pass() {
@@ -419,6 +426,21 @@ fn mutants_of_strong_keys_are_caught() {
         Mutant::Duplicates,
     ] {
         assert_caught_in(strong::run, mutant);
+    }
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+fn mutants_of_etcd_are_caught() {
+    for mutant in [
+        Mutant::CreateRevisionReset,
+        Mutant::PagesOfTwoRevisions,
+        Mutant::RevisionSplit,
+        Mutant::TxnHalfApplied,
+        Mutant::VersionsBeforeRaise,
+        Mutant::Duplicates,
+    ] {
+        assert_caught_in(strong::run_etcd, mutant);
     }
 }
 

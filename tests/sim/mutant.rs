@@ -42,6 +42,16 @@ pub enum Mutant {
     FiltersLost,
     /// A conditional write removes its claim without expecting the claim's revision.
     ClaimRemovedBlindly,
+    /// A put resets the `create_revision` of its key.
+    CreateRevisionReset,
+    /// The pages of a reply that exceeds a frame are read at two revisions.
+    PagesOfTwoRevisions,
+    /// A page of events ends within a revision.
+    RevisionSplit,
+    /// The steps of a transaction before the one that fails are applied.
+    TxnHalfApplied,
+    /// The `version` of a key counts its puts before the entry `Raise`.
+    VersionsBeforeRaise,
 }
 
 impl Mutant {

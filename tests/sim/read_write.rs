@@ -290,7 +290,7 @@ impl Clients for ReadWriteClients {
         self.answered.len() > CLIENTS && first.is_some_and(|first| *first > since)
     }
 
-    fn check(&mut self) {
+    fn check(&mut self, _: &World) {
         // A pending operation may have taken effect.
         for request in self.clients.iter_mut().filter_map(|it| it.request.take()) {
             self.histories[request.object].push(HistoryEntry {
@@ -309,7 +309,7 @@ impl Clients for ReadWriteClients {
 }
 
 /// Whether the error guarantees that the operation has no effect, now or later.
-fn had_no_effect(error: &CallError) -> bool {
+pub fn had_no_effect(error: &CallError) -> bool {
     // The board has no ring or is overloaded, so it sent nothing. A failed read carries no
     // information either.
     matches!(

@@ -1,5 +1,6 @@
 //! Strong keys under random faults, with five sequential clients. Their history must be
-//! linearizable (`read_write`), and no lock may have two holders (`lock`).
+//! linearizable (`read_write`), and no lock may have two holders (`lock`). `etcd` has the clients
+//! of etcd's API.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
 
 use crate::campaign::{Outcome, end_faults, run_workload};
+use crate::etcd::EtcdClients;
 use crate::fault::Faults;
 use crate::lock::LockClients;
 use crate::mutant::Mutant;
@@ -46,7 +48,7 @@ pub trait Clients {
     fn made_progress(&self, since: Time) -> bool;
     /// # Panics
     /// If the observed history is invalid.
-    fn check(&mut self);
+    fn check(&mut self, world: &World);
 }
 
 /// A call that a client waits for.
@@ -121,6 +123,23 @@ pub fn run_storage_faults(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
     })
 }
 
+/// Runs one seed whose clients use etcd's API beside roundel's own. In every seventh, any SD cards
+/// may fail; the replies are then checked up to the first damage, and progress after it.
+pub fn run_etcd(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
+    let mut faults = draw_faults(seed);
+    // These clients finish sooner than the others, so the faults come faster.
+    faults.interval = faults.interval.map(|(low, high)| (low, high / 4));
+    faults.weights.damage *= u32::from(faults.nodes == 5);
+    if seed % 7 == 6 && faults.nodes > 1 {
+        (faults.damages_any, faults.weights.damage) = (true, 4);
+    }
+    let mut clients = EtcdClients::new(seed);
+    run_workload(seed, faults, mutant, verbose, |world| {
+        workload(world, &mut clients);
+        clients.check(world);
+    })
+}
+
 fn draw_faults(seed: u64) -> Faults {
     let mut faults = Faults::draw(&mut SimRng::new(seed.rotate_left(32)));
     faults.nodes = 1 + (seed % 5) as usize;
@@ -135,7 +154,7 @@ fn run_with(seed: u64, mutant: Mutant, verbose: bool, mut clients: impl Clients)
     faults.weights.damage *= u32::from(faults.nodes == 5);
     run_workload(seed, faults, mutant, verbose, |world| {
         workload(world, &mut clients);
-        clients.check();
+        clients.check(world);
     })
 }
 

@@ -17,6 +17,7 @@ use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{LinkEvent, LinkId};
 
 use crate::checker::{self, Placements};
+use crate::etcd::ledger::Ledger;
 use crate::fault::{Fault, Faults};
 use crate::forge::Voters;
 use crate::key::{Keying, Step};
@@ -104,6 +105,8 @@ pub struct World {
     pub network: Network,
     pub nodes: Vec<Node>,
     pub model: Model,
+    /// The log of the strong keys, in a world with clients of etcd's API.
+    pub ledger: Option<Ledger>,
     pub mutant: Mutant,
     /// Time at which a board last founded a ring although one existed.
     pub second_ring: Option<Time>,
@@ -159,6 +162,7 @@ impl World {
             network: Network::new(slots),
             nodes: Vec::new(),
             model: Model::new(faults.keys),
+            ledger: None,
             mutant,
             second_ring: None,
             voters: Voters::new(),
@@ -394,7 +398,9 @@ impl World {
         if let Some(running) = &self.nodes[index].running {
             running.process.board.check_invariants();
         }
+        self.follow_log(index);
         self.drain_outputs(index);
+        self.follow_log(index);
     }
 
     /// Whether this incarnation of a node still runs. A paused process counts as running.
