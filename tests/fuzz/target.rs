@@ -7,6 +7,7 @@
 
 pub mod board;
 pub mod device;
+pub mod etcd;
 pub mod machine;
 pub mod s3;
 pub mod secret;
@@ -59,6 +60,8 @@ pub const TARGETS: &[Target] = &[
     ("s3_signature", s3::signature),
     ("s3_chunked", s3::chunked),
     ("s3_xml", s3::xml),
+    ("etcd_grpc", etcd::grpc),
+    ("etcd_json", etcd::json),
     ("frame", frame),
     ("worker", worker),
     ("zmtp", zmtp),

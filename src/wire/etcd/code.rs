@@ -46,13 +46,12 @@ impl Code {
     pub fn http_status(self) -> u16 {
         match self {
             Self::Ok => 200,
-            Self::InvalidArgument | Self::OutOfRange => 400,
+            Self::InvalidArgument | Self::FailedPrecondition | Self::OutOfRange => 400,
             Self::Unauthenticated => 401,
             Self::PermissionDenied => 403,
             Self::NotFound => 404,
             Self::Cancelled => 408,
             Self::AlreadyExists | Self::Aborted => 409,
-            Self::FailedPrecondition => 412,
             Self::ResourceExhausted => 429,
             Self::Unknown | Self::Internal | Self::DataLoss => 500,
             Self::Unimplemented => 501,

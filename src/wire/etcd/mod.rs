@@ -4,15 +4,25 @@
 //! holds an enumeration is an `i32`, because a sender may use values that the receiver does not
 //! know.
 //!
+//! A request passes [`FrameDecoder`] and then [`decode`]. The gateway first translates its body
+//! with [`frames_from_json`]. A response is encoded as a [`Framed`], which has both forms.
+//!
 //! Sources: `rpc.proto` and `kv.proto` of etcd 3.5, "gRPC over HTTP2", and the JSON mapping of
 //! proto3.
 
 mod cluster;
 mod code;
+mod error;
+mod frame;
+mod json;
 mod kv;
 mod lease;
-#[allow(dead_code)]
+mod metadata;
+mod method;
+mod protobuf;
 mod schema;
+#[cfg(test)]
+mod tests;
 pub mod value;
 mod watch;
 
@@ -22,6 +32,9 @@ pub use cluster::{
     StatusResponse,
 };
 pub use code::Code;
+pub use error::{DEPTH_MAX, DecodeError, JSON_BYTES_MAX, MESSAGE_BYTES_MAX, PARTS_MAX};
+pub use frame::{FrameDecoder, Framed};
+pub use json::frames_from_json;
 pub use kv::{
     CompactionRequest, CompactionResponse, Compare, CompareResult, CompareTarget,
     DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeRequest,
@@ -33,6 +46,9 @@ pub use lease::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
+pub use metadata::{encode_status_message, is_grpc_content_type, parse_timeout};
+pub use method::{Method, Unary, below_gateway, grpc_path_of};
+pub use protobuf::decode;
 pub use schema::{Message, Schema};
 pub use watch::{
     Event, EventType, FilterType, RequestUnion, WatchCancelRequest, WatchCreateRequest,
