@@ -127,6 +127,7 @@ impl Config {
         let get = |written: &file::Written<bool>| written.as_ref().is_none_or(|on| *on.get_ref());
         self.mdns = file.mdns.as_ref().is_some_and(|on| *on.get_ref());
         self.httpmu = file.httpmu.as_ref().is_some_and(|on| *on.get_ref());
+        self.etcd = file.etcd.as_ref().is_none_or(|on| *on.get_ref());
         self.zmq = file.zmq.as_ref().is_none_or(|on| *on.get_ref());
         self.scripts = get(&file.scripts);
         let alone = file.writes_alone.as_ref();
@@ -427,7 +428,7 @@ mod tests {
              detector = \"phi\"\ngrace_time_s = 30\n\
              on_terminate = \"stop\"\nleave_timeout_s = 5\ntombstone_age_s = 60\n\
              writes_alone = false\nscripts = false\nmdns = true\nhttpmu = true\nzmq = false\n\
-             reply_delay_mean_ms = 7\n\
+             reply_delay_mean_ms = 7\netcd = false\n\
              log_file = \"/l\"\n\
              [ssdp]\nlisten = false\nsearch = false\nadvertise = false\n\
              [log]\nlevel = \"debug\"\nformat = \"json\"\n",
@@ -443,7 +444,7 @@ mod tests {
             "grace_time_s": 30, "on_terminate": "stop",
             "leave_timeout_s": 5, "tombstone_age_s": 60, "reply_delay_mean_ms": 7,
             "writes_alone": false, "scripts": false, "mdns": true, "httpmu": true,
-            "zmq": false,
+            "zmq": false, "etcd": false,
             "zre": {"on": false, "beacon": true, "port": 5670, "server": false, "join": [],
                 "carry": []},
             "relay": {"on": false, "peers": []},

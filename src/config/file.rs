@@ -73,6 +73,7 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
     ("mdns", "true or false, for example mdns = false"),
     ("httpmu", "true or false, for example httpmu = false"),
     ("zmq", "true or false, for example zmq = true"),
+    ("etcd", "true or false, for example etcd = false"),
     (
         "structure",
         "\"chord\", \"mesh\" or \"script\", for example structure = \"chord\"",
@@ -200,6 +201,8 @@ pub struct File {
     pub httpmu: Written<bool>,
     /// Whether to serve ZeroMQ clients.
     pub zmq: Written<bool>,
+    /// Whether to serve etcd's API.
+    pub etcd: Written<bool>,
     /// The routing strategy.
     pub structure: Written<String>,
     /// The ring mode, if this board founds the ring.

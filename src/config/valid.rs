@@ -54,6 +54,8 @@ pub struct Config {
     pub httpmu: bool,
     /// Whether to serve ZeroMQ clients on the board's port.
     pub zmq: bool,
+    /// Whether to serve etcd's API on the board's port: gRPC and the JSON gateway.
+    pub etcd: bool,
     /// The routing strategy.
     pub structure: Structure,
     /// The ring mode, if this board founds the ring.
@@ -223,6 +225,7 @@ impl Config {
             mdns: false,
             httpmu: false,
             zmq: true,
+            etcd: true,
             structure: Structure::Chord,
             ring_mode: RingMode::Full,
             vector_clock: false,
@@ -286,6 +289,7 @@ impl Config {
             "mdns": self.mdns,
             "httpmu": self.httpmu,
             "zmq": self.zmq,
+            "etcd": self.etcd,
             "zre": {
                 "on": self.zre.on,
                 "beacon": self.zre.beacon,
