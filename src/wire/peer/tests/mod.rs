@@ -206,10 +206,10 @@ fn every_variant_is_generated() {
     let mut runner = TestRunner::deterministic();
     let strategy = any_message();
     let draw = |_| variant(&strategy.new_tree(&mut runner).unwrap().current());
-    let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
+    let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 15 + 3 + 1 + 12,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 12,
         "{drawn:?}"
     );
 }
