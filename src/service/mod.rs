@@ -19,6 +19,7 @@
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
 //! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
+//! | `etcd` | etcd's v3 API over the strong keys |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -46,6 +47,7 @@ mod cause;
 mod context;
 mod dry_run;
 pub mod duplex;
+mod etcd;
 pub mod exchange;
 mod failure;
 mod file;
@@ -207,6 +209,7 @@ struct Shared {
     feed: Feed,
     quota: Arc<quota::Quota>,
     watches: call::watches::Watches,
+    etcd_watches: Arc<etcd::Hub>,
     admission: Mutex<Admission>,
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
@@ -245,6 +248,7 @@ impl<B: Backend> Service<B> {
                 feed: Feed::default(),
                 quota: Arc::default(),
                 watches: Default::default(),
+                etcd_watches: Arc::default(),
             }),
             ticket: None,
         }

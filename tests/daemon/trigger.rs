@@ -232,3 +232,49 @@ fn expiry_fires_only_triggers_that_opt_in() {
         }
     });
 }
+
+#[test]
+fn writes_through_etcd_fire_triggers_once_and_are_counted() {
+    keyed(|board| {
+        let phone = Phone::start(board, 0, json!({"prefix": "strong/a", "each": true}));
+        // The key is `a`, and the values are 1, 2 and 3.
+        let put = |value| json!({"request_put": {"key": "YQ==", "value": value}});
+        let nested = json!({"request_txn": {
+            "compare": [{"key": "YQ==", "target": "VALUE", "value": "Mg=="}],
+            "success": [put("Mw==")],
+            "failure": [{"request_range": {"key": "YQ=="}}, put("Mg==")],
+        }});
+        for (path, request, status) in [
+            ("kv/put", json!({"key": "YQ==", "value": "MQ=="}), 200),
+            ("kv/put", json!({"key": "YQ==", "lease": 9}), 404),
+            ("kv/txn", json!({"success": [nested]}), 200),
+            (
+                "kv/deleterange",
+                json!({"key": "YQ==", "range_end": "AA=="}),
+                200,
+            ),
+            ("lease/grant", json!({"ID": 9, "TTL": 600}), 200),
+            ("kv/put", json!({"key": "YQ==", "value": "Mw=="}), 200),
+            (
+                "kv/put",
+                json!({"key": "YQ==", "ignore_value": true, "lease": 9}),
+                200,
+            ),
+            ("lease/revoke", json!({"ID": 9}), 200),
+        ] {
+            let (path, body) = (format!("/v3/{path}"), request.to_string());
+            let response = board.client().send_json("POST", &path, body.as_bytes());
+            let response = response.unwrap();
+            assert_eq!(response.status, status, "{body}: {}", response.body);
+            assert!(!response.body.contains("prev_kv"), "{}", response.body);
+        }
+        let expected = ["1", "2", "", "3", "3", ""].map(|value| match value {
+            "" => "removed/strong/a/".to_owned(),
+            value => format!("written/strong/a/{value}"),
+        });
+        assert_eq!(phone.wait_for(expected.len()), expected);
+        let metrics = board.client().get("/metrics").unwrap().body;
+        let removals = r#"roundel_rpc_requests_total{method="remove",outcome="ok"} 1"#;
+        assert!(metrics.contains(removals), "{metrics}");
+    });
+}

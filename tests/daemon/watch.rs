@@ -1,6 +1,6 @@
 //! Watches of one strong key on a real board.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -107,5 +107,34 @@ fn cli_watch_follows_key_to_newest_value_and_removal() {
         read_until(" removed");
         watch.kill().unwrap();
         watch.wait().unwrap();
+    });
+}
+
+#[test]
+fn an_etcd_watch_ends_when_its_token_is_revoked() {
+    keyed(|board| {
+        let created = board.call("create_token", json!({"name": "reader", "scope": "read"}));
+        let token = created.unwrap()["token"].as_str().unwrap().to_owned();
+        let body = r#"{"create_request": {"key": "YQ=="}}"#;
+        let mut stream = board.client().connect().unwrap();
+        let (host, length) = (board.address, body.len());
+        let request = format!(
+            "POST /v3/watch HTTP/1.1\r\nHost: {host}\r\nAuthorization: {token}\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let lines = BufReader::new(stream).lines().map(Result::unwrap);
+        let mut messages = lines.filter(|line| line.starts_with('{'));
+        let mut expect = |text: &str| {
+            let message = messages.next().unwrap();
+            assert!(message.contains(text), "{message}");
+        };
+        expect(r#""created":true"#);
+        let put = json!({"key": "strong/a", "value": 1});
+        board.call("put", put).unwrap();
+        expect(r#""value":"MQ==""#);
+        let name = json!({"name": "reader"});
+        board.call("revoke_token", name).unwrap();
+        expect("etcdserver: invalid auth token");
     });
 }

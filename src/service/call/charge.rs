@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use roundel_base::call::{Call, StrongCall};
 use roundel_base::limit;
+use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::request::Step;
 
+use super::etcd;
 use crate::method::Outcome;
 use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ticket};
 use crate::{Backend, Service, race};
@@ -66,6 +68,17 @@ impl<B: Backend> Service<B> {
         resumed.ok_or(Overload::Work)
     }
 
+    /// Waits for the work permit of a typed call.
+    pub(super) async fn begin_call(&self, call: &Call) -> Result<(), Overload> {
+        let is_heavy =
+            matches!(call, Call::Strong(StrongCall::Etcd(call)) if etcd::has_large_reply(call));
+        // One connection can carry many such calls, so local clients must take turns too.
+        if let Some(ticket) = self.ticket.as_ref().filter(|_| is_heavy) {
+            ticket.need_heavy_permit();
+        }
+        self.begin_work(is_heavy).await
+    }
+
     /// Waits for a heavy permit, in exchange for the light one.
     pub(crate) async fn begin_heavy_work(&self) -> Result<(), Overload> {
         let Some(ticket) = &self.ticket else {
@@ -111,6 +124,7 @@ pub(super) fn payload_bytes(call: &Call) -> usize {
             },
         ) => value.bytes().len(),
         Call::Strong(StrongCall::Transact(transaction)) => transaction.value_bytes(),
+        Call::Strong(StrongCall::Etcd(EtcdCall::Txn(txn))) => etcd::request_bytes(txn),
         _ => 0,
     }
 }

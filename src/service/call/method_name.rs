@@ -62,7 +62,7 @@ fn strong_method_name(call: &StrongCall) -> Option<&'static str> {
         StrongCall::Renew(_) => "renew_lease",
         StrongCall::End(_) => "end_lease",
         StrongCall::State => "get_strong_state",
-        StrongCall::Etcd(_) => return None,
+        StrongCall::Etcd(call) => super::etcd::method_name(call),
     })
 }
 

@@ -20,6 +20,7 @@ mod access;
 mod audit;
 mod charge;
 mod error;
+mod etcd;
 mod method_name;
 pub(crate) mod wait;
 pub(crate) mod watches;
@@ -125,7 +126,7 @@ impl<B: Backend> Service<B> {
         memory.resize(payload_bytes(&call))?;
         let charged = self.charged(source, Some(memory), client.connection.clone());
         let service = &charged.0;
-        service.begin_work(false).await?;
+        service.begin_call(&call).await?;
 
         let sets_privacy = matches!(call, Call::SetPrivate(_));
         let context = &CallContext::of_client(caller, client.address);

@@ -29,7 +29,7 @@ use super::guard::check_head;
 use super::notation::Notation;
 use super::path::{answer_notation, takes_documents};
 use crate::exchange::{Answer, Fields, Request, Seal, Transport};
-use crate::principal::{Principal, Refusal, is_local, refuse};
+use crate::principal::{Principal, Refusal, is_confidential, is_local, refuse};
 use crate::{Backend, Environment, Failure, Service};
 
 /// The reason given for any invalid RND1 credentials, whatever is wrong with them.
@@ -283,7 +283,23 @@ impl<B: Backend> Service<B> {
         keys: &Keys,
         token: &str,
     ) -> Result<Principal, Refusal> {
-        if !request.secure && !is_local(request) {
+        let scope = self.token_scope(keys, token, is_confidential(request))?;
+        Ok(Principal {
+            caller: Caller::Token(scope),
+            seal: None,
+            waits: true,
+            from: request.from.ip(),
+        })
+    }
+
+    /// Verifies a token and returns its scope. `is_confidential`: no other host could read it.
+    pub(crate) fn token_scope(
+        &self,
+        keys: &Keys,
+        token: &str,
+        is_confidential: bool,
+    ) -> Result<Scope, Refusal> {
+        if !is_confidential {
             return refuse(
                 401,
                 "tokens are accepted only over TLS or on the board itself, and this one was sent \
@@ -301,12 +317,7 @@ impl<B: Backend> Service<B> {
         let wall = (policy.now)().wall;
         let is_listed = |id: &str| self.is_token_listed(id);
         match Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed) {
-            Ok(scope) => Ok(Principal {
-                caller: Caller::Token(scope),
-                seal: None,
-                waits: true,
-                from: request.from.ip(),
-            }),
+            Ok(scope) => Ok(scope),
             Err(error) => refuse(401, error.to_string()),
         }
     }

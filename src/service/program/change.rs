@@ -3,6 +3,7 @@
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{self, Object, ObjectName};
+use roundel_base::strong::etcd::{EtcdCall, EtcdResult, Op, OpResult, Txn};
 use roundel_base::strong::request::{Answer, Outcome, Step};
 use roundel_base::version::Version;
 
@@ -12,8 +13,9 @@ use crate::{Backend, Service};
 struct KeyChange<'a> {
     key: &'a Key,
     version: Version,
-    /// `None` if the key was removed.
+    /// `None` if the key was removed, or if a put has kept a value that the reply does not show.
     value: Option<&'a Value>,
+    is_removed: bool,
 }
 
 impl<B: Backend> Service<B> {
@@ -36,6 +38,7 @@ impl<B: Backend> Service<B> {
                 key,
                 version,
                 value,
+                is_removed,
             } = change;
             let call = match value {
                 _ if !catalog.is_watched(key.as_str()) => continue,
@@ -48,7 +51,7 @@ impl<B: Backend> Service<B> {
                 _ => Call::Touched {
                     key: key.clone(),
                     version,
-                    removed: value.is_none(),
+                    removed: is_removed,
                     hops,
                 },
             };
@@ -109,11 +112,55 @@ fn step_change(step: &Step, version: Version, existed: bool) -> Option<KeyChange
         key,
         version,
         value,
+        is_removed: value.is_none(),
     })
 }
 
+fn step_changes<'a>(
+    steps: &'a [Step],
+    results: &[Outcome],
+    version: Version,
+) -> Vec<KeyChange<'a>> {
+    let mut all: Vec<KeyChange<'a>> = Vec::new();
+    for (step, result) in steps.iter().zip(results) {
+        let existed = *result == Outcome::Removed(true);
+        if let Some(change) = step_change(step, version, existed) {
+            // Steps on one key share a version, and only the last one is ever visible.
+            all.retain(|earlier| earlier.key != change.key);
+            all.push(change);
+        }
+    }
+    all
+}
+
+/// Collects the puts that an etcd transaction has run. `results` continues with the transaction's
+/// own. The board itself reports the keys that were removed, since the reply does not name them.
+fn collect_puts<'a>(
+    txn: &'a Txn,
+    results: &mut std::slice::Iter<'a, OpResult>,
+    version: Version,
+    puts: &mut Vec<KeyChange<'a>>,
+) {
+    let ops = match results.next() {
+        Some(OpResult::Txn { succeeded: true }) => &txn.success,
+        _ => &txn.failure,
+    };
+    for op in ops {
+        if let Op::Txn(nested) = op {
+            collect_puts(nested, results, version, puts);
+        } else if let (Op::Put(put), Some(OpResult::Put { prev })) = (op, results.next()) {
+            puts.push(KeyChange {
+                key: &put.key,
+                version,
+                value: (put.value.as_ref()).or(prev.as_ref().map(|prev| &prev.value)),
+                is_removed: false,
+            });
+        }
+    }
+}
+
 /// Returns the keys that a call has changed.
-fn changed_keys<'a>(call: &'a Call, reply: &Reply) -> Vec<KeyChange<'a>> {
+fn changed_keys<'a>(call: &'a Call, reply: &'a Reply) -> Vec<KeyChange<'a>> {
     match (call, reply) {
         (
             call,
@@ -121,11 +168,12 @@ fn changed_keys<'a>(call: &'a Call, reply: &Reply) -> Vec<KeyChange<'a>> {
                 version, existed, ..
             },
         ) => {
-            let one = |key, value| {
+            let one = |key, value: Option<&'a Value>| {
                 Some(KeyChange {
                     key,
                     version,
                     value,
+                    is_removed: value.is_none(),
                 })
             };
             Vec::from_iter(match call {
@@ -151,16 +199,17 @@ fn changed_keys<'a>(call: &'a Call, reply: &Reply) -> Vec<KeyChange<'a>> {
                 None => &transaction.then,
                 Some(_) => &transaction.otherwise,
             };
-            let mut all: Vec<KeyChange<'a>> = Vec::new();
-            for (step, result) in steps.iter().zip(results) {
-                let existed = *result == Outcome::Removed(true);
-                if let Some(change) = step_change(step, Version::from(*revision), existed) {
-                    // Steps on one key share a version, and only the last one is ever visible.
-                    all.retain(|earlier| earlier.key != change.key);
-                    all.push(change);
-                }
+            step_changes(steps, results, Version::from(*revision))
+        }
+        (
+            Call::Strong(StrongCall::Etcd(EtcdCall::Txn(txn))),
+            Reply::Strong(StrongReply::Etcd(reply)),
+        ) => {
+            let mut puts = Vec::new();
+            if let Ok(EtcdResult::Txn(results)) = &reply.result {
+                collect_puts(txn, &mut results.iter(), reply.revision.into(), &mut puts);
             }
-            all
+            puts
         }
         _ => Vec::new(),
     }

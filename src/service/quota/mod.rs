@@ -42,6 +42,11 @@ const MIB: usize = 1_024 * KIB;
 pub const WAITS_MAX: usize = 1_024;
 /// The limit on waiting calls per source address.
 pub const WAITS_PER_SOURCE_MAX: usize = 256;
+/// The limit on watches of etcd's API per board. They are counted apart from waiting calls, and in
+/// the same way. A watch holds up to 2 KiB.
+pub const ETCD_WATCHES_MAX: usize = 1_024;
+/// The limit on watches of etcd's API per source address.
+pub const ETCD_WATCHES_PER_SOURCE_MAX: usize = per_source(ETCD_WATCHES_MAX);
 /// Bytes that waiting calls hold, in each share: 8 KiB for each of [`WAITS_MAX`].
 pub const WAITS_BYTES_MAX: usize = 8 * MIB;
 /// Bytes that one source's waiting calls hold: enough for a lock with a value of the largest size.
@@ -161,6 +166,7 @@ struct Share {
     posts: Arc<Pool>,
     waits: Arc<Pool>,
     wait_bytes: Arc<Pool>,
+    etcd_watches: Arc<Pool>,
     light: FairQueue,
     heavy: FairQueue,
     watches: WatchSlots,
@@ -197,6 +203,7 @@ impl Share {
             posts: pool(POSTS_BYTES_MAX),
             waits: Pool::new(WAITS_MAX, WAITS_PER_SOURCE_MAX),
             wait_bytes: Pool::new(WAITS_BYTES_MAX, WAITS_BYTES_PER_SOURCE_MAX),
+            etcd_watches: pool(ETCD_WATCHES_MAX),
             light: FairQueue::new(light, per_source(light)),
             heavy: FairQueue::new(heavy, per_source(heavy)),
             watches: WatchSlots {
@@ -256,6 +263,22 @@ impl Quota {
         let mut charge = self.share(source).answers.open(source.limited());
         charge.resize(body.len()).map_err(|_| Overload::Answers)?;
         Ok(charge.attach(body))
+    }
+
+    /// Returns whether [`Quota::hold_answer`] would accept a response of `bytes` bytes now.
+    pub(crate) fn has_room_for_answer(&self, source: Source, bytes: usize) -> bool {
+        let charge = || self.share(source).answers.open(source.limited());
+        bytes <= FREE_ANSWER_BYTES_MAX || charge().resize(bytes).is_ok()
+    }
+
+    /// Charges a source for one watch of etcd's API. Returns `None` if a limit is reached.
+    pub(crate) fn etcd_watch(&self, source: Source) -> Option<Charge> {
+        let all = self.trusted.etcd_watches.used() + self.unauthenticated.etcd_watches.used();
+        if source.class == Class::Unauthenticated && all >= ETCD_WATCHES_MAX {
+            return None;
+        }
+        let mut charge = self.share(source).etcd_watches.open(source.limited());
+        charge.resize(1).ok().map(|()| charge)
     }
 
     /// Charges `bytes` bytes of a call whose response is posted, or of such a response.

@@ -95,6 +95,11 @@ impl Ticket {
         }
     }
 
+    /// Records that the request needs a heavy permit, even if its source is exempt.
+    pub(crate) fn need_heavy_permit(&self) {
+        lock(&self.state).weight = Some(Weight::Heavy);
+    }
+
     /// Releases a light permit, and records that the request needs a heavy one.
     pub(crate) fn make_heavy(&self) -> Result<(), Overload> {
         let mut state = lock(&self.state);

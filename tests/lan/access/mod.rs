@@ -5,6 +5,7 @@
 //! Each method is called with a parameter that does not exist. An authorised caller gets a
 //! parameter error, so nothing is executed. Any other caller gets only the authorisation error.
 
+mod etcd;
 mod file;
 
 use std::collections::{BTreeMap, BTreeSet};
