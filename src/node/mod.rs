@@ -303,6 +303,9 @@ impl Node {
         let channels = part::Channels::new(&config);
         channels.connect(&mut environment);
         let service = Service::new(handle.clone(), environment);
+        if !config.etcd {
+            service.disable_etcd();
+        }
         drop(advisors);
         tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());

@@ -71,6 +71,7 @@ pub mod zre;
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
@@ -217,6 +218,7 @@ struct Shared {
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
+    is_etcd_disabled: AtomicBool,
 }
 
 impl<B: Backend> Service<B> {
@@ -246,6 +248,7 @@ impl<B: Backend> Service<B> {
                 clock: Mutex::default(),
                 vector,
                 feed: Feed::default(),
+                is_etcd_disabled: AtomicBool::new(false),
                 quota: Arc::default(),
                 watches: Default::default(),
                 etcd_watches: Arc::default(),

@@ -8,6 +8,7 @@ mod destination;
 mod discovery;
 mod execute;
 mod fake;
+mod grpc;
 mod http;
 mod httpu;
 mod jsonrpc;

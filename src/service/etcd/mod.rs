@@ -8,6 +8,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | `transport` | gRPC and the JSON gateway |
 //! | `session` | tokens, Authenticate, and the way to the board |
 //! | `kv`, `lease`, `watch` | the services of these names |
 //! | `status` | MemberList, Status and Alarm |
@@ -21,6 +22,7 @@ mod request;
 mod response;
 mod session;
 mod status;
+pub(crate) mod transport;
 mod watch;
 
 pub(crate) use watch::Hub;

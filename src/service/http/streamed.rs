@@ -1,9 +1,11 @@
-//! Authenticates and routes the requests whose bodies are streamed: files, chunks and S3.
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks, S3 and
+//! etcd's gateway.
 
 use roundel_security::rnd1::SCHEME;
 
 use super::guard::{check_head, check_s3_head};
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
+use crate::etcd::transport::is_gateway_path;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Service, s3};
@@ -15,7 +17,8 @@ const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not
 /// Returns whether a request must be passed to [`Service::handle_stream`], and not to
 /// [`Service::handle`]. `authorization` is the value of that header field.
 pub fn is_streamed(authorization: Option<&str>, target: &str) -> bool {
-    is_file_path(path(target)) || s3::is_s3(authorization, target)
+    let path = path(target);
+    is_file_path(path) || is_gateway_path(path) || s3::is_s3(authorization, target)
 }
 
 /// Returns whether a request is for S3. The arguments are those of [`is_streamed`].
@@ -26,6 +29,10 @@ pub fn is_s3(authorization: Option<&str>, target: &str) -> bool {
 impl<B: Backend> Service<B> {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
     pub async fn handle_stream(&self, request: StreamRequest) -> StreamAnswer {
+        let target = &request.head.target;
+        if is_gateway_path(path(target)) && !s3::is_s3(request.header("authorization"), target) {
+            return self.route_gateway(request).await;
+        }
         let account = request.account.clone();
         let routed = self.route_stream(request).await;
         let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
@@ -39,6 +46,15 @@ impl<B: Backend> Service<B> {
             }
         }
         answer
+    }
+
+    async fn route_gateway(&self, request: StreamRequest) -> StreamAnswer {
+        let checked = check_head(self.env(), &request.head);
+        match checked.map(|fields| self.redirect_port_80(&request.head, fields)) {
+            Err(refusal) => self.refuse(&refusal).into(),
+            Ok(Some(redirect)) => redirect.into(),
+            Ok(None) => Box::pin(self.handle_gateway(request)).await,
+        }
     }
 
     async fn route_stream(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
