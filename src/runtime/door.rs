@@ -3,7 +3,7 @@
 //!
 //! | First byte | Protocol |
 //! |---|---|
-//! | a letter | HTTP (`http`) |
+//! | a letter | HTTP/1, or HTTP/2 for gRPC (`http`) |
 //! | 0x16 | HTTP over TLS |
 //! | 0xff | ZeroMQ (`router`), if enabled |
 //! | 0x01, 0x02 | a link from another board, passed on unread |

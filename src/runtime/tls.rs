@@ -46,8 +46,10 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 /// Bytes that TLS buffers for a client that does not read: one record.
 const SEND_BUFFER_BYTES_MAX: usize = 16 * 1_024;
 
-/// The only ALPN protocol (RFC 7301).
+/// The preferred ALPN protocol (RFC 7301).
 const HTTP: &[u8] = b"http/1.1";
+/// The ALPN protocol of gRPC. Browsers also offer [`HTTP`], so they never get this one.
+const HTTP2: &[u8] = b"h2";
 
 /// TLS cannot be set up: the identity key or the certificate is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +99,7 @@ impl Terminator {
     /// Performs the handshake. The caller applies the timeout.
     ///
     /// # Errors
-    /// Fails if the client disconnects, or does not support TLS 1.3 or `http/1.1`.
+    /// Fails if the client disconnects, lacks TLS 1.3, or offers neither `http/1.1` nor `h2`.
     pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<EstablishedTls> {
         let mut stream = self.acceptor.accept(stream).await?;
         let (_, connection) = stream.get_mut();
@@ -128,7 +130,7 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
     config.ignore_client_order = !has_aes;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    config.alpn_protocols = vec![HTTP.to_vec()];
+    config.alpn_protocols = vec![HTTP.to_vec(), HTTP2.to_vec()];
     Ok(config)
 }
 

@@ -5,10 +5,10 @@
 //! may be silent for as long as it answers pings, so the service must itself limit the time for a
 //! message that has begun.
 //!
-//! The runtime drops the service's future, or its [`Frames`], when the client resets the stream or
-//! the connection ends. It charges each open stream to its source (`quota`): the head, bytes that
-//! the service has not read yet, and small messages that the client has not read yet. The service
-//! charges the bytes that it collects, and passes each message through
+//! The service's future runs to its end even if the client resets the stream or the connection
+//! ends; [`Frames`] are dropped then. The runtime charges each stream to its source (`quota`): the
+//! head, bytes that the service has not read yet, and small messages that the client has not read
+//! yet. The service charges the bytes that it collects, and passes each message through
 //! [`Quota::hold_answer`](crate::quota::Quota::hold_answer).
 //!
 //! Source: RFC 9113 §8.1.
@@ -18,6 +18,10 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
+
+use roundel_wire::etcd::Code;
+
+use crate::quota::StreamRefusal;
 
 /// Header or trailer fields, with lower-case names. The runtime leaves out an invalid field.
 pub type FieldList = Vec<(&'static str, Cow<'static, str>)>;
@@ -55,7 +59,34 @@ pub enum Frame {
 
 /// A response body that is produced on demand. It usually owns the request's body.
 pub trait Frames: Send {
-    /// Returns the next frame. It is called only when the client has room for the previous one, so
-    /// a slow client causes no queue. It is not called again after the trailers.
+    /// Returns the next frame. It is called only while at most 16 KiB of earlier frames are unsent,
+    /// so a slow client causes no queue. It is not called again after the trailers.
     fn next(&mut self) -> FrameFuture<'_>;
+}
+
+impl StreamRefusal {
+    /// Returns the gRPC trailers that end a stream for this reason.
+    pub fn trailers(self) -> FieldList {
+        let code = match self {
+            StreamRefusal::Fields => Code::InvalidArgument,
+            StreamRefusal::OpenStreams => Code::ResourceExhausted,
+            StreamRefusal::Calls | StreamRefusal::Stopping => Code::Unavailable,
+        };
+        vec![
+            ("grpc-status", (code as u8).to_string().into()),
+            ("grpc-message", self.to_string().into()),
+        ]
+    }
+}
+
+impl From<StreamRefusal> for DuplexAnswer {
+    fn from(refusal: StreamRefusal) -> Self {
+        let mut headers = refusal.trailers();
+        headers.push(("content-type", "application/grpc".into()));
+        DuplexAnswer {
+            status: 200,
+            headers,
+            body: DuplexBody::Empty,
+        }
+    }
 }

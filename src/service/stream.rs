@@ -15,7 +15,7 @@ use roundel_base::sync::lock;
 
 use crate::exchange::{Answer, Request};
 use crate::principal::is_confidential;
-use crate::quota::{Class, Connection, RequestMemory, Source, Ticket};
+use crate::quota::{Class, RequestMemory, Source, Ticket};
 
 /// The next piece of a body, or `None` at its end.
 pub type PieceFuture<'a> =
@@ -55,11 +55,6 @@ pub trait Carrier: Send + Sync {
 
     /// Runs a computation on another thread. Jobs run one at a time, in order.
     fn offload(&self, job: Box<dyn FnOnce() + Send>);
-
-    /// Returns the connection, for [`Client::connection`](crate::call::Client::connection).
-    fn connection(&self) -> Option<Arc<dyn Connection>> {
-        None
-    }
 }
 
 /// Header fields in order, with lower-case names. A name may repeat.

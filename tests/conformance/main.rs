@@ -10,6 +10,7 @@ mod execute;
 mod fake;
 mod grpc;
 mod http;
+mod http2;
 mod httpu;
 mod jsonrpc;
 mod method;

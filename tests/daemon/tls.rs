@@ -71,6 +71,8 @@ fn third_party_clients_use_tls_1_3_with_identity_key() {
         let printed = text(&s_client(at, &["-tls1_3", "-alpn", "h2,http/1.1"]).stdout);
         assert!(printed.contains("New, TLSv1.3"), "{printed}");
         assert!(printed.contains("ALPN protocol: http/1.1"), "{printed}");
+        let printed = text(&s_client(at, &["-alpn", "h2"]).stdout);
+        assert!(printed.contains("ALPN protocol: h2"), "{printed}");
         // A client without AES hardware offers ChaCha20 first, or only ChaCha20.
         let (chacha, aes) = ("TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256");
         for offered in [format!("{chacha}:{aes}"), chacha.to_owned()] {

@@ -21,6 +21,7 @@ mod forgery;
 mod forming;
 mod harness;
 mod home;
+mod http2;
 mod keys;
 mod load;
 mod network;

@@ -9,6 +9,7 @@
 //! | [`daemon`] | starting a board and waiting until it is ready |
 //! | [`file_campaign`] | crashing a ring while clients change files |
 //! | [`file_model`] | a client of files that knows what each may contain |
+//! | [`http2`] | HTTP/2, frame by frame |
 //! | [`lab`] | boards on a LAN of network namespaces, with faults |
 //! | [`namespace`] | isolating a test from the host's network and mounts |
 //! | [`process`] | starting, measuring and ending any child process |
@@ -18,6 +19,7 @@ pub mod client;
 pub mod daemon;
 pub mod file_campaign;
 pub mod file_model;
+pub mod http2;
 pub mod lab;
 pub mod namespace;
 pub mod process;

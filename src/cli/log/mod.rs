@@ -8,7 +8,7 @@ mod warning;
 use std::io::IsTerminal;
 use std::sync::Mutex;
 
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, JsonFields};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -78,7 +78,13 @@ fn filter(rust_log: Option<&str>, level: &str) -> Result<Targets, Failure> {
              target=level",
         )
     })?;
-    Ok(target::to_crate_targets(&filter))
+    let filter = target::to_crate_targets(&filter);
+    // h2 warns about what clients send, and traces header fields, tokens included.
+    let names_h2 = filter.iter().any(|(target, _)| target == "h2");
+    Ok(match names_h2 {
+        true => filter,
+        false => filter.with_target("h2", LevelFilter::OFF),
+    })
 }
 
 #[cfg(test)]
@@ -97,6 +103,8 @@ mod tests {
         assert!(!loud.would_enable("hyper", &Level::INFO));
         let all = filter(Some("roundel=debug"), "off").unwrap();
         assert!(all.would_enable(target, &Level::DEBUG));
+        let traced = filter(None, "trace").unwrap();
+        assert!(!traced.would_enable("h2::hpack", &Level::WARN));
     }
 
     #[test]

@@ -2,22 +2,26 @@
 //!
 //! Each connection is a task (hyper: keep-alive, pipelining). A slow handshake, head or body, or an
 //! unread response, closes it. `service` interprets the requests. The bodies of files are
-//! streamed (`streamed`); all others are read whole (`body`).
+//! streamed (`streamed`); all others are read whole (`body`). A connection that begins with the
+//! preface of HTTP/2 goes to `http2`.
 //!
 //! Source: RFC 9112; limits of `base/limit.rs`.
 
 mod body;
 mod datagram;
 mod gate;
+mod head;
+mod http2;
+mod open_ended;
 mod outgoing;
 mod socket;
 mod streamed;
+mod unsent;
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use bytes::Bytes;
 use hyper::body::{Body, Incoming};
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::server::conn::http1;
@@ -38,7 +42,7 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
 use roundel_service::Backend;
-use roundel_service::exchange::{Answer, Fields, Post, Request, Transport};
+use roundel_service::exchange::{Answer, Post};
 use roundel_service::http::streamed::is_streamed;
 use roundel_service::stream::AnswerBody;
 use roundel_telemetry as telemetry;
@@ -48,6 +52,7 @@ use super::tls::{Channel, HANDSHAKE_BYTE};
 use super::{opening, post};
 
 use body::BodyError;
+use head::{ConnectionInfo, request_of};
 use outgoing::Outbound;
 use socket::{Mode, Socket, UPLOAD_READ_BYTES_MAX};
 
@@ -81,14 +86,6 @@ async fn open_feed<B: Backend>(
         });
     }
     Some(Outbound::Feed(subscription.messages))
-}
-
-/// The remote and local addresses of a connection, and whether it uses TLS.
-#[derive(Clone, Copy)]
-struct ConnectionInfo {
-    from: SocketAddr,
-    local: SocketAddr,
-    secure: bool,
 }
 
 /// Serves one client. Its first byte shows whether it uses TLS.
@@ -129,6 +126,9 @@ pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Ar
         // Boxed like the other stages, so that a client that sends no request pays for none of
         // them.
         let slot = slot.clone();
+        if http2::is_preface(channel.buffered()) {
+            return Box::pin(http2::serve(channel, info, slot, connections, shutdown)).await;
+        }
         Box::pin(serve_http(
             channel,
             info,
@@ -188,7 +188,8 @@ async fn serve_http<B: Backend>(
             let authorization = authorization.and_then(|value| value.to_str().ok());
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
             let response = if is_streamed(authorization, target) {
-                Box::pin(exchange_streamed(request, info, (slot, mode), connections)).await
+                let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
+                Box::pin(exchange).await
             } else {
                 let (answer, fully_read) = exchange(request, info, slot, connections, posts).await;
                 let (answer, body) = match answer.feed {
@@ -232,19 +233,33 @@ async fn serve_http<B: Backend>(
     }
 }
 
-/// Handles one request for a file, a chunk or S3.
+/// Handles one request for a file, a chunk, S3 or etcd's gateway.
 async fn exchange_streamed<B: Backend>(
     request: hyper::Request<Incoming>,
     info: ConnectionInfo,
     (slot, mode): (&Arc<Slot>, &Arc<Mode>),
     connections: &Connections<B>,
+    shutdown: watch::Receiver<bool>,
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
     let (request, fields) = (request_of(&head, info), head.headers);
     let exchange = streamed::exchange(request, fields, body, (slot, mode), connections);
-    let (answer, is_reusable) = exchange.await;
+    let (answer, mut is_reusable) = exchange.await;
     let body = match answer.body {
         AnswerBody::Whole(bytes) => Outbound::whole(bytes),
+        AnswerBody::Pieces(pieces) if pieces.is_open_ended() => {
+            let service = &connections.service;
+            match open_ended::body(pieces, service.quota(), (slot, info.from), shutdown) {
+                Ok(body) => {
+                    mode.is_open_ended.store(true, Ordering::Relaxed);
+                    is_reusable = false;
+                    body
+                }
+                Err(refusal) => {
+                    return response(service.refuse_with(503, &refusal.to_string()), None, false);
+                }
+            }
+        }
         AnswerBody::Pieces(pieces) => Outbound::pieces(pieces, slot.busy_owned()),
     };
     let mut response = bare_response(answer.status, body, is_reusable);
@@ -318,28 +333,6 @@ async fn exchange<B: Backend>(
         false => answer.sealed(is_head),
     };
     (answer, fully_read)
-}
-
-/// Builds a request from its head, without the body.
-fn request_of(head: &hyper::http::request::Parts, info: ConnectionInfo) -> Request {
-    let fields = head.headers.iter();
-    let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
-    // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
-    if let (Ok(fields), Some(authority)) = (&mut fields, head.uri.authority()) {
-        fields.host = Some(authority.as_str().to_owned());
-    }
-    let target = head.uri.path_and_query();
-    Request {
-        method: head.method.as_str().to_owned(),
-        target: target.map_or_else(|| head.uri.path().to_owned(), ToString::to_string),
-        minor: u8::from(head.version != hyper::Version::HTTP_10),
-        fields,
-        body: Bytes::new(),
-        from: info.from,
-        local: info.local,
-        secure: info.secure,
-        transport: Transport::Tcp,
-    }
 }
 
 fn response(answer: Answer, body: Option<Outbound>, fully_read: bool) -> hyper::Response<Outbound> {

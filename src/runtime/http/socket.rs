@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -22,6 +23,8 @@ pub(super) const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
 const READ_BYTES_MAX: u64 = limit::HEAD_BYTES_MAX as u64 - 1;
 /// A paused media player is disconnected after this time.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
+/// The client of an open-ended response is probed after this much silence.
+const PROBE_INTERVAL: Duration = Duration::from_secs(25);
 /// Time for the response to reach a client that is still sending, before the connection is reset.
 const RESET_DELAY: Duration = Duration::from_millis(500);
 
@@ -34,6 +37,8 @@ pub(super) struct Mode {
     pub(super) may_pause: AtomicBool,
     /// The response closes the connection, and the client may still be sending its body.
     pub(super) has_unread_body: AtomicBool,
+    /// The response waits for events, and is the last one on its connection.
+    pub(super) is_open_ended: AtomicBool,
 }
 
 /// A channel that follows a [`Mode`].
@@ -42,6 +47,8 @@ pub(super) struct Socket<'a> {
     mode: &'a Mode,
     /// The value of [`Mode::may_pause`] that the system knows.
     may_pause: bool,
+    /// The system probes the client while the connection is silent.
+    is_probed: bool,
 }
 
 impl<'a> Socket<'a> {
@@ -50,6 +57,7 @@ impl<'a> Socket<'a> {
             channel,
             mode,
             may_pause: false,
+            is_probed: false,
         }
     }
 
@@ -65,6 +73,26 @@ impl<'a> Socket<'a> {
         if rest.limit() == 0 {
             sleep(RESET_DELAY).await;
         }
+    }
+
+    /// Fails once the client of an open-ended response has disconnected. hyper does not read during
+    /// a response, but flushes whenever it is woken.
+    fn check_client(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        if !std::mem::replace(&mut self.is_probed, true) {
+            let probes = TcpKeepalive::new().with_time(PROBE_INTERVAL);
+            let probes = probes.with_interval(PROBE_INTERVAL);
+            SockRef::from(self.channel.socket()).set_tcp_keepalive(&probes)?;
+        }
+        let mut discarded = [0; 512];
+        let mut buffer = ReadBuf::new(&mut discarded);
+        let read = Pin::new(&mut self.channel).poll_read(context, &mut buffer)?;
+        if read.is_ready() {
+            if buffer.filled().is_empty() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            context.waker().wake_by_ref();
+        }
+        Ok(())
     }
 
     fn for_writing(self: Pin<&mut Self>) -> Pin<&mut Channel> {
@@ -117,7 +145,10 @@ impl AsyncWrite for Socket<'_> {
         self.channel.is_write_vectored()
     }
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.mode.is_open_ended.load(Ordering::Relaxed) {
+            self.check_client(context)?;
+        }
         self.for_writing().poll_flush(context)
     }
 

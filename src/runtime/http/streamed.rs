@@ -25,9 +25,10 @@ use roundel_service::Backend;
 use roundel_service::exchange::Request;
 use roundel_service::http::streamed::is_s3;
 use roundel_service::stream::{
-    BodyError, Carrier, Headers, PieceFuture, Pieces, StreamAnswer, StreamRequest,
+    BodyError, Carrier, PieceFuture, Pieces, StreamAnswer, StreamRequest,
 };
 
+use super::head::headers_of;
 use super::socket::{DRAIN_BYTES_MAX, Mode, UPLOAD_READ_BYTES_MAX};
 use crate::offload::Offload;
 use crate::reception::{Connections, Pace, Slot};
@@ -49,7 +50,8 @@ struct Inbound {
 /// The service's handle on a body, which the runtime takes back after the response.
 struct SharedInbound(Arc<Mutex<Inbound>>);
 
-struct ConnectionCarrier {
+/// What a connection provides to its requests.
+pub(super) struct ConnectionCarrier {
     slot: Arc<Slot>,
     offload: Offload,
 }
@@ -76,12 +78,10 @@ pub(super) async fn exchange<B: Backend>(
         received: None,
         end: None,
     }));
-    let carrier = Arc::new(ConnectionCarrier {
-        slot: slot.clone(),
-        offload: connections.offload.clone(),
-    });
+    let carrier = Arc::new(ConnectionCarrier::new(slot, &connections.offload));
     let body = Box::new(SharedInbound(inbound.clone()));
-    let request = StreamRequest::new(head, headers_of(fields), length, body, carrier);
+    let request = StreamRequest::new(head, headers_of(&fields), length, body, carrier);
+    drop(fields);
     let answer = connections.service.handle_stream(request).await;
     mode.may_pause.store(answer.may_pause, Ordering::Relaxed);
 
@@ -96,16 +96,6 @@ pub(super) async fn exchange<B: Backend>(
     mode.has_unread_body
         .store(has_unread_body, Ordering::Relaxed);
     (answer, is_reusable)
-}
-
-fn headers_of(fields: HeaderMap) -> Headers {
-    let decode = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().copied().map(char::from).collect(),
-    };
-    let fields = fields.iter();
-    let fields = fields.map(|(name, value)| (name.as_str().to_owned(), decode(value.as_bytes())));
-    Headers(fields.collect())
 }
 
 impl Inbound {
@@ -160,6 +150,15 @@ impl Pieces for SharedInbound {
             }
             inbound.next().await
         })
+    }
+}
+
+impl ConnectionCarrier {
+    pub(super) fn new(slot: &Arc<Slot>, offload: &Offload) -> Self {
+        ConnectionCarrier {
+            slot: slot.clone(),
+            offload: offload.clone(),
+        }
     }
 }
 

@@ -297,6 +297,17 @@ impl Slot {
         OwnedBusy(self.clone())
     }
 
+    /// As [`Slot::busy_owned`], for a response that waits for events. The connection leaves the
+    /// ordinary ones, so that it keeps no client out. Returns `None` if there is no room for it.
+    pub(crate) fn busy_waiting(self: &Arc<Self>) -> Option<OwnedBusy> {
+        quota::Connection::begin_wait(&**self);
+        let is_ordinary = self.0.as_ref().is_some_and(|counted| {
+            let counts = counted.shared.counts();
+            counts.ordinary.records.contains_key(&counted.number)
+        });
+        (!is_ordinary).then(|| self.busy_owned())
+    }
+
     fn add_busy(&self, change: i32) {
         if let Some(counted) = &self.0
             && let Some(group) = counted.shared.counts().group_of(counted.number)

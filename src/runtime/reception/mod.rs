@@ -131,8 +131,7 @@ impl<B: Backend> Connections<B> {
 
     /// Returns an empty memory charge for the next request on a connection.
     pub(crate) fn request_memory(&self, slot: &Slot, from: SocketAddr) -> RequestMemory {
-        let source = source(slot, from, slot.is_authenticated());
-        self.service.quota().body(source)
+        self.service.quota().body(slot.source(from))
     }
 
     /// Executes a request. A request from a caller with the cluster key runs to completion even if
@@ -163,6 +162,13 @@ impl<B: Backend> Connections<B> {
             let reason = "the request was interrupted; send it again with the same id";
             self.service.refuse_with(500, reason)
         })
+    }
+}
+
+impl Slot {
+    /// Returns the source that is charged for a request whose credentials are not known yet.
+    pub(crate) fn source(&self, from: SocketAddr) -> Source {
+        source(self, from, self.is_authenticated())
     }
 }
 

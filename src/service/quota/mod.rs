@@ -11,9 +11,11 @@
 //! | it waits for a change or a lock | a wait and its bytes, but no permit | [`Overload::Waits`] |
 //! | its response is posted later | bytes of posts | [`Overload::Posts`] |
 //! | its response is being sent | bytes of responses | [`Overload::Answers`] |
+//! | it is an HTTP/2 stream, or streams events | bytes of streams | [`StreamRefusal`] |
 
 mod pool;
 mod queue;
+mod stream;
 mod ticket;
 
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use tokio::sync::Semaphore;
 
 pub use pool::{Charge, Exhausted};
 pub use queue::{FairQueue, Permit};
+pub use stream::{StreamMemory, StreamRefusal};
 pub use ticket::Connection;
 pub(crate) use ticket::Ticket;
 
@@ -31,6 +34,7 @@ use roundel_base::access::Caller;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
 use roundel_wire::jsonrpc::Code;
+use stream::StreamPools;
 
 use crate::Failure;
 
@@ -170,6 +174,7 @@ struct Share {
     light: FairQueue,
     heavy: FairQueue,
     watches: WatchSlots,
+    streams: StreamPools,
 }
 
 /// Limits the watches that have a call in progress at the leader.
@@ -206,6 +211,7 @@ impl Share {
             etcd_watches: pool(ETCD_WATCHES_MAX),
             light: FairQueue::new(light, per_source(light)),
             heavy: FairQueue::new(heavy, per_source(heavy)),
+            streams: StreamPools::default(),
             watches: WatchSlots {
                 waiting: Semaphore::new(WATCH_CALLS_MAX),
                 fetching: Semaphore::new(WATCH_CALLS_MAX),

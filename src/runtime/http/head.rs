@@ -1,0 +1,49 @@
+//! Turns the head of a request, over HTTP/1 or HTTP/2, into the service's values.
+
+use bytes::Bytes;
+use hyper::header::HeaderMap;
+
+use roundel_base::endpoint::SocketAddr;
+use roundel_service::exchange::{Fields, Request, Transport};
+use roundel_service::stream::Headers;
+
+/// The remote and local addresses of a connection, and whether it uses TLS.
+#[derive(Clone, Copy)]
+pub(super) struct ConnectionInfo {
+    pub(super) from: SocketAddr,
+    pub(super) local: SocketAddr,
+    pub(super) secure: bool,
+}
+
+/// Builds a request from its head, without the body.
+pub(super) fn request_of(head: &hyper::http::request::Parts, info: ConnectionInfo) -> Request {
+    let fields = head.headers.iter();
+    let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
+    // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
+    if let (Ok(fields), Some(authority)) = (&mut fields, head.uri.authority()) {
+        fields.host = Some(authority.as_str().to_owned());
+    }
+    let target = head.uri.path_and_query();
+    Request {
+        method: head.method.as_str().to_owned(),
+        target: target.map_or_else(|| head.uri.path().to_owned(), ToString::to_string),
+        minor: u8::from(head.version != hyper::Version::HTTP_10),
+        fields,
+        body: Bytes::new(),
+        from: info.from,
+        local: info.local,
+        secure: info.secure,
+        transport: Transport::Tcp,
+    }
+}
+
+/// Copies all header fields.
+pub(super) fn headers_of(fields: &HeaderMap) -> Headers {
+    let decode = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+        Ok(text) => text.to_owned(),
+        Err(_) => bytes.iter().copied().map(char::from).collect(),
+    };
+    let fields = fields.iter();
+    let fields = fields.map(|(name, value)| (name.as_str().to_owned(), decode(value.as_bytes())));
+    Headers(fields.collect())
+}
