@@ -56,7 +56,7 @@ pub fn range(rng: &mut SimRng) -> KeyRange {
 
 /// Draws a revision: mostly a recent one, but also any earlier one and the next few.
 pub fn revision(rng: &mut SimRng, ledger: &Ledger) -> Revision {
-    let (first, last) = (Revision::new(1, 1).0, ledger.revision.0 + 3);
+    let (first, last) = (ledger.origin.0 + 1, ledger.revision.0 + 3);
     Revision(match rng.below(10) {
         0 => 1,
         1..4 => rng.between(first, last),

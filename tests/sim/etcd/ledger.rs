@@ -35,6 +35,8 @@ pub struct Applied {
 pub struct Ledger {
     /// Begins with an entry that stands for the empty state.
     pub applied: Vec<Applied>,
+    /// The revision after which the founder's log began; 0 until there is one.
+    pub origin: Revision,
     /// The revision of the last entry of any kind.
     pub revision: Revision,
     /// Committed entries may have been lost, or a second ring exists, so there is no single log.
@@ -82,6 +84,7 @@ impl Ledger {
         };
         Ledger {
             applied: vec![empty],
+            origin: Revision::default(),
             revision: Revision::new(1, 0),
             is_closed: false,
             compacted: Revision::default(),
@@ -128,9 +131,14 @@ impl Ledger {
     }
 
     fn extend(&mut self, now: Time, log: &Log, until: Revision) {
-        let start = log.start().end.place;
-        if start > 0 {
-            self.compacted = self.compacted.max(Revision::new(1, start));
+        let start = match log.start().end.place {
+            0 => return,
+            index => Revision::new(1, index),
+        };
+        if self.origin == Revision::default() {
+            (self.origin, self.revision) = (start, start);
+        } else if start > self.origin {
+            self.compacted = self.compacted.max(start);
         }
         while self.revision < until {
             self.revision.0 += 1;
