@@ -10,7 +10,7 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
-use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS};
+use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS, VERSION_RAISED};
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -191,7 +191,9 @@ impl Context {
     pub(in crate::board) fn my_contact(&self) -> Contact {
         let mut version = self.settings.version.clone();
         if self.protocols.contains(&VERSION_ENCRYPTED) {
-            version += &format!("{}{VERSION_ENCRYPTED}", Contact::PROTOCOLS_MARK);
+            // Even on trial: such a board cannot be raised, but it decodes protocol 4.
+            let mark = Contact::PROTOCOLS_MARK;
+            version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
         }
         Contact {
             id: self.me,
