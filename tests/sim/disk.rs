@@ -59,9 +59,7 @@ impl Disk {
         let start = sector * SECTOR_BYTES;
         let sectors = bytes.len().div_ceil(SECTOR_BYTES);
         let end = start + sectors * SECTOR_BYTES;
-        if self.visible.len() < end {
-            self.visible.resize(end, 0);
-        }
+        grow(&mut self.visible, end);
         self.visible[start..start + bytes.len()].copy_from_slice(bytes);
         self.visible[start + bytes.len()..end].fill(0);
         self.dirty.extend(sector..sector + sectors);
@@ -115,9 +113,7 @@ impl Disk {
 
     fn write_through(&mut self, sector: usize) {
         let range = sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
-        if self.durable.len() < range.end {
-            self.durable.resize(range.end, 0);
-        }
+        grow(&mut self.durable, range.end);
         self.durable[range.clone()].copy_from_slice(&self.visible[range]);
     }
 
@@ -131,4 +127,9 @@ impl Disk {
         self.durable[at] ^= bit;
         self.visible[at] ^= bit;
     }
+}
+
+/// Appends zeros up to a length. In a debug build `resize` would write them one by one.
+fn grow(bytes: &mut Vec<u8>, length: usize) {
+    bytes.extend_from_slice(&vec![0; length.saturating_sub(bytes.len())]);
 }

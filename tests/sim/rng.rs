@@ -74,12 +74,13 @@ pub fn mix(sum: u64, word: u64) -> u64 {
 
 /// Mixes bytes and their length into a running checksum.
 pub fn mix_bytes(sum: u64, bytes: &[u8]) -> u64 {
-    let mut words = bytes.chunks_exact(8);
+    let (mut words, rest) = bytes.as_chunks::<8>();
     let mut sum = mix(sum, bytes.len() as u64);
-    for word in &mut words {
-        sum = mix(sum, u64::from_le_bytes(word.try_into().unwrap()));
+    // In a debug build a pattern is several times faster than an iterator.
+    while let [word, later @ ..] = words {
+        (sum, words) = (mix(sum, u64::from_le_bytes(*word)), later);
     }
     let mut last = [0; 8];
-    last[..words.remainder().len()].copy_from_slice(words.remainder());
+    last[..rest.len()].copy_from_slice(rest);
     mix(sum, u64::from_le_bytes(last))
 }

@@ -56,7 +56,7 @@ pub trait Clients {
 pub struct PendingCall {
     pub call: CallId,
     pub called: Time,
-    node: usize,
+    pub node: usize,
     incarnation: u64,
     timeout: Duration,
 }

@@ -13,6 +13,7 @@ mod mutant;
 mod order;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -65,6 +66,9 @@ pub struct EtcdClients {
     /// When the last write of etcd's API that was served was sent, or `None` if a lost board
     /// prevents the raise.
     last_write: Option<Time>,
+    /// For each board, when the last call that it has served was sent, and the last read of etcd's
+    /// API.
+    served_by: BTreeMap<usize, (Time, Time)>,
 }
 
 /// Formats a call or a reply for a message.
@@ -84,6 +88,7 @@ impl EtcdClients {
             last_value_id: 0,
             operations: 0,
             last_write: Some(Time::ZERO),
+            served_by: BTreeMap::new(),
         }
     }
 
@@ -155,7 +160,7 @@ impl EtcdClients {
             | CallStatus::Replied(Err(
                 CallError::Unavailable { .. } | CallError::NotServed { .. },
             )) => self.history.add_unanswered(pending.called, &call),
-            CallStatus::Replied(reply) => self.record(world, index, pending.called, &call, reply),
+            CallStatus::Replied(reply) => self.record(world, index, &pending, &call, reply),
         }
     }
 
@@ -163,17 +168,19 @@ impl EtcdClients {
         &mut self,
         world: &mut World,
         index: usize,
-        called: Time,
+        pending: &PendingCall,
         call: &Call,
         mut reply: Result<Reply, CallError>,
     ) {
-        let client = &mut self.clients[index];
-        client.last_served = called;
+        let (client, called) = (&mut self.clients[index], pending.called);
+        let (last_call, last_read) = self.served_by.entry(pending.node).or_default();
+        (client.last_served, *last_call) = (called, called.max(*last_call));
         if let (Call::Strong(StrongCall::Etcd(call)), Ok(Reply::Strong(StrongReply::Etcd(reply)))) =
             (call, &mut reply)
         {
-            if call.is_write() {
-                self.last_write = self.last_write.max(Some(called));
+            match call.is_write() {
+                true => self.last_write = self.last_write.max(Some(called)),
+                false => *last_read = called.max(*last_read),
             }
             mutant::mutate(world, call, reply);
         }
@@ -215,11 +222,11 @@ impl Clients for EtcdClients {
     }
 
     fn made_progress(&self, since: Time) -> bool {
-        let is_served = |clients: &[Client]| clients.iter().any(|it| it.last_served > since);
-        let (clients, watchers) = self.clients.split_at(CLIENTS);
+        let all_are_served = self.clients.iter().all(|it| it.last_served > since);
+        let mut serving = self.served_by.values().filter(|it| it.0 > since);
         let can_write = self.operations < self.writes_from + CLIENTS
             || self.last_write.is_none_or(|at| at > since);
-        is_served(clients) && is_served(watchers) && can_write
+        all_are_served && serving.all(|(_, last_read)| *last_read > since) && can_write
     }
 
     fn check(&mut self, world: &World) {
