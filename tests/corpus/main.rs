@@ -2,24 +2,74 @@
 //! kind of message. Each target of `tests/fuzz/target.rs` has a directory here.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use roundel::base::rng::{Rng, RngExt, seeded};
 
 #[path = "../fuzz/target.rs"]
 mod target;
 
+/// Returns the files of a target's corpus, in order.
+fn corpus(name: &str) -> Vec<PathBuf> {
+    let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
+    let directory = corpora.join(name);
+    let entries =
+        fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
+    let mut inputs: Vec<_> = entries.map(|entry| entry.expect("a file").path()).collect();
+    inputs.sort();
+    assert!(!inputs.is_empty(), "{name} has no corpus");
+    inputs
+}
+
+/// Changes one byte, or replaces a few bytes with a part of `other`.
+fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
+    let (at, from) = (
+        rng.random_range(0..=input.len()),
+        rng.random_range(0..other.len()),
+    );
+    match (rng.random_range(0..4), input.get_mut(at)) {
+        (0, Some(byte)) => *byte = rng.random(),
+        (1, Some(byte)) => *byte ^= 1 << rng.random_range(0..8),
+        _ => {
+            let removed = at..input.len().min(at + rng.random_range(0..4));
+            let inserted = other[from..].iter().take(rng.random_range(0..24));
+            input.splice(removed, inserted.copied());
+        }
+    }
+}
+
 #[test]
 fn every_target_has_a_corpus_and_passes_it() {
-    let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
     for (name, run) in target::TARGETS {
-        let directory = corpora.join(name);
-        let entries = fs::read_dir(&directory)
-            .unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
-        let mut inputs: Vec<_> = entries.map(|entry| entry.expect("a file").path()).collect();
-        inputs.sort();
-        assert!(!inputs.is_empty(), "{name} has no corpus");
-        for input in inputs {
+        for input in corpus(name) {
             println!("{}", input.display());
             run(&fs::read(&input).expect("it can be read"));
+        }
+    }
+}
+
+#[test]
+fn decoders_of_etcd_survive_mutations_of_their_corpus() {
+    let is_long = std::env::var_os("ROUNDEL_LONG").is_some();
+    let rounds = if is_long { 1_000_000 } else { 10_000 };
+    let targets = target::TARGETS.iter();
+    for (name, run) in targets.filter(|(name, _)| name.starts_with("etcd_")) {
+        let seeds: Vec<_> = corpus(name)
+            .iter()
+            .map(|it| fs::read(it).unwrap())
+            .collect();
+        let mut rng = seeded([1; 32], 0);
+        for _ in 0..rounds {
+            let mut input = seeds[rng.random_range(0..seeds.len())].clone();
+            for _ in 0..rng.random_range(1..4) {
+                mutate(
+                    &mut input,
+                    &seeds[rng.random_range(0..seeds.len())],
+                    &mut rng,
+                );
+            }
+            let result = std::panic::catch_unwind(|| run(&input));
+            assert!(result.is_ok(), "{name} fails on {}", input.escape_ascii());
         }
     }
 }

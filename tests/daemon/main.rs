@@ -15,6 +15,7 @@ mod device;
 mod disk;
 mod dry_run;
 mod file;
+mod gateway;
 mod hello;
 mod keyed;
 mod kv;

@@ -19,8 +19,7 @@ fn greeting(socket: SocketType) -> Vec<u8> {
     [&OPENING[..], &zmtp::rest(), &ready].concat()
 }
 
-/// Runs `work` at a board with these settings, which must stay healthy and within its memory.
-pub fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
+fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("roundel.toml");
