@@ -153,8 +153,7 @@ fn etcd_clients_use_a_private_ring_with_tls_and_a_token() {
             || {
                 let without = etcdctl(&lab, &[&endpoint, &trust, "get", "greeting"]);
                 let with = etcdctl(&lab, &[&endpoint, &trust, &user, "get", "greeting"]);
-                let is_private =
-                    without.contains("Error: etcdserver: ") && with == "greeting\nhello\n";
+                let is_private = without.contains("ring is private") && with == "greeting\nhello\n";
                 is_private.then_some(()).ok_or(without + &with)
             },
         );
