@@ -76,7 +76,9 @@ impl<B: Backend> Session<B> {
         let (header, EtcdResult::Txn(results)) = self.call(EtcdCall::Txn(txn)).await? else {
             return Err(RpcError::unexpected_reply());
         };
-        match response::step(&shape, &mut results.into_iter(), header.revision) {
+        let after = header.revision;
+        let mut before = after - i64::from(results.iter().any(response::is_change));
+        match response::step(&shape, &mut results.into_iter(), &mut before, after) {
             Some(Response::ResponseTxn(txn)) => Ok(TxnResponse {
                 header: Some(header),
                 ..txn

@@ -50,7 +50,7 @@ fn step(request: Request, has_triggers: bool, depth: usize) -> Result<(Op, Shape
         }
         Request::RequestDeleteRange(request) => {
             let delete = DeleteRange {
-                keys: key_range(&request.key, &request.range_end),
+                keys: named_range(&request.key, &request.range_end)?,
                 prev_kv: request.prev_kv,
             };
             (Op::DeleteRange(delete), Shape::Step)
@@ -102,7 +102,7 @@ fn range(request: &wire::RangeRequest) -> Result<Range, RpcError> {
         wire::SortTarget::Value => SortTarget::Value,
     };
     Ok(Range {
-        keys: key_range(&request.key, &request.range_end),
+        keys: named_range(&request.key, &request.range_end)?,
         revision: request.revision,
         limit: request.limit,
         sort_target,
@@ -175,10 +175,18 @@ fn compare(request: &wire::Compare) -> Result<Compare, RpcError> {
         wire::CompareResult::NotEqual => CompareResult::NotEqual,
     };
     Ok(Compare {
-        keys: key_range(&request.key, &request.range_end),
+        keys: named_range(&request.key, &request.range_end)?,
         target,
         result,
     })
+}
+
+/// Refuses an empty key here, so that the first fault of a request is reported, as in etcd.
+fn named_range(key: &[u8], range_end: &[u8]) -> Result<KeyRange, EtcdError> {
+    match key.is_empty() {
+        true => Err(EtcdError::EmptyKey),
+        false => Ok(key_range(key, range_end)),
+    }
 }
 
 /// Copies the bounds of a range. One byte more than the longest key decides every comparison with

@@ -64,17 +64,24 @@ pub(super) fn event(event: Event) -> wire::Event {
 
 /// Builds the response to a step from the next results, which are in pre-order. Returns `None` if
 /// they do not fit the shape.
+///
+/// As in etcd, the header of a step has only a revision: `before` until a step has changed a key,
+/// and `after` from then on.
 pub(super) fn step(
     shape: &Shape,
     results: &mut std::vec::IntoIter<OpResult>,
-    revision: i64,
+    before: &mut i64,
+    after: i64,
 ) -> Option<Response> {
-    // The steps of a transaction have only the revision in their headers.
+    let result = results.next()?;
+    if is_change(&result) {
+        *before = after;
+    }
     let header = Some(ResponseHeader {
-        revision,
+        revision: *before,
         ..Default::default()
     });
-    Some(match (shape, results.next()?) {
+    Some(match (shape, result) {
         (Shape::Step, OpResult::Range { kvs, more, count }) => {
             Response::ResponseRange(wire::RangeResponse {
                 header,
@@ -97,17 +104,25 @@ pub(super) fn step(
         (Shape::Txn { success, failure }, OpResult::Txn { succeeded }) => {
             let mut responses = Vec::new();
             for shape in if succeeded { success } else { failure } {
-                let response = Some(step(shape, results, revision)?);
+                let response = Some(step(shape, results, before, after)?);
                 responses.push(wire::ResponseOp { response });
             }
             Response::ResponseTxn(wire::TxnResponse {
-                header,
+                header: Some(ResponseHeader::default()),
                 succeeded,
                 responses,
             })
         }
         _ => return None,
     })
+}
+
+/// Returns whether a step has changed a key.
+pub(super) fn is_change(result: &OpResult) -> bool {
+    matches!(
+        result,
+        OpResult::Put { .. } | OpResult::DeleteRange { deleted: 1.., .. }
+    )
 }
 
 fn key_values(items: Vec<KeyValue>) -> Vec<wire::KeyValue> {
