@@ -10,7 +10,6 @@ use roundel_wire::etcd::{ResponseHeader, WatchResponse};
 use super::cursor::{Batch, Cursor};
 use super::host::ReadError;
 use super::window::{Change, Window};
-use crate::etcd::error::COMPACTED;
 use crate::quota::Charge;
 
 /// The `watch_id` of a response that concerns no single watch.
@@ -118,7 +117,6 @@ impl Subscriber {
             // The position may belong to another ring. etcd names no revision here either.
             response.header = outlet.response(id, Revision(0)).header;
             response.compact_revision = oldest.0.cast_signed().max(1);
-            response.cancel_reason = COMPACTED.into();
         }
         Some(response)
     }
