@@ -7,6 +7,7 @@ them does not receive some field of the requests.
 
 import argparse
 import contextlib
+import itertools
 import os
 import platform
 import subprocess
@@ -17,9 +18,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+import deliberate
 import grpc
 import sequence
-from sequence import COMPACTED, EVERYTHING, Fields, Revision, Step
+from sequence import COMPACTED, EVERYTHING, FUTURE, Fields, Revision, Step
 from server import PROGRESS_REQUEST, TIMEOUT_S, Difference, Server
 
 MARKER = {"key": b"marker"}
@@ -53,12 +55,13 @@ class Comparison:
     def __init__(self, etcd: Server, ring: Server) -> None:
         self.etcd, self.ring = self.servers = etcd, ring
         self.counts: Counter[str] = Counter()
-        self.watches: set[int] = set()
+        # The request of each open watch, by its id.
+        self.watches: dict[int, Fields] = {}
+        # The history of etcd ends by Compact, and that of a ring by exceeding 2 MiB.
         for server in self.servers:
-            for _ in range(2):
-                server.call("Put", MARKER)
-        # A ring has never had the revision COMPACTED.
-        etcd.call("Compact", {"revision": etcd.header_revision})
+            for _ in range(7):
+                server.call("Put", MARKER | {"value": b"x" * 500_000})
+            server.call("Compact", {"revision": server.header_revision})
 
     def run(self, name: str, steps: Iterable[Step]) -> None:
         """Raises `Difference`, with the step that showed it."""
@@ -102,13 +105,12 @@ class Comparison:
         self.counts[outcomes[0].details() if failed else method] += 1
 
     def watch(self, fields: Fields) -> None:
-        created = [server.stream.create(server.resolve(fields)) for server in self.servers]
-        self.compare("created", created)
-        self.counts[created[0].cancel_reason or "Watch"] += 1
-        if created[0].canceled:
+        created = self.create_watch(fields)
+        self.counts[created.cancel_reason or "Watch"] += 1
+        if created.canceled:
             return
-        if fields.get("start_revision") not in (COMPACTED, -1):
-            self.watches.add(created[0].watch_id)
+        if fields.get("start_revision") != COMPACTED:
+            self.watches[created.watch_id] = fields
             return
         ends = [server.stream.receive_control() for server in self.servers]
         for end in ends:
@@ -116,14 +118,28 @@ class Comparison:
             end.header.revision = 0
         self.compare("compacted", ends)
         # etcd keeps the id in use until the client cancels the watch.
-        self.etcd.stream.cancel(created[0].watch_id)
-        self.ring.stream.cancel(created[0].watch_id)
+        for server in self.servers:
+            if server.is_etcd:
+                server.stream.cancel(created.watch_id)
+
+    def create_watch(self, fields: Fields) -> Any:
+        responses = []
+        for server in self.servers:
+            request = server.resolve(fields)
+            response = server.stream.create(request)
+            start = request.get("start_revision")
+            if server.is_etcd and start and not response.canceled:
+                # A ring's header never names a revision whose events are still to come.
+                response.header.revision = min(response.header.revision, start - 1)
+            responses.append(response)
+        self.compare("created", responses)
+        return responses[0]
 
     def cancel(self, fields: Fields) -> None:
         watch = fields["watch_id"]
         if watch in self.watches:
             self.compare_events()
-            self.watches.remove(watch)
+            del self.watches[watch]
             self.compare("canceled", [server.stream.cancel(watch) for server in self.servers])
 
     def wait(self, _: Fields) -> None:
@@ -145,14 +161,14 @@ class Comparison:
         behind in one round, so an event that follows that round follows all earlier events.
         """
         self.call("Put", MARKER)
-        request = MARKER | {"start_revision": Revision(0), "watch_id": MARKER_WATCH}
-        created = [server.stream.create(server.resolve(request)) for server in self.servers]
-        self.compare("created", created)
+        self.create_watch(MARKER | {"start_revision": Revision(0), "watch_id": MARKER_WATCH})
         self.wait_for_marker()
         self.call("Put", MARKER)
         self.wait_for_marker()
         streams = [server.stream for server in self.servers]
-        self.compare("progress", [stream.exchange(PROGRESS_REQUEST) for stream in streams])
+        # Like newer etcd servers, a ring reports no progress while a watch starts in the future.
+        if all(watch.get("start_revision") != FUTURE for watch in self.watches.values()):
+            self.compare("progress", [stream.exchange(PROGRESS_REQUEST) for stream in streams])
         self.compare("canceled", [stream.cancel(MARKER_WATCH) for stream in streams])
         for watch in sorted(streams[0].events | streams[1].events):
             events = [stream.events.pop(watch, []) for stream in streams]
@@ -180,7 +196,7 @@ def started_etcd(program: str, port: int) -> Iterator[Server]:
         variables = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarch64" else {}
         with subprocess.Popen(command, env=os.environ | variables) as process:
             try:
-                yield Server([f"127.0.0.1:{port}"])
+                yield Server([f"127.0.0.1:{port}"], is_etcd=True)
             finally:
                 process.kill()
 
@@ -224,9 +240,9 @@ def main() -> None:
             comparison = Comparison(etcd, Server(options.boards))
         else:
             comparison = Comparison(etcd, stack.enter_context(started_etcd(options.etcd, 23792)))
-            comparison.ring.call("Compact", {"revision": comparison.ring.header_revision})
         failed = 0
-        for difference in differences(comparison, names):
+        known = deliberate.check(*comparison.servers) if options.boards else []
+        for difference in itertools.chain(differences(comparison, names), known):
             print(difference, flush=True)
             failed += 1
         for what, count in comparison.counts.most_common():

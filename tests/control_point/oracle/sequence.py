@@ -1,4 +1,7 @@
-"""Seeded sequences of etcd calls that do not depend on one server's revisions and lease ids."""
+"""Sequences of etcd calls that do not depend on one server's revisions and lease ids.
+
+They avoid the deliberate differences, which `deliberate.py` covers.
+"""
 
 import random
 from collections.abc import Iterator
@@ -77,20 +80,17 @@ def requests(operation: Fields, kind: str) -> Iterator[Fields]:
             yield from requests(nested, kind)
 
 
-def is_misjudged(putting: Fields, deleting: Fields) -> bool:
-    """Whether etcd may misjudge if one operation puts a key that the other deletes.
+def is_overlooked(putting: Fields, deleting: Fields) -> bool:
+    """Whether etcd may overlook that one operation puts a key that the other deletes.
 
-    It overlooks ranges without an end and deletes in a later nested Txn, and can then crash. It
-    also takes an empty range to contain its first key.
+    It misses ranges without an end and deletes in a later nested Txn, and can then crash.
     """
     are_nested = "request_txn" in putting and "request_txn" in deleting
     for put in requests(putting, "request_put"):
         for delete in requests(deleting, "request_delete_range"):
             key, start = put["key"], delete["key"]
             end = delete.get("range_end") or start + b"\0"
-            if end == b"\0" and start <= key or end <= start == key:
-                return True
-            if are_nested and start <= key < end:
+            if start <= key and (end == b"\0" or are_nested and key < end):
                 return True
     return False
 
@@ -203,7 +203,7 @@ class Generator:
         operations: list[Fields] = []
         for _ in range(length):
             new = self.operation(depth)
-            if not any(is_misjudged(old, new) or is_misjudged(new, old) for old in operations):
+            if not any(is_overlooked(old, new) or is_overlooked(new, old) for old in operations):
                 operations.append(new)
         return operations
 
@@ -223,11 +223,19 @@ class Generator:
             request["watch_id"] = self.random.randint(1, 3)
         return request
 
+    def outermost_txn(self) -> Fields:
+        operation = {"request_txn": self.txn()}
+        writes = [*requests(operation, "request_put"), *requests(operation, "request_delete_range")]
+        for read in requests(operation, "request_range"):
+            if writes or read.get("revision") == -1:
+                read.pop("revision", None)
+        return operation["request_txn"]
+
     def step(self) -> Step:
         choices = [
             (24, "Put", self.put),
             (20, "Range", self.range),
-            (22, "Txn", self.txn),
+            (22, "Txn", self.outermost_txn),
             (5, "DeleteRange", self.delete),
             (4, "LeaseGrant", self.grant),
             (2, "LeaseRevoke", lambda: {"ID": self.lease()}),
@@ -238,7 +246,11 @@ class Generator:
             (1, "cancel", lambda: {"watch_id": self.random.randrange(4)}),
         ]
         [(_, name, request)] = self.random.choices(choices, [choice[0] for choice in choices])
-        return name, request()
+        fields = request()
+        if name == "Put" and "ignore_value" in fields and "lease" in fields:
+            # If both the key and the lease are missing, etcd's Put and Txn name different errors.
+            return "Txn", {"success": [{"request_put": fields}]}
+        return name, fields
 
 
 def seeded(seed: int) -> Iterator[Step]:
@@ -295,12 +307,10 @@ def limits() -> Iterator[Step]:
     yield "Put", {"key": b"a", "value": b"x" * 1_600_000}
     yield "Range", EVERYTHING | {"revision": 2**63 - 1}
     yield "Compact", {"revision": FUTURE}
-    yield "Compact", {"revision": COMPACTED}
     yield "Range", {"key": b"\xff"}
     yield "Range", {"key": b"k" * 2000}
     yield "DeleteRange", {"key": b"\xff"}
     yield "watch", {"key": b"\xff"}
-    yield "watch", {"key": b"a", "start_revision": -1}
 
 
 def expiry() -> Iterator[Step]:

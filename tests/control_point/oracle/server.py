@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 from etcd3.etcdrpc import rpc_pb2
 from google.protobuf.message import Message
-from sequence import EVERYTHING, Fields, Header, Lease, Revision
+from sequence import EVERYTHING, FUTURE, Fields, Header, Lease, Revision
 
 TIMEOUT_S = 20
 METHODS = {
@@ -106,7 +106,8 @@ class WatchStream:
 class Server:
     """An etcd server, or a ring of which each call reaches a random board."""
 
-    def __init__(self, addresses: Sequence[str]) -> None:
+    def __init__(self, addresses: Sequence[str], is_etcd: bool = False) -> None:
+        self.is_etcd = is_etcd
         options = [("grpc.enable_http_proxy", 0), ("grpc.initial_reconnect_backoff_ms", 100)]
         self.channels = [grpc.insecure_channel(address, options) for address in addresses]
         self.random = random.Random(0)
@@ -174,6 +175,8 @@ class Server:
         if name in ("create_revision", "mod_revision"):
             is_change = value in self.changes
             return f"change {self.changes.index(value) + 1}" if is_change else f"unknown {value}"
+        if name == "revision" and value >= self.header_revision + FUTURE.offset // 2:
+            return "in the future"
         if name == "revision":
             return f"after {bisect.bisect_right(self.changes, value)} changes"
         if name in ("ID", "lease"):
