@@ -39,6 +39,10 @@ renewed_since() {
     [ "$(wc -l <renewals)" -gt "$1" ]
 }
 
+# This command sends a whole URL as `:authority`, which is not valid HTTP/2.
+etcdctl endpoint status >status
+prints 3 grep -c . status
+
 revision=$(etcdctl put ctl/a 1 -w fields | sed -n 's/^"Revision" : //p')
 etcdctl watch --prefix ctl/ --rev "$revision" >events &
 started=$!

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use roundel_base::limit;
 
+use super::authority::Position;
+
 /// The first bytes of a connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The credit of a new connection, and the most that one can save.
@@ -22,6 +24,8 @@ const FRAME_HEADER_BYTES: usize = 9;
 const DATA: u8 = 0x0;
 const HEADERS: u8 = 0x1;
 const CONTINUATION: u8 = 0x9;
+/// The flags of a HEADERS frame whose payload does not begin with the header block.
+const PADDED_OR_PRIORITY: u8 = 0x28;
 
 /// Follows the frames of one connection.
 pub(super) struct Meter {
@@ -32,6 +36,7 @@ pub(super) struct Meter {
     header_len: usize,
     /// Bytes of the latest header block so far.
     block_bytes: usize,
+    position: Position,
     credit: usize,
     replenished_at: Instant,
     is_flooded: bool,
@@ -44,6 +49,7 @@ impl Meter {
             header: [0; FRAME_HEADER_BYTES],
             header_len: 0,
             block_bytes: 0,
+            position: Position::Rest,
             credit: CREDIT_MAX,
             replenished_at: now,
             is_flooded: false,
@@ -64,8 +70,8 @@ impl Meter {
         self.credit = self.credit.saturating_add(credit).min(CREDIT_MAX);
     }
 
-    /// Examines the next bytes from the client.
-    pub(super) fn receive(&mut self, mut bytes: &[u8], now: Instant) {
+    /// Examines the next bytes from the client, and hides `:authority` in them (`authority`).
+    pub(super) fn receive(&mut self, mut bytes: &mut [u8], now: Instant) {
         let intervals = (now - self.replenished_at).as_millis() / CREDIT_INTERVAL_MS;
         if intervals > 0 {
             self.add_credit(usize::try_from(intervals).unwrap_or(CREDIT_MAX));
@@ -74,10 +80,11 @@ impl Meter {
         loop {
             let skipped = self.payload_left.min(bytes.len());
             self.payload_left -= skipped;
+            self.position.advance(&mut bytes[..skipped]);
             let missing = &mut self.header[self.header_len..];
             let length = missing.len().min(bytes.len() - skipped);
             missing[..length].copy_from_slice(&bytes[skipped..skipped + length]);
-            bytes = &bytes[skipped + length..];
+            bytes = &mut bytes[skipped + length..];
             self.header_len += length;
             if self.header_len < FRAME_HEADER_BYTES {
                 return;
@@ -88,7 +95,11 @@ impl Meter {
     }
 
     fn count_frame(&mut self) {
-        let [high, middle, low, kind, ..] = self.header;
+        let [high, middle, low, kind, flags, ..] = self.header;
+        self.position = match (kind, flags & PADDED_OR_PRIORITY) {
+            (HEADERS, 0) => Position::Method,
+            _ => Position::Rest,
+        };
         self.payload_left = u32::from_be_bytes([0, high, middle, low]) as usize;
         match kind {
             DATA => return,

@@ -14,6 +14,7 @@
 //!
 //! Source: RFC 9113; §3.3 (prior knowledge), §6.8 (graceful shutdown).
 
+mod authority;
 mod inbox;
 mod meter;
 mod socket;

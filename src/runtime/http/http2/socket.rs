@@ -108,7 +108,7 @@ impl AsyncRead for SharedSocket<'_> {
         let before = buffer.filled().len();
         let mut limited = (&mut socket.channel).take(socket.turn_bytes_left as u64);
         ready!(Pin::new(&mut limited).poll_read(context, buffer))?;
-        let received = &buffer.filled()[before..];
+        let received = &mut buffer.filled_mut()[before..];
         socket.turn_bytes_left -= received.len();
         socket.has_received = true;
         socket.meter.receive(received, Instant::now());
