@@ -129,18 +129,18 @@ mod tests {
 
     fn opened(now: Instant) -> Meter {
         let mut meter = Meter::new(now);
-        meter.receive(PREFACE, now);
+        meter.receive(&mut PREFACE.to_vec(), now);
         meter
     }
 
     #[test]
     fn frames_are_counted_however_the_bytes_are_split() {
         let frames = [frame(HEADERS, 30), frame(DATA, 300), frame(PING, 0)].concat();
-        let bytes = [PREFACE, &frames.repeat(5)].concat();
+        let mut bytes = [PREFACE, &frames.repeat(5)].concat();
         let now = Instant::now();
         for size in 1..=400 {
             let mut meter = Meter::new(now);
-            bytes.chunks(size).for_each(|it| meter.receive(it, now));
+            bytes.chunks_mut(size).for_each(|it| meter.receive(it, now));
             assert_eq!((meter.credit, meter.payload_left), (CREDIT_MAX - 10, 0));
         }
     }
@@ -152,13 +152,13 @@ mod tests {
         for _ in 0..3 * CREDIT_MAX {
             now += Duration::from_millis(10);
             meter.add_credit(1);
-            meter.receive(&frame(PING, 8).repeat(2), now);
+            meter.receive(&mut frame(PING, 8).repeat(2), now);
         }
         assert!(!meter.is_flooded());
         now += Duration::from_secs(3_600);
-        meter.receive(&frame(PING, 8).repeat(CREDIT_MAX), now);
+        meter.receive(&mut frame(PING, 8).repeat(CREDIT_MAX), now);
         assert!(!meter.is_flooded());
-        meter.receive(&frame(PING, 8), now);
+        meter.receive(&mut frame(PING, 8), now);
         assert!(meter.is_flooded(), "credit is not saved beyond its limit");
     }
 
@@ -168,9 +168,9 @@ mod tests {
         let mut meter = opened(now);
         let half = HEADER_BLOCK_BYTES_MAX / 2;
         let block = [frame(HEADERS, half), frame(CONTINUATION, half)].concat();
-        meter.receive(&block.repeat(2), now);
+        meter.receive(&mut block.repeat(2), now);
         assert!(!meter.is_flooded());
-        meter.receive(&frame(CONTINUATION, 1), now);
+        meter.receive(&mut frame(CONTINUATION, 1), now);
         assert!(meter.is_flooded());
     }
 }
