@@ -121,6 +121,7 @@
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |
 //! | listeners and connection limits | `runtime/{door,reception,http,tls,udp}` |
+//! | HTTP/2 and its protection against floods | `runtime/http/http2/` |
 //! | HTTP/2: floods, pings, the memory of streams | `runtime/http/http2/`, `service/quota/stream` |
 //! | the storage engine and its recovery | `runtime/store/` |
 //! | what the verbs share | `cli/client/`, `cli/output/` |
