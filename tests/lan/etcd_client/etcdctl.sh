@@ -40,8 +40,8 @@ renewed_since() {
 }
 
 # This command sends a whole URL as `:authority`, which is not valid HTTP/2.
-etcdctl endpoint status >status
-prints 3 grep -c . status
+etcdctl endpoint status >boards
+prints 3 grep -c . boards
 
 revision=$(etcdctl put ctl/a 1 -w fields | sed -n 's/^"Revision" : //p')
 etcdctl watch --prefix ctl/ --rev "$revision" >events &
