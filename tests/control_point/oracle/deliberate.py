@@ -72,3 +72,10 @@ def check(etcd: Server, ring: Server) -> Iterator[Difference]:
         found = [outcome(server, method, fields) for server in (etcd, ring)]
         if not all(map(str.startswith, found, expected)):
             yield Difference(f"{method} {fields!r:.300}\n  listed: {expected}\n  found: {found}")
+    for server, least in ((etcd, b"b"), (ring, b"c")):
+        server.call("DeleteRange", EVERYTHING)
+        for key, value in ((b"a", b"3"), (b"b", b"2"), (b"c", b"1")):
+            server.call("Put", {"key": key, "value": value})
+        [first] = server.call("Range", EVERYTHING | {"sort_target": 4, "limit": 1}).kvs
+        if first.key != least:
+            yield Difference(f"a sort_target without sort_order finds {first.key}, not {least}")

@@ -100,7 +100,7 @@ class Generator:
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
-        self.keys = self.random.sample(KEYS, self.random.randint(2, KEYS_PER_SEQUENCE_MAX))
+        self.keys = self.random.sample(KEYS, self.random.randint(3, KEYS_PER_SEQUENCE_MAX))
         self.values = self.random.sample(VALUES, 4)
 
     def chance(self, probability: float) -> bool:
@@ -144,6 +144,8 @@ class Generator:
         if self.chance(0.5):
             request["sort_order"] = self.random.randrange(3)
             request["sort_target"] = self.random.randrange(5)
+            if request["sort_target"] and "limit" in request:
+                request["sort_order"] = self.random.randint(1, 2)
         if self.chance(0.3):
             request["revision"] = self.revision(-1)
         elif self.chance(0.08):
@@ -231,9 +233,16 @@ class Generator:
                 read.pop("revision", None)
         return operation["request_txn"]
 
+    def fill(self) -> Fields:
+        """Returns a Txn that puts most keys, so that ranges have something to filter and sort."""
+        keys = self.random.sample(self.keys, len(self.keys) * 3 // 4)
+        pairs = [{"key": key, "value": self.random.choice(self.values)} for key in keys]
+        return {"success": [{"request_put": pair} for pair in pairs]}
+
     def step(self) -> Step:
         choices = [
-            (24, "Put", self.put),
+            (20, "Put", self.put),
+            (5, "Txn", self.fill),
             (20, "Range", self.range),
             (22, "Txn", self.outermost_txn),
             (5, "DeleteRange", self.delete),
@@ -256,7 +265,7 @@ class Generator:
 def seeded(seed: int) -> Iterator[Step]:
     """Yields random calls, after a change and a grant to which they can refer."""
     generator = Generator(seed)
-    yield "Put", {"key": generator.keys[0], "value": generator.values[0]}
+    yield "Txn", generator.fill()
     yield "LeaseGrant", {"TTL": LEASE_TTL_S}
     for _ in range(STEPS_PER_SEQUENCE):
         yield generator.step()
