@@ -111,7 +111,7 @@ impl Strong {
         if cx.files.is_raised {
             return Ok(());
         }
-        let mut boards = cx.online_peers().into_iter().chain([cx.me]);
+        let mut boards = cx.online_peers().into_iter();
         match boards.find(|id| !cx.lists_protocol(id, VERSION_RAISED)) {
             Some(id) => Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&id)).into()),
             None => Ok(()),
