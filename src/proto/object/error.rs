@@ -1,6 +1,7 @@
 //! The reasons why a procedure on files fails.
 
 use roundel_base::call::CallError;
+use roundel_base::limit;
 use roundel_base::object::{METADATA_BYTES_MAX, PARTS_MAX};
 
 /// Why a procedure on files failed. Front ends translate it to codes.
@@ -43,7 +44,11 @@ pub enum ObjectError {
     )]
     ListIncomplete,
     /// Too few boards have room. Holds the name of the board with the least.
-    #[error("the ring has no room for this file: {0} is full; remove files, or use a larger disk")]
+    #[error(
+        "the ring has no room for this file: {0} is full (files leave at least {mib} MiB of each \
+         disk free); remove files, or use a larger disk",
+        mib = (limit::FREE_BYTES_PUT_MIN + limit::FREE_BYTES_BLOCK_EXTRA) >> 20
+    )]
     Full(String),
     /// Every board answered, and none has a valid replica of a block.
     #[error(

@@ -23,7 +23,7 @@ pub(crate) enum FileError {
     #[error("too many files are being transferred; use fewer connections, or try again later")]
     Busy,
     /// The body exceeds this number of bytes.
-    #[error("the body is larger than {0} bytes; send it in smaller pieces")]
+    #[error("the body is larger than the limit of {0} bytes; split the data into several files")]
     TooLarge(u64),
     /// The range begins after the end of an object of this size.
     #[error("the range begins after the end of the file, which has {0} bytes; request less")]
