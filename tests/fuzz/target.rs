@@ -8,6 +8,7 @@
 pub mod board;
 pub mod device;
 pub mod etcd;
+pub mod http2;
 pub mod machine;
 pub mod s3;
 pub mod secret;
@@ -62,6 +63,7 @@ pub const TARGETS: &[Target] = &[
     ("s3_xml", s3::xml),
     ("etcd_grpc", etcd::grpc),
     ("etcd_json", etcd::json),
+    ("http2", http2::meter),
     ("frame", frame),
     ("worker", worker),
     ("zmtp", zmtp),

@@ -36,6 +36,7 @@ pub use datagram::{
     read_datagram, read_question,
 };
 pub use gate::Gate;
+pub use http2::Meter as Http2Meter;
 
 use crate::stream::prepare;
 use roundel_base::endpoint::{IpAddr, SocketAddr};

@@ -28,7 +28,7 @@ const CONTINUATION: u8 = 0x9;
 const PADDED_OR_PRIORITY: u8 = 0x28;
 
 /// Follows the frames of one connection.
-pub(super) struct Meter {
+pub struct Meter {
     /// Bytes before the next frame header.
     payload_left: usize,
     header: [u8; FRAME_HEADER_BYTES],
@@ -43,7 +43,8 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    pub(super) fn new(now: Instant) -> Self {
+    /// Creates the meter of a connection whose preface has not been read yet.
+    pub fn new(now: Instant) -> Self {
         Meter {
             payload_left: PREFACE.len(),
             header: [0; FRAME_HEADER_BYTES],
@@ -57,12 +58,12 @@ impl Meter {
     }
 
     /// Returns whether the client has exceeded a limit. That is final.
-    pub(super) fn is_flooded(&self) -> bool {
+    pub fn is_flooded(&self) -> bool {
         self.is_flooded
     }
 
     /// Returns the bytes that are missing from the current frame.
-    pub(super) fn payload_left(&self) -> usize {
+    pub fn payload_left(&self) -> usize {
         self.payload_left
     }
 
@@ -71,7 +72,7 @@ impl Meter {
     }
 
     /// Examines the next bytes from the client, and hides `:authority` in them (`authority`).
-    pub(super) fn receive(&mut self, mut bytes: &mut [u8], now: Instant) {
+    pub fn receive(&mut self, mut bytes: &mut [u8], now: Instant) {
         let intervals = (now - self.replenished_at).as_millis() / CREDIT_INTERVAL_MS;
         if intervals > 0 {
             self.add_credit(usize::try_from(intervals).unwrap_or(CREDIT_MAX));

@@ -47,6 +47,7 @@ use crate::reception::{Connections, Options, Pace, Slot, stopped};
 use crate::tls::Channel;
 
 use inbox::Inbox;
+pub use meter::Meter;
 use socket::{SharedSocket, Socket};
 use stream::{Shared, Stream, head_of};
 
