@@ -280,6 +280,10 @@ impl State {
                 .insert((call.board, call.number), answer);
             self.unsaved
                 .mark_created(RowName::Answer(call.board, call.number));
+        } else if call.request == Request::Raise {
+            // All writes wait for this entry, so it counts even from a leader whose restored SD
+            // card has an old boot count.
+            self.execute(call.request);
         }
         Ok((call.board, call.number))
     }

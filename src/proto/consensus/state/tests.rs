@@ -87,6 +87,15 @@ impl Client {
 }
 
 #[test]
+fn raise_counts_even_from_an_earlier_boot() {
+    let mut client = Client::new();
+    client.submit(Request::End(Vec::new()));
+    let raise = client.call(Request::Raise);
+    client.apply(&Call { start: 0, ..raise });
+    assert!(client.state.is_raised());
+}
+
+#[test]
 fn unmet_condition_reports_the_current_revision() {
     let mut client = Client::new();
     let is_new = Condition::Version(key("strong/a"), None);
