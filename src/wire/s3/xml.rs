@@ -186,7 +186,11 @@ impl Error {
     pub fn emit(&self, request_id: &str) -> String {
         let mut xml = Writer::without_namespace("Error");
         xml.text("Code", self.code.as_str());
-        xml.text("Message", &self.message);
+        // A message may repeat the client's text.
+        xml.text(
+            "Message",
+            &self.message.replace(|c| !is_xml_char(c), "\u{fffd}"),
+        );
         for (name, text) in &self.details {
             xml.text_if_legal(name, text);
         }
