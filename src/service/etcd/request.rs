@@ -249,7 +249,10 @@ mod tests {
 
     #[test]
     fn nesting_is_refused_beyond_the_limit() {
-        let range = Request::RequestRange(wire::RangeRequest::default());
+        let range = Request::RequestRange(wire::RangeRequest {
+            key: "a".into(),
+            ..Default::default()
+        });
         let deepest = (0..DEPTH_MAX).fold(range, |inner, _| txn_of(inner));
         assert!(transaction(deepest.clone(), false).is_ok());
         assert_eq!(message_for(txn_of(deepest)), EtcdError::TooDeep.to_string());
