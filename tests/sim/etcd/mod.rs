@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Reply, StrongCall, StrongReply};
+use roundel_base::call::{Call, CallError, CallId, Reply, StrongCall, StrongReply, Unavailability};
 use roundel_base::object::FileCall;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::time::Time;
@@ -152,6 +152,14 @@ impl EtcdClients {
             _ => THINK_TIME,
         };
         client.idle_until = world.now + world.rng.duration(pause);
+        if let CallStatus::Replied(Err(CallError::NotServed {
+            reason: Unavailability::Left,
+            ..
+        })) = status
+        {
+            // A board that has left the ring will serve no more reads.
+            self.served_by.remove(&pending.node);
+        }
         match status {
             _ if matches!(call, Call::File(_)) => {}
             CallStatus::Replied(Err(error)) if had_no_effect(&error) => {}
