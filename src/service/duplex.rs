@@ -35,11 +35,11 @@ pub struct DuplexAnswer {
     pub status: u16,
     /// The header fields.
     pub headers: FieldList,
-    /// What follows the header fields.
+    /// The body and the trailers.
     pub body: DuplexBody,
 }
 
-/// What follows the header fields of a [`DuplexAnswer`].
+/// The body and the trailers of a [`DuplexAnswer`].
 pub enum DuplexBody {
     /// Nothing: the header fields end the stream. gRPC calls this Trailers-Only.
     Empty,

@@ -1,7 +1,7 @@
 //! An HTTP/1 response that waits for events, such as a watch of etcd's gateway.
 //!
-//! It is charged as an open stream, holds one piece at a time, and ends when the board stops.
-//! `socket` notices a client that has disconnected.
+//! The response counts against the client's quota of open streams, buffers one chunk at a time, and
+//! ends when the board stops. `socket` notices a client that has disconnected.
 
 use std::sync::Arc;
 

@@ -50,7 +50,7 @@ struct Inbound {
 /// The service's handle on a body, which the runtime takes back after the response.
 struct SharedInbound(Arc<Mutex<Inbound>>);
 
-/// What a connection provides to its requests.
+/// Implements [`Carrier`] for the requests of one connection.
 pub(super) struct ConnectionCarrier {
     slot: Arc<Slot>,
     offload: Offload,

@@ -82,7 +82,7 @@ struct Server<'a> {
     is_pinged: bool,
 }
 
-/// What a connection needs to turn a request into a stream.
+/// Admits a connection's requests and starts their streams.
 struct Acceptor<'a> {
     info: ConnectionInfo,
     carrier: Arc<dyn Carrier>,

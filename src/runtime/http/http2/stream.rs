@@ -42,7 +42,7 @@ const CREDIT_PER_SEND: usize = 5;
 /// Bytes of a piece that entitle the client to one more frame.
 const BYTES_PER_CREDIT: usize = 2 * 1_024;
 
-/// What the streams of a connection share.
+/// The state that all streams of a connection share.
 pub(super) struct Shared {
     slot: Arc<Slot>,
     from: SocketAddr,
