@@ -3,6 +3,7 @@
 //! etcd is fastest over gRPC with one connection to each member, shared by many clients. The
 //! gateway accepts the same calls as JSON over HTTP, which is comparable to roundel's protocol.
 
+pub mod counter;
 pub mod watch;
 
 use std::net::SocketAddr;
@@ -215,6 +216,8 @@ struct RangeResponse {
 struct KeyValue {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
+    #[prost(int64, tag = "3")]
+    mod_revision: i64,
     #[prost(bytes = "vec", tag = "5")]
     value: Vec<u8>,
 }

@@ -10,6 +10,7 @@ use crate::fault::Fault;
 use crate::figure::Figure;
 use crate::goal::Goal;
 
+mod count;
 mod datagram;
 mod file;
 mod forming;
@@ -76,6 +77,8 @@ pub const ROWS: &[Row] = &[
     grpc::EVENT,
     grpc::WATCHES,
     strong::AGAINST_PREVIOUS,
+    count::MANY_KEYS,
+    count::ONE_KEY,
 ];
 
 /// Settings and working directory shared by all rows.
