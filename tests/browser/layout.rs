@@ -105,7 +105,7 @@ fn in_each_view(browser: &Browser, mut check: impl FnMut(&str)) {
 }
 
 /// Returns the controls that extend beyond the screen's width or are too small to tap.
-const OUT_OF_REACH: &str = "
+pub const OUT_OF_REACH: &str = "
     const controls = [...document.querySelectorAll('button, input, textarea, a, select')];
     return controls.filter((it) => it.checkVisibility() && !it.closest('dialog:not([open])')
         && !it.matches('.skip')).filter((it) => {
@@ -116,7 +116,7 @@ const OUT_OF_REACH: &str = "
     }).map((it) => `${it.tagName} ${it.id} ${it.innerText}`)";
 
 /// Returns the texts with too little contrast to their background (WCAG 2.2 §1.4.3, AA).
-const LOW_CONTRAST: &str = "
+pub const LOW_CONTRAST: &str = "
     const parse = (color) => (color.match(/[\\d.]+/g) ?? []).map(Number);
     const light = ([r, g, b]) => [r, g, b].map((c) => (c /= 255) <= 0.03928 ? c / 12.92
       : ((c + 0.055) / 1.055) ** 2.4)
@@ -177,17 +177,22 @@ fn page_fits_all_screen_sizes_in_light_and_dark() {
 
 /// Runs axe-core and returns the serious and critical violations, each with rule, impact and
 /// elements.
-const AXE_VIOLATIONS: &str = "const done = arguments[0];
+pub const AXE_VIOLATIONS: &str = "const done = arguments[0];
     axe.run(document, {resultTypes: ['violations']}).then(({violations}) => done(violations
       .filter((it) => ['serious', 'critical'].includes(it.impact))
       .map((it) => `${it.id} (${it.impact}): ${it.nodes.map((node) => node.target).join('; ')}`)),
       (error) => done(String(error)))";
 
-#[test]
-fn axe_finds_no_serious_violations_in_light_and_dark() {
+/// Returns the script that [`AXE_VIOLATIONS`] needs in the page.
+pub fn axe_source() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/axe/node_modules/axe-core");
     let axe = fs::read_to_string(path.join("axe.min.js"));
-    let axe = axe.expect("axe-core is installed; ./tests/run does that");
+    axe.expect("axe-core is installed; ./tests/run does that")
+}
+
+#[test]
+fn axe_finds_no_serious_violations_in_light_and_dark() {
+    let axe = axe_source();
     exclusive(|| {
         let mut ring = ring_with_files();
         let browser = Browser::start();

@@ -14,6 +14,7 @@ mod first_hour;
 mod hostile;
 mod large;
 mod layout;
+mod merged;
 mod message;
 mod owner;
 mod process;

@@ -52,7 +52,8 @@ export async function load() {
       const seconds = Math.min(...uses.filter((use) => use.name === it.name).map((use) => use.last_used_ago_s));
       const used = seconds === Infinity ? 'not used since the boards started'
         : seconds < 60 ? 'used just now' : `used ${duration((seconds - (seconds % 60)) * 1000)} ago`;
-      return [it.name, it.method ? `Runs ${it.method}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`, used];
+      const effect = it.count ? `Counts in ${keyText(it.count, 60)}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`;
+      return [it.name, it.method ? `Runs ${it.method}` : effect, used];
     }));
     listS3Keys((await call('_list_s3_keys', {})).keys);
     report('access-fault', '');
@@ -152,15 +153,17 @@ async function newHook() {
     title: 'New webhook',
     word: 'Create',
     fields: [NAME,
-      { name: 'kind', label: 'A request', options: [['key', 'Writes one key'], ['prefix', 'Writes keys with a prefix'], ['method', 'Runs a script']] },
+      { name: 'kind', label: 'A request', options: [['key', 'Writes one key'], ['prefix', 'Writes keys with a prefix'], ['count', 'Adds to a counter'], ['method', 'Runs a script']] },
       { name: 'key', label: 'Key', hint: 'For example `attic/temperature`.', when: only('key') },
       { name: 'prefix', label: 'Prefix', hint: 'With `attic/`, the request `?temp=21` writes `attic/temp`.', when: only('prefix') },
+      { name: 'count', label: 'Key of the counter', hint: 'For example `water/litres`. Each request adds 1, or the number in `?by=5`.', when: only('count') },
       { name: 'method', label: 'Script', options: methods.map((it) => [it.name, it.name]), when: only('method') }],
     async submit(values) {
       const { name, path } = await call('_create_hook', { name: values.name.trim(), [values.kind]: values[values.kind] });
       const url = `http://${address}${path}`;
+      const example = values.kind === 'count' ? '' : `${values.kind === 'prefix' ? '/temp' : ''}?value=21.5`;
       reveal(`Webhook ${name}`, ['Copy this URL into the device now. It is not shown again.', copyable(url),
-        'To try it:', copyable(`curl "${url}${values.kind === 'prefix' ? '/temp' : ''}?value=21.5"`),
+        'To try it:', copyable(`curl "${url}${example}"`),
         'Reserve this board’s address in your router, so that the URL keeps working.']);
       load();
     },

@@ -159,7 +159,8 @@ function paramsOf(line, number, more) {
     JSON.parse(line);
     const name = item.value_base64 === undefined ? 'value' : 'value_base64';
     const expiry = item.ttl_s === undefined ? '' : `,"ttl_s":${item.ttl_s}`;
-    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${expiry}${more}}`;
+    const type = item.type === undefined ? '' : `,"type":${item.type}`;
+    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${type}${expiry}${more}}`;
   } catch {
     // It is no JSON: the same is said of it as of a line without key or value.
   }

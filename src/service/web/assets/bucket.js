@@ -4,6 +4,7 @@ import { Failure, callText, elementsOf, membersOf } from './wire.js';
 import { bytes, count, cut, duration, find, keyText, make, many, moment, say } from './word.js';
 import { button } from './dom.js';
 import * as editor from './editor.js';
+import * as merged from './merged.js';
 import * as owner from './owner.js';
 import * as lookup from './lookup.js';
 import * as ring from './ring.js';
@@ -51,7 +52,7 @@ export function start() {
   }));
   find('items-remove').addEventListener('click', () => editor.ask([...chosen]));
   const done = (said, key) => {
-    say(find('bucket-done'), said);
+    if (said) say(find('bucket-done'), said);
     chosen.clear();
     load(key);
   };
@@ -154,14 +155,15 @@ async function get(key) {
 
 function contentOf(members) {
   return members.value_base64 === undefined
-    ? { json: members.value } : { base64: JSON.parse(members.value_base64) };
+    ? { json: members.value, type: JSON.parse(members.type ?? 'null') } : { base64: JSON.parse(members.value_base64) };
 }
 
-function written(version) {
+function written(version, isMerged) {
   // The version of a strong key names no board and no time.
   if (/-0+$/.test(version)) return `at revision ${parseInt(version.slice(0, 16), 16)}`;
   const ms = Math.floor(parseInt(version.slice(0, 16), 16) / 65536);
-  return `${moment(ms)} by ${ring.nameOf(version.slice(17))}`;
+  // The version of a merged value names no board.
+  return isMerged ? moment(ms) : `${moment(ms)} by ${ring.nameOf(version.slice(17))}`;
 }
 
 function complain(text) {
@@ -235,9 +237,10 @@ function row(members) {
   const head = make('th', { role: 'rowheader', scope: 'row', class: 'mono', title: key },
     owner.writes() ? choice(key) : null, keyText(key, 100));
   const expiry = members.locked ? 'held by a lock' : members.ttl_s && `expires after ${duration(members.ttl_s * 1000)}`;
+  const kind = merged.KINDS[content.type]?.name;
   const line = make('tr', { role: 'row' }, head,
-    cell('Value', make('span', { class: 'mono' }, shown)), number,
-    cell('Written', written(JSON.parse(members.version)), expiry && make('span', { class: 'pill' }, expiry)), acts);
+    cell('Value', make('span', { class: 'mono' }, kind && make('span', { class: 'kind' }, kind), shown)), number,
+    cell('Written', written(JSON.parse(members.version), kind), expiry && make('span', { class: 'pill' }, expiry)), acts);
   line.key = key;
   return line;
 }

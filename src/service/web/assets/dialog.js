@@ -38,7 +38,8 @@ export function protect(id, isChanged) {
   const hold = (event) => {
     if (!dialogOf(id).open || !isChanged() || document.querySelector('#sure[open], #confirm[open]')) return;
     event.preventDefault();
-    report(`${id}-fault`, 'Your changes are not stored yet. Save them, or choose Cancel to discard them.');
+    const cancel = dialogOf(id).querySelector('[id$=cancel]')?.textContent;
+    report(`${id}-fault`, `Your changes are not stored yet. Save them, or choose ${cancel} to discard them.`);
   };
   byId(id).addEventListener('cancel', hold);
   document.addEventListener('keydown', (event) => event.key === 'Escape' && hold(event));

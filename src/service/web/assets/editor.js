@@ -3,6 +3,7 @@
 
 import { Failure, call, callText } from './wire.js';
 import { protect } from './dialog.js';
+import * as merged from './merged.js';
 import * as owner from './owner.js';
 import { bytes, cut, find, keyText, laidOut, make, many, say } from './word.js';
 
@@ -18,7 +19,7 @@ let changed = () => {};
 let removing = [];
 /** The value was laid out to be read: it is stored without the blanks. */
 let isLaidOut = false;
-/** The version that a save replaces, '' for none: as it was opened, or as the reader was told since. */
+/** What a save replaces, '' for nothing: as it was opened, or as the reader was told since. */
 let base = '';
 let opened = '';
 /** The item's expiry: `ttl_s`, and whether it belongs to a lock. */
@@ -28,7 +29,14 @@ let written = () => '';
 export function start(onChange, onWritten) {
   changed = onChange;
   written = onWritten;
-  protect('editor', () => !value.readOnly && value.value !== opened);
+  protect('editor', () => (merged.isShown() ? merged.hasInput() : !value.readOnly && value.value !== opened));
+  merged.start(onChange);
+  find('editor-type').addEventListener('change', (event) => {
+    // The button no longer says Replace, so an earlier warning no longer counts.
+    base = '';
+    complain('');
+    merged.show(event.target.value);
+  });
   key.addEventListener('input', offerExpiry);
   find('editor-form').addEventListener('submit', save);
   find('editor-cancel').addEventListener('click', () => dialog.close());
@@ -47,13 +55,17 @@ export function openNew(text = '') {
   open('New item', text, false, 'text', '');
 }
 
-/** Opens an item: `json` is its value as it is written, or `base64` its bytes. */
-export function openItem(name, { json, base64 }, note, version, expiry) {
+/** Opens an item: `json` is its value as it is written, or `base64` its bytes. A merged value has a `type`. */
+export function openItem(name, { json, base64, type }, note, version, expiry) {
   base = version;
   lease = expiry;
   // A write would detach the key from its lock.
   const title = owner.writes() && !lease.locked ? 'Edit item' : 'Item';
-  if (base64 !== undefined) open(title, name, true, 'hex', hexOf(bytesOf(base64)), note);
+  if (merged.KINDS[type]) {
+    open(title, name, true, 'json', '');
+    merged.show(type, json);
+    find(owner.writes() ? 'merged-input' : 'editor-cancel').focus();
+  } else if (base64 !== undefined) open(title, name, true, 'hex', hexOf(bytesOf(base64)), note);
   else if (json.startsWith('"')) open(title, name, true, 'text', JSON.parse(json), note);
   else open(title, name, true, 'json', laidOut(json), note);
   isLaidOut = true;
@@ -71,13 +83,14 @@ function open(title, name, exists, as, text, note) {
   find('editor-remove').hidden = !exists || !writes;
   find('editor-save').hidden = !writes;
   find('editor-copies').parentElement.hidden = !writes;
-  say(find('editor-cancel'), writes ? 'Cancel' : 'Close');
+  find('editor-type').value = '';
+  find('editor-type-field').hidden = exists;
+  merged.show('');
   form = as;
   for (const radio of forms) radio.checked = radio.value === as;
   value.value = text;
   // As the field has it: it writes line ends its own way.
   opened = value.value;
-  say(find('editor-save'), 'Save');
   value.dataset.note = note ?? '';
   find('editor-copies').value = 'quorum';
   complain('');
@@ -189,26 +202,26 @@ function complain(text, field) {
 
 /** What was stored under the key since the editor was opened is not replaced unasked. */
 async function isReplaceable() {
-  let version = '';
-  try {
-    // Of the keys that start so, the key itself is the first.
-    const page = await call('scan_items', { prefix: key.value, limit: 1 });
-    if (page.items[0]?.key === key.value) ({ version } = page.items[0]);
-  } catch (error) {
-    if (!(error instanceof Failure)) throw error;
-    // What stands in the way of reading is told by the write, if it stands in its way as well.
-    return true;
-  }
-  if (version === base || version === '') return true;
-  complain(`${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}, `
-    + `written ${written(version)}. Choose Replace to overwrite it, or Cancel to keep it.`);
-  base = version;
+  // Of the keys that start so, the key itself is the first. Without a quorum, one replica has to do.
+  // What prevents both reads is reported by the write, if it prevents that as well.
+  const item = await call('scan_items', { prefix: key.value, limit: 1 }).then((page) => page.items[0],
+    () => call('get', { key: key.value, consistency: 'one' }).catch(() => undefined));
+  if (item?.key !== key.value) return true;
+  const kind = merged.KINDS[item.type]?.name;
+  // A busy counter has another version each time, and could never be replaced.
+  const found = kind ? `${kind} ${item.key}` : item.version;
+  if (found === base) return true;
+  complain(kind ? `This key holds a ${kind}. Choose Replace to turn it into a plain value that no longer merges, or Cancel to keep it.`
+    : `${base === '' ? 'There is an item under this key already' : 'The item was changed while you edited it'}, `
+    + `written ${written(item.version)}. Choose Replace to overwrite it, or Cancel to keep it.`);
+  base = found;
   say(find('editor-save'), 'Replace');
   return false;
 }
 
 async function save(event) {
   event.preventDefault();
+  if (merged.isShown()) return owner.writes() && merged.submit();
   if (key.value === '') return complain('Enter a key of 1 to 1,024 bytes.', key);
   let content;
   try {

@@ -94,7 +94,8 @@ function spoken(error) {
 /** The members of the object at the start of a text, each as the characters it is written in, so
  * that a number of any length stays what it is. */
 export function membersOf(text) {
-  const members = {};
+  // Without a prototype, a member may be called `__proto__`.
+  const members = Object.create(null);
   let at = blank(text, 0);
   if (text[at] !== '{') throw new SyntaxError('not an object');
   at = blank(text, at + 1);
