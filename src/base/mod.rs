@@ -14,6 +14,7 @@ pub mod item;
 pub mod keys;
 pub mod limit;
 pub mod member;
+pub mod merge;
 pub mod mount;
 pub mod object;
 pub mod owner;

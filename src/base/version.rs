@@ -45,7 +45,8 @@ impl Stamp {
 pub struct Version {
     /// The causal timestamp of the write.
     pub stamp: Stamp,
-    /// The board that issued the timestamp; breaks ties.
+    /// The board that issued the timestamp; breaks ties. A merged record has its
+    /// [`Summary`](super::merge::Summary) here.
     pub node: Id,
 }
 
