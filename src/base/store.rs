@@ -176,8 +176,8 @@ pub enum Loaded {
 /// One change of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Stores the record unless the store holds one of an equal or newer version. Atomic with the
-    /// comparison.
+    /// Stores the record unless the store holds one of an equal or newer version. Merged records
+    /// are joined instead (`merge::apply_to_stored`). Atomic with the comparison.
     Merge(Item),
     /// Deletes the key's record without leaving a tombstone, if it still has the given version.
     Drop {

@@ -11,6 +11,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use roundel_base::call::{CallError, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
+use roundel_base::merge::MergeError;
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
 use roundel_base::version::Version;
 use roundel_proto::object::ObjectError;
@@ -155,7 +156,9 @@ pub(crate) fn code_of(error: &CallError) -> Code {
         CallError::Full | CallError::NoRoom(_) | CallError::TooLarge { .. } => Code::TooLarge,
         CallError::Unmet { .. } => Code::Unmet,
         CallError::Invalid(_) | CallError::Rejected(_) => Code::InvalidParams,
-        CallError::Internal(_) => Code::InternalError,
+        CallError::Merge(MergeError::TooLarge { .. }) => Code::TooLarge,
+        CallError::Internal(_) | CallError::Merge(MergeError::Unreadable) => Code::InternalError,
+        CallError::Merge(_) => Code::InvalidParams,
     }
 }
 
@@ -216,6 +219,7 @@ impl From<CallError> for Failure {
             | CallError::NoRoom(_)
             | CallError::UnknownNode(_)
             | CallError::Invalid(_)
+            | CallError::Merge(_)
             | CallError::Rejected(_) => Failure::new(code, error.to_string()),
         }
     }

@@ -98,10 +98,12 @@ impl MemoryStore {
     fn apply(&mut self, change: Change) -> Outcome {
         match change {
             Change::Merge(Item { key, record }) => match self.items.get(&key) {
-                Some(stored) if stored.version > record.version => {
-                    return Outcome::Newer(stored.version);
+                Some(stored) => {
+                    let (joined, outcome) = roundel_base::merge::apply_to_stored(stored, &record);
+                    self.items.extend(joined.map(|joined| (key, joined)));
+                    return outcome;
                 }
-                _ => drop(self.items.insert(key, record)),
+                None => drop(self.items.insert(key, record)),
             },
             Change::Drop { key, version } => {
                 let stored = self.items.get(&key);

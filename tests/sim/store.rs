@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use roundel_base::item::{Item, Key};
+use roundel_base::item::{Item, Key, Record};
+use roundel_base::merge;
 use roundel_base::object::StoreUsage;
 use roundel_base::store::{
     Batch, Change, DAMAGE_EMPTIED, ItemFilter, Load, Loaded, META_DAMAGE, META_OTHERS, Outcome,
@@ -370,15 +371,35 @@ impl Store {
     }
 
     fn stage_item(&self, disk: &Disk, group: &mut Group, item: Item) -> Outcome {
-        let Item { key, record } = item;
+        let Item { key, mut record } = item;
+        let mut outcome = Outcome::Stored;
         let staged = group.staged.get(&key);
         let stored = staged.map_or_else(|| self.index.get(&key), Option::as_ref);
         if let Some(stored) = stored {
             let readable = staged.is_some() || stored.is_readable(disk);
-            if stored.version > record.version && readable && self.mutant != Mutant::WallClock {
+            let is_merged = |version| merge::kind_of(version).is_some();
+            if readable && (is_merged(&stored.version) || is_merged(&record.version)) {
+                let value = stored.value.as_ref().and_then(|extent| {
+                    let bytes = match staged {
+                        Some(_) => &group.body[extent.at..][..extent.length],
+                        None => read(disk, extent)?,
+                    };
+                    postcard::from_bytes(bytes).ok()
+                });
+                let stored = Record {
+                    version: stored.version,
+                    value,
+                };
+                match merge::apply_to_stored(&stored, &record) {
+                    (Some(joined), result) => (record, outcome) = (joined, result),
+                    (None, result) => return result,
+                }
+            } else if stored.version > record.version
+                && readable
+                && self.mutant != Mutant::WallClock
+            {
                 return Outcome::Newer(stored.version);
-            }
-            if stored.version == record.version && readable {
+            } else if stored.version == record.version && readable {
                 return Outcome::Stored;
             }
         }
@@ -400,7 +421,7 @@ impl Store {
         group
             .staged
             .insert(key, Some(StoredItem { version, value }));
-        Outcome::Stored
+        outcome
     }
 
     /// Turns the staged changes into header entries, with offsets relative to the body. `write`

@@ -32,6 +32,7 @@ use super::endpoint::SocketAddr;
 use super::id::Id;
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
+use super::merge::{MergeError, Mutation};
 use super::object::{FileCall, FileReply};
 use super::program::delay::{Delay, DelayView};
 use super::program::firing::{RunOutcome, ScheduleView};
@@ -70,6 +71,15 @@ pub enum Call {
         /// How many replicas must have the tombstone on stable storage.
         consistency: Consistency,
     },
+    /// Changes a merged value, or applies a foreign peer's delta. Answered by [`Reply::Mutated`].
+    Mutate {
+        /// The key to change.
+        key: Key,
+        /// The change.
+        mutation: Mutation,
+        /// How many replicas must have the result on stable storage.
+        consistency: Consistency,
+    },
     /// An operation that only strong keys support. Answered by [`Reply::Strong`].
     Strong(StrongCall),
     /// A step of a procedure on files. Clients cannot make this call.
@@ -78,6 +88,9 @@ pub enum Call {
     ListItems(PageRequest),
     /// Lists the items of the whole ring in key order. Answered by [`Reply::Page`].
     ScanItems(PageRequest),
+    /// Like [`Call::ScanItems`], but lists the records as they are stored: with tombstones, with
+    /// the state of merged values, and without strong keys.
+    ScanRecords(PageRequest),
     /// Chord's find_successor; with `None`, this board's own successor. Answered by
     /// [`Reply::Lookup`].
     FindSuccessor(Option<Target>),
@@ -253,6 +266,17 @@ pub enum Reply {
         /// The replicas that replied.
         coverage: Coverage,
     },
+    /// The reply to [`Call::Mutate`].
+    Mutated {
+        /// The key's value after the change, as a get returns it. `None` if it has none.
+        value: Option<Value>,
+        /// The version of that value.
+        version: Version,
+        /// False if the change had no effect, such as the removal of a missing element.
+        is_changed: bool,
+        /// The replicas and hints that confirmed the result.
+        coverage: Coverage,
+    },
     /// The reply to a call on strong keys.
     Strong(StrongReply),
     /// The reply to a step of a procedure on files.
@@ -414,6 +438,9 @@ pub enum CallError {
     /// reason in text.
     #[error(transparent)]
     Rejected(#[from] Rejection),
+    /// A change of a merged value was refused.
+    #[error(transparent)]
+    Merge(#[from] MergeError),
 }
 
 impl CallError {

@@ -1,6 +1,7 @@
 //! Dispatches each client call to the part that handles it.
 
 use super::Board;
+use super::bucket::{Form, check_mutation};
 use super::own::uses_own_keys;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
@@ -54,7 +55,9 @@ impl Board {
                 result.map(|()| None)
             }
             Call::ListItems(page) => self.bucket.list(&mut self.cx, id, page),
-            Call::ScanItems(page) => self.scan(id, page),
+            Call::ScanItems(page) => self.scan(id, page, Form::Shown),
+            Call::ScanRecords(page) => self.scan(id, page, Form::Stored),
+            Call::Mutate { .. } => self.call_mutate(id, call),
             Call::FindSuccessor(Some(target)) if self.cx.is_partial() => {
                 self.look_up(id, target, true)
             }
@@ -113,6 +116,26 @@ impl Board {
     /// Returns whether a call of etcd's API is the first valid write of a ring.
     fn needs_raise(&self, call: &EtcdCall) -> bool {
         !self.cx.files.is_raised && !self.cx.is_partial() && call.is_write() && call.check().is_ok()
+    }
+
+    /// Handles a [`Call::Mutate`]. The first valid change of a merged value raises the ring,
+    /// because older releases would overwrite its replicas instead of joining them.
+    fn call_mutate(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
+        let cx = &mut self.cx;
+        if let Call::Mutate { key, mutation, .. } = &call {
+            check_mutation(cx, key, mutation)?;
+            if !cx.files.is_raised && mutation.kind().is_some() {
+                return self.files.raise_ring(cx, id, Some(Box::new(call)));
+            }
+        }
+        match call {
+            Call::Mutate {
+                key,
+                mutation,
+                consistency,
+            } => self.bucket.mutate(cx, id, key, mutation, consistency),
+            _ => Err(CallError::Internal("the call is not a mutation".into())),
+        }
     }
 
     fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {

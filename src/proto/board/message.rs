@@ -1,6 +1,7 @@
 //! Dispatches messages from other boards, and notices between parts, to the parts that handle them.
 
 use super::Board;
+use super::bucket::Form;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
 use super::context::{CallPurpose, Notice, PeerPage};
 use super::link::is_routable;
@@ -143,7 +144,7 @@ impl Board {
                 }
             }
             Notice::Scan { call, page } => {
-                if let Err(error) = self.scan(call, page) {
+                if let Err(error) = self.scan(call, page, Form::Shown) {
                     self.cx.out.answer(call, Err(error));
                 }
             }

@@ -533,6 +533,7 @@ impl Board {
             self.settle_fingerprint();
             self.bucket.answer_delegated(&mut self.cx);
             self.bucket.finish_background(&mut self.cx);
+            self.bucket.finish_mutations(&mut self.cx);
             self.bucket.start_blocks(&mut self.cx);
             self.strong.poll_scans(&mut self.cx);
             if let Some(program) = self.program.poll() {

@@ -2,11 +2,13 @@
 //! asks the last known board for its successors until it has gone round the ring. A ring with more
 //! boards than mode `full` allows is too large to scan.
 
+use super::bucket::Form;
 use super::{Board, CallPurpose};
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
+use roundel_base::merge::MergeError;
 use roundel_base::pointer;
 use roundel_wire::peer::RingReply;
 
@@ -25,8 +27,12 @@ impl Board {
         &mut self,
         call: CallId,
         page: PageRequest,
+        form: Form,
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
+        if form == Form::Stored && self.cx.is_partial() {
+            return Err(MergeError::NeedsFullMode.into());
+        }
         let id = self.cx.out.next_id();
         let degraded = !self.cx.offline_storage_peers().is_empty();
         if self.cx.is_partial() {
@@ -42,13 +48,13 @@ impl Board {
         } else {
             let others = self.cx.online_storage_peers();
             let is_own = page.after.as_ref().is_some_and(Key::is_own);
-            let has_strong = !is_own && self.strong.covers_page(call, &page);
+            let has_strong = !is_own && form == Form::Shown && self.strong.covers_page(call, &page);
             let spare = match is_own {
                 true => self.spare_boards(),
                 false => (!degraded).then_some(0),
             };
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
-            bucket.start_scan(cx, id, call, &page, others, (spare, has_strong));
+            bucket.start_scan(cx, id, (call, form), &page, others, (spare, has_strong));
             if has_strong {
                 self.strong.scan_page(cx, id, page);
             }
@@ -122,7 +128,7 @@ impl Board {
             self.bucket.start_scan(
                 &mut self.cx,
                 id,
-                walk.call,
+                (walk.call, Form::Shown),
                 &walk.page,
                 walk.boards,
                 ((!walk.degraded).then_some(0), false),

@@ -11,6 +11,8 @@
 //! meanwhile. An offline replica, together with enough other offline boards to store hints, may be
 //! the other side of a partition. The result is then *unavailable*.
 //!
+//! Merged records are joined, so the result may be newer than that of any single replica.
+//!
 //! A value that never changes, such as a block of a file, is read from one board, and from all
 //! others if that one lacks it. Any copy of it will do.
 
@@ -20,6 +22,7 @@ use super::needed;
 use roundel_base::call::{Consistency, Coverage};
 use roundel_base::id::Id;
 use roundel_base::item::Record;
+use roundel_base::merge;
 use roundel_base::table::Table;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +76,10 @@ pub struct Read {
     offline: BTreeSet<Id>,
     widened: bool,
     is_immutable: bool,
+    /// The join of all records, if one of them is merged.
+    joined: Option<Record>,
+    /// A board has replied that it is behind.
+    saw_behind: bool,
 }
 
 impl Read {
@@ -92,6 +99,8 @@ impl Read {
             offline: absent,
             widened: false,
             is_immutable: false,
+            joined: None,
+            saw_behind: false,
         }
     }
 
@@ -169,11 +178,13 @@ impl Read {
         if let Some(state) = self.boards.get_mut(from) {
             *state = State::Answered(record);
         }
+        self.join_records();
     }
 
     /// Records the reply of a replica that may have missed writes: its record counts, but a missing
     /// record proves nothing. Returns further boards to query.
     pub fn answered_behind(&mut self, from: &Id, record: Option<Record>) -> Vec<Id> {
+        self.saw_behind = true;
         if self.consistency == Consistency::One {
             self.answered(from, record);
             return Vec::new();
@@ -181,6 +192,7 @@ impl Read {
         if let Some(state) = self.boards.get_mut(from) {
             *state = State::Behind(record);
         }
+        self.join_records();
         self.widen()
     }
 
@@ -307,16 +319,47 @@ impl Read {
         states.any(|state| matches!(state, State::Answered(_)))
     }
 
-    /// Returns the newest record in any reply, which may be a tombstone.
+    /// Returns the newest record in any reply, or the join of the replies. It may be a tombstone.
     pub fn newest(&self) -> Option<&Record> {
-        let records = self.boards.values().filter_map(|state| match state {
-            State::Answered(record) | State::Behind(record) => record.as_ref(),
-            _ => None,
-        });
-        records.max_by_key(|record| record.version)
+        let newest = || self.records().max_by_key(|record| record.version);
+        self.joined.as_ref().or_else(newest)
     }
 
-    fn coverage(&self) -> Coverage {
+    fn records(&self) -> impl Iterator<Item = &Record> {
+        self.boards.values().filter_map(|state| match state {
+            State::Answered(record) | State::Behind(record) => record.as_ref(),
+            _ => None,
+        })
+    }
+
+    fn join_records(&mut self) {
+        if self
+            .records()
+            .any(|it| merge::kind_of(&it.version).is_some())
+        {
+            self.joined = self.records().cloned().reduce(|a, b| merge::join(&a, &b));
+        }
+    }
+
+    /// Returns whether a quorum has replied, or else every online replica.
+    pub fn has_all_available(&self) -> bool {
+        let has_replied = |id: &Id| {
+            let state = self.boards.get(id);
+            state.is_some_and(|state| !matches!(state, State::Pending | State::Failed))
+        };
+        let mut replicas = self.sets.iter().flatten();
+        self.has_quorum() || replicas.all(|id| self.offline.contains(id) || has_replied(id))
+    }
+
+    /// Returns whether every replica and every other queried board has replied, and none is behind.
+    /// The result then includes every acknowledged write, at any consistency level.
+    pub fn is_complete(&self) -> bool {
+        let mut boards = self.sets.iter().flatten().chain(self.boards.keys());
+        !self.saw_behind && boards.all(|id| self.has_answered(id))
+    }
+
+    /// Returns the replicas and hints that have replied so far.
+    pub fn coverage(&self) -> Coverage {
         let copies: BTreeSet<&Id> = self.sets.iter().flatten().collect();
         let failed = |id: &&Id| self.offline.contains(*id) || self.has_failed(id);
         Coverage {

@@ -14,6 +14,8 @@
 //!        42  the value, to the end; a tombstone has none; kind 3 has its length, u32 big-endian
 //! ```
 //!
+//! A merged value is of kind 2; its version marks it (`base/merge`). Only format 3 has any.
+//!
 //! Keyspace `metas` holds the machines' values under their own names. The store's internal metas
 //! begin with a dot: `.hlc` (u64 big-endian, the high-water timestamp), `.counts` (two u64
 //! big-endian: live items, tombstones), and `.t` followed by the two bytes of a cell's number (u128

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use roundel_base::cell::Cell;
-use roundel_base::item::{Item, Key};
+use roundel_base::item::{Item, Key, Record};
+use roundel_base::merge;
 use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
 use roundel_base::sync::lock;
@@ -84,7 +85,8 @@ impl KeyState {
 struct Slot {
     before: KeyState,
     after: KeyState,
-    /// The record to write. If `None` and `changed` is set, the key is deleted.
+    /// The record to write. If `None` and `changed` is set, the key is deleted. Before a change,
+    /// the stored record if that is merged.
     bytes: Option<Vec<u8>>,
     changed: bool,
 }
@@ -188,10 +190,14 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
+        let mut merged = None;
         let stored = match self.db.items.get(key.to_bytes()) {
             Ok(None) => KeyState::Nothing,
             Ok(Some(bytes)) => match format::decode_head(&bytes) {
-                Ok(head) => KeyState::Record(head),
+                Ok(head) => {
+                    merged = merge::kind_of(&head.version).map(|_| bytes.to_vec());
+                    KeyState::Record(head)
+                }
                 Err(error) => {
                     self.shared.report_corrupt(key, &error);
                     KeyState::Unreadable
@@ -210,24 +216,37 @@ impl<'a> Group<'a> {
         let slot = Slot {
             before: stored,
             after: stored,
-            bytes: None,
+            bytes: merged,
             changed: false,
         };
         self.slots.insert(key.clone(), slot);
         Ok(())
     }
 
-    fn merge(&mut self, item: Item) -> Outcome {
+    fn merge(&mut self, mut item: Item) -> Outcome {
         let slot = self
             .slots
             .get_mut(&item.key)
             .expect("every key was looked up");
-        let version = item.record.version;
+        let (version, mut outcome) = (item.record.version, Outcome::Stored);
+        let is_merged = |version: &Version| merge::kind_of(version).is_some();
         match slot.after.version() {
+            Some(stored) if is_merged(&stored) || is_merged(&version) => {
+                let bytes = slot.bytes.as_ref().filter(|_| is_merged(&stored));
+                let stored = Record {
+                    version: stored,
+                    value: bytes.and_then(|bytes| format::decode(bytes).ok()?.value),
+                };
+                match merge::apply_to_stored(&stored, &item.record) {
+                    (Some(joined), result) => (item.record, outcome) = (joined, result),
+                    (None, result) => return result,
+                }
+            }
             Some(stored) if stored > version => return Outcome::Newer(stored),
             Some(stored) if stored == version => return Outcome::Stored,
             _ => {}
         }
+        let version = item.record.version;
         // The file of a large block was written before its batch was queued.
         let is_large = large::value_of(&item).is_some();
         let size = item.record.value.as_ref().map_or(0, |it| it.bytes().len());
@@ -243,7 +262,7 @@ impl<'a> Group<'a> {
         });
         slot.changed = true;
         self.change.dirty = true;
-        Outcome::Stored
+        outcome
     }
 
     fn drop_record(&mut self, key: &Key, version: Version) -> Outcome {

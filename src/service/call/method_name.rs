@@ -36,6 +36,8 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Overview => "get_node_state",
         Call::Pause
         | Call::File(_)
+        | Call::Mutate { .. }
+        | Call::ScanRecords(_)
         | Call::Define(_)
         | Call::Touched { .. }
         | Call::Wrote { .. }

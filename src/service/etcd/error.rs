@@ -164,7 +164,7 @@ impl From<CallError> for RpcError {
             CallError::Rejected(_) | CallError::Unmet { .. } => (Code::FailedPrecondition, None),
             CallError::Full | CallError::NoRoom(_) => (Code::ResourceExhausted, Some(NO_SPACE)),
             CallError::TooLarge { .. } => (Code::InvalidArgument, Some(TOO_LARGE)),
-            CallError::Invalid(_) => (Code::InvalidArgument, None),
+            CallError::Invalid(_) | CallError::Merge(_) => (Code::InvalidArgument, None),
             CallError::NotFound | CallError::Over(_) | CallError::UnknownNode(_) => {
                 (Code::NotFound, None)
             }

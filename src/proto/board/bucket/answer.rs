@@ -140,6 +140,23 @@ impl Bucket {
             WriteResult::Newer(_) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
                 writing.write.failed(&from)
             }
+            WriteResult::Newer(version) if matches!(operation.kind, OperationKind::Mutate(_)) => {
+                // The replica already has the change, or a concurrent put or remove has ended it.
+                match cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {
+                    true => {
+                        writing.saw_future = true;
+                        writing.write.failed(&from)
+                    }
+                    false => {
+                        cx.clock.observe(version.stamp);
+                        writing.write.stored(&from);
+                        if from != cx.me {
+                            self.on_stamp_accepted(cx, id);
+                        }
+                        Vec::new()
+                    }
+                }
+            }
             WriteResult::Newer(version) if writing.found.is_some() => {
                 // For a write-back, a replica that holds an even newer version counts as success.
                 if !cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {

@@ -64,6 +64,7 @@ impl Bucket {
             OperationKind::Remove => wire::OperationKind::Remove,
             // Restamping starts only where the replicas are known, and fails once they are not.
             OperationKind::Restamp(_)
+            | OperationKind::Mutate(_)
             | OperationKind::StrictRead
             | OperationKind::StrictWrite(_) => return self.fail(cx, id, 0, 0),
         };

@@ -27,7 +27,8 @@ impl Bucket {
             }
             Step::Delegated { busy: true } => limit::COPY_ANSWER_TIME_MAX,
             Step::Reading(read) => {
-                if std::mem::replace(&mut operation.hedged, true) && !operation.is_block {
+                let may_stop = !operation.is_block && operation.kind.may_stop_waiting(read);
+                if std::mem::replace(&mut operation.hedged, true) && may_stop {
                     read.give_up_waiting();
                 }
                 let more = read.widen();
@@ -67,9 +68,8 @@ impl Bucket {
         };
         self.note_slow(cx, id);
         self.count_hints(cx, id);
-        if let Some(operation) = self.operations.running.get(&id) {
-            let at = (cx.now.time + wait).min(operation.deadline);
-            cx.arm(at, Timer::Operation(id));
+        if let Some(deadline) = self.operations.running.get(&id).map(|it| it.deadline) {
+            cx.arm(deadline.min(cx.now.time + wait), Timer::Operation(id));
         }
         self.advance(cx, id);
     }
@@ -112,6 +112,9 @@ impl Bucket {
             Step::Waiting(_) | Step::Delegated { .. } => {}
             Step::Reading(read) => match read.verdict() {
                 read::Verdict::Waiting => {}
+                _ if matches!(operation.kind, OperationKind::Mutate(_)) => {
+                    self.on_mutation_read(cx, id)
+                }
                 read::Verdict::Found { .. } | read::Verdict::NotFound
                     if matches!(operation.kind, OperationKind::StrictRead) =>
                 {
@@ -195,7 +198,7 @@ impl Bucket {
     ) {
         let result = match record.value {
             Some(value) => Ok(Reply::Value {
-                value,
+                value: merge::shown(value, &record.version),
                 version: record.version,
                 coverage,
             }),
@@ -258,7 +261,7 @@ impl Bucket {
             operation.hedged = false;
             let result = match (found, record.value) {
                 (Some(coverage), Some(value)) => Ok(Reply::Value {
-                    value,
+                    value: merge::shown(value, &record.version),
                     version: record.version,
                     coverage,
                 }),

@@ -262,7 +262,7 @@ impl Bucket {
         match stored {
             Ok(None) if check.exact => {}
             Ok(Some(stored)) if stored == wanted => {}
-            Ok(Some(stored)) if !check.exact && stored > wanted => {}
+            Ok(Some(stored)) if !check.exact && merge::includes(&stored, &wanted) => {}
             Ok(_) | Err(StoreError::Corrupt(_)) => check.missing.push(position),
             Err(_) => check.failed = true,
         }

@@ -83,8 +83,7 @@ impl Bucket {
         let Ok(Loaded::Item(Some(old))) = result else {
             return;
         };
-        let unsure = !cx.clock.is_set(cx.now.wall) && cx.is_behind();
-        if !cx.is_future(old.version.stamp) || unsure {
+        if !cx.is_future(old.version.stamp) || cx.may_repeat_stamps() {
             return;
         }
         let fresh = cx.next_version();
@@ -123,8 +122,15 @@ impl Bucket {
         let (key, restamp) = (operation.key.clone(), restamp.clone());
         let (old, fresh) = (restamp.old, restamp.fresh);
         let unknown = |it: &Record| it.version.stamp > restamp.known || it.version >= fresh;
-        let record = match theirs.filter(unknown) {
-            Some(theirs) => {
+        let is_future = |stamp| cx.is_future(stamp);
+        let record = match theirs {
+            // Nothing of a merged value is lost: only its timestamps move.
+            _ if merge::kind_of(&old.version).is_some() => {
+                let ours = merge::restamped(old, fresh.stamp, &is_future);
+                let joined = theirs.iter().fold(ours, |a, b| merge::join(&a, b));
+                merge::restamped(joined, fresh.stamp, &is_future)
+            }
+            Some(theirs) if unknown(&theirs) => {
                 if theirs.value != old.value
                     && let Some(key) = object::key::shown_in_conflict(&key)
                 {
@@ -135,7 +141,7 @@ impl Bucket {
                 }
                 theirs
             }
-            None => Record {
+            _ => Record {
                 version: fresh,
                 value: old.value,
             },

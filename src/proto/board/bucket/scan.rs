@@ -20,9 +20,19 @@ use roundel_base::strong::is_strong;
 use roundel_base::strong::request::LeaseInfo;
 use roundel_wire::peer::{RingCall, RingReply};
 
+/// The form in which a page lists its items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::board) enum Form {
+    /// The values as clients see them.
+    Shown,
+    /// The stored records, with tombstones and without strong keys.
+    Stored,
+}
+
 #[derive(Debug)]
 struct Scan {
     call: CallId,
+    form: Form,
     request: PageRequest,
     waiting: BTreeSet<Id>,
     /// Boards to query once the local page is loaded.
@@ -79,10 +89,7 @@ impl Bucket {
     ) {
         let result = match result {
             Ok(Loaded::Page { items, next }) => {
-                let items = items
-                    .into_iter()
-                    .filter(|item| item.record.value.is_some())
-                    .collect();
+                let (items, next) = to_page(items, next, limit::PAGE_ITEMS_MAX, Form::Shown);
                 Ok(Reply::Page {
                     items,
                     next,
@@ -105,7 +112,7 @@ impl Bucket {
         &mut self,
         cx: &mut Context,
         id: u64,
-        call: CallId,
+        (call, form): (CallId, Form),
         page: &PageRequest,
         others: Vec<Id>,
         (spare, has_strong): (Option<usize>, bool),
@@ -113,6 +120,7 @@ impl Bucket {
         let voters = has_strong.then_some(VOTERS);
         let scan = Scan {
             call,
+            form,
             request: page.clone(),
             waiting: others
                 .iter()
@@ -243,9 +251,9 @@ impl Bucket {
                         true => &mut scan.old,
                         false => &mut scan.newest,
                     };
-                    let local = merged.get(&item.key);
-                    if local.is_none_or(|local| local.record.version < item.record.version) {
-                        merged.insert(item.key.clone(), item);
+                    match merged.get_mut(&item.key) {
+                        Some(known) => known.record = merge::join(&known.record, &item.record),
+                        None => drop(merged.insert(item.key.clone(), item)),
                     }
                 }
             }
@@ -267,25 +275,11 @@ impl Bucket {
 impl Scan {
     fn page(&mut self) -> Reply {
         let limit = self.request.limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let within = |key: &Key| self.horizon.as_ref().is_none_or(|horizon| key <= horizon);
-        let mut items = Vec::new();
-        let mut bytes = 0;
-        let mut last = None;
-        let mut cut = false;
-        for (key, item) in self.newest.iter().filter(|(key, _)| within(key)) {
-            if let Some(value) = &item.record.value {
-                let size = key.as_str().len() + value.bytes().len();
-                cut = items.len() >= limit
-                    || (!items.is_empty() && bytes + size > limit::PAGE_BYTES_MAX);
-                if cut {
-                    break;
-                }
-                bytes += size;
-                items.push(item.clone());
-            }
-            last = Some(key.clone());
-        }
-        let next = if cut { last } else { self.horizon.clone() };
+        let horizon = self.horizon.take();
+        let within = |item: &Item| horizon.as_ref().is_none_or(|horizon| item.key <= *horizon);
+        let items = std::mem::take(&mut self.newest).into_values();
+        let items = items.take_while(within).collect();
+        let (items, next) = to_page(items, horizon, limit, self.form);
         Reply::Page {
             items,
             next,
@@ -293,4 +287,35 @@ impl Scan {
             leased: std::mem::take(&mut self.leased),
         }
     }
+}
+
+/// Converts sorted records to a page of at most `limit` items. Returns it with the key to continue
+/// after, which is `next` if all fit.
+fn to_page(
+    records: Vec<Item>,
+    next: Option<Key>,
+    limit: usize,
+    form: Form,
+) -> (Vec<Item>, Option<Key>) {
+    let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
+    for mut item in records {
+        let Record { version, value } = &mut item.record;
+        let is_listed = match form {
+            Form::Shown => {
+                *value = value.take().map(|value| merge::shown(value, version));
+                value.is_some()
+            }
+            Form::Stored => !is_strong(&item.key),
+        };
+        let key = item.key.clone();
+        if is_listed {
+            bytes += item.bytes();
+            if items.len() >= limit || (!items.is_empty() && bytes > limit::PAGE_BYTES_MAX) {
+                return (items, last);
+            }
+            items.push(item);
+        }
+        last = Some(key);
+    }
+    (items, next)
 }

@@ -12,6 +12,7 @@ use crate::placement::View;
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
+use roundel_base::merge;
 use roundel_base::version::{Stamp, Version};
 
 /// Time after resuming within which the other boards report what they know about this one.
@@ -101,7 +102,8 @@ impl Context {
     pub(in crate::board) fn is_unseen_by_ring(&self, version: &Version) -> bool {
         let record = self.partition.as_ref();
         record.is_some_and(|record| {
-            version.stamp.0 > record.since && !record.from.contains(&version.node)
+            let is_writer = |id: &Id| merge::is_written_by(version, id);
+            version.stamp.0 > record.since && !record.from.iter().any(is_writer)
         })
     }
 

@@ -23,6 +23,7 @@
 use super::*;
 use crate::board::context::{PartitionRecord, Rejoin};
 use roundel_base::item::Key;
+use roundel_base::merge;
 use roundel_base::table::Table;
 use roundel_base::version::{Stamp, Version};
 
@@ -233,10 +234,16 @@ impl Member {
         a: Version,
         b: Version,
     ) {
+        let Some((kept, lost)) = winner_and_loser(a, b) else {
+            return;
+        };
         let spans = &self.membership.partition.spans;
         let within =
             |span: &PartitionSpan, v: &Version| v.stamp > span.since && v.stamp <= span.until;
-        let partition = |v: &Version| spans.get(&v.node).filter(|span| within(span, v));
+        let partition = |v: &Version| {
+            let writer = spans.iter().find(|(id, _)| merge::is_written_by(v, id));
+            writer.map(|(_, span)| span).filter(|span| within(span, v))
+        };
         let is_conflict = match (partition(&a), partition(&b)) {
             (Some(span), None) => within(span, &b),
             (None, Some(span)) => within(span, &a),
@@ -245,7 +252,7 @@ impl Member {
         if !is_conflict {
             return;
         }
-        let (kept, lost) = (a.max(b), a.min(b));
+
         let conflicts = &mut self.membership.partition.conflicts;
         if conflicts.len() >= CONFLICTS_MAX {
             conflicts.pop_first();
@@ -258,4 +265,15 @@ impl Member {
             cx.out.events.push_back(Event::Conflict { key, kept, lost });
         }
     }
+}
+
+/// Returns which of two versions is shown once they meet, and which is not. `None` if they merge.
+fn winner_and_loser(a: Version, b: Version) -> Option<(Version, Version)> {
+    let is_first = match (merge::kind_of(&a), merge::kind_of(&b)) {
+        (Some(one), Some(other)) if one == other => return None,
+        (Some(one), Some(other)) => one > other,
+        (None, _) => merge::includes(&a, &b),
+        (Some(_), None) => !merge::includes(&b, &a),
+    };
+    Some(if is_first { (a, b) } else { (b, a) })
 }

@@ -18,6 +18,7 @@ use super::{
 };
 use roundel_base::id::Id;
 use roundel_base::item::Key;
+use roundel_base::merge;
 use roundel_base::program::delay;
 use roundel_base::program::firing::{Cause, Change};
 use roundel_base::time::{Now, Time};
@@ -277,7 +278,11 @@ fn covers(one: &Cause, other: &Cause) -> bool {
     match (one, other) {
         (Cause::Timer { number: one }, Cause::Timer { number: other }) => one >= other,
         (Cause::Delay { version: one, .. }, Cause::Delay { version: other, .. }) => one >= other,
-        _ => version(one) >= version(other),
+        _ => match (version(one), version(other)) {
+            // Joining an earlier change into a merged value changes its version, not its timestamp.
+            (Some(one), Some(other)) if one.stamp == other.stamp => merge::includes(&one, &other),
+            (one, other) => one >= other,
+        },
     }
 }
 

@@ -1,0 +1,197 @@
+//! The write phase of an operation: chooses the record and its replicas, and sends it to them.
+
+use super::*;
+
+impl Bucket {
+    /// Returns the consistency level of a write. A write-back (`found`) needs at least a quorum.
+    fn write_consistency(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
+        let alone = cx.may_write_alone();
+        match self.operations.running.get_mut(&id) {
+            Some(operation) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
+                Consistency::Quorum
+            }
+            Some(operation) if operation.consistency == Consistency::One && !found => {
+                Consistency::One
+            }
+            Some(operation) if operation.consistency == Consistency::Quorum && alone => {
+                operation.consistency = Consistency::One;
+                Consistency::One
+            }
+            Some(operation) if operation.consistency != Consistency::One => operation.consistency,
+            _ => Consistency::Quorum,
+        }
+    }
+
+    /// Starts writing `value`, or restarts with a new timestamp. If `found` is given, that record
+    /// from a read is written back unchanged.
+    pub(super) fn start_write(
+        &mut self,
+        cx: &mut Context,
+        id: u64,
+        value: Option<Value>,
+        found: Option<(Record, Coverage)>,
+    ) {
+        let Some(operation) = self.operations.running.get(&id) else {
+            return;
+        };
+        let key = operation.key.clone();
+        let exposed = operation.exposed > 0;
+        if operation.attempt >= ATTEMPTS_MAX {
+            // The attempt number would wrap around, so the operation waits for its deadline.
+            self.schedule_retry(cx, id);
+            return;
+        }
+        operation.check_found(found.as_ref().map(|(record, _)| record));
+        let is_strict = matches!(operation.kind, OperationKind::StrictWrite(_));
+        let consistency = self.write_consistency(cx, id, found.is_some());
+        let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
+            return;
+        };
+        let substitutes = if is_strict { Vec::new() } else { substitutes };
+        let mut write = Write::new(sets.sets, consistency, substitutes);
+        let (record, found) = match found {
+            Some((record, coverage)) => (record, Some(coverage)),
+            None => {
+                if !exposed && !write.is_possible(|id| cx.is_online(id)) {
+                    self.refuse_write(cx, id);
+                    return;
+                }
+                if cx.may_repeat_stamps() && consistency != Consistency::One {
+                    self.schedule_retry(cx, id);
+                    return;
+                }
+                (self.record_to_write(cx, id, value), None)
+            }
+        };
+        let mut targets = write.start(|id| cx.is_online(id));
+        if found.is_none() {
+            write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
+        }
+        write.count_hints(|id| {
+            cx.counters
+                .is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME)
+        });
+        let item = Item { key, record };
+
+        if let Some(operation) = self.operations.running.get_mut(&id) {
+            operation.begin_attempt(item.clone(), write, found);
+        }
+        self.send_writes(cx, id, &item, targets);
+        self.advance(cx, id);
+    }
+
+    /// Returns the record for a new attempt. Only a put or remove gets a new version.
+    fn record_to_write(&self, cx: &mut Context, id: u64, value: Option<Value>) -> Record {
+        match self.operations.running.get(&id).map(|it| &it.kind) {
+            Some(OperationKind::StrictWrite(record)) => record.clone(),
+            Some(OperationKind::Mutate(Some(record))) if cx.is_future(record.version.stamp) => {
+                let fresh = cx.next_version().stamp;
+                merge::restamped(record.clone(), fresh, &|stamp| cx.is_future(stamp))
+            }
+            Some(OperationKind::Mutate(Some(record))) => record.clone(),
+            _ => Record {
+                version: cx.next_version(),
+                value,
+            },
+        }
+    }
+
+    pub(super) fn send_writes(
+        &mut self,
+        cx: &mut Context,
+        id: u64,
+        item: &Item,
+        targets: Vec<WriteTarget>,
+    ) {
+        let agreement = cx.agreement([&item.key]);
+        let taken = cx.is_accepted_elsewhere(&item.record.version);
+        let board_count = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
+        let mut own = None;
+        let mut sent = Vec::new();
+        let Some(operation) = self.operations.running.get_mut(&id) else {
+            return;
+        };
+        operation.exposed += targets.len();
+        let attempt = operation.attempt;
+        let has_remote = targets.iter().any(|target| target.to != cx.me);
+        // A board that is alone in a larger ring can only acknowledge with consistency "one".
+        let others = has_remote || (board_count > 1 && operation.consistency != Consistency::One);
+        for target in targets {
+            if target.to == cx.me {
+                let stamp = item.record.version.stamp;
+                match &mut operation.step {
+                    Step::Writing(writing)
+                        if others && writing.found.is_none() && cx.clock.is_untested(stamp) =>
+                    {
+                        writing.deferred_local = Some(target);
+                    }
+                    _ => own = Some(target),
+                }
+            } else {
+                let operation = tag(id, attempt);
+                let write = ReplicaWrite {
+                    operation,
+                    agreement,
+                    hint: target.hint,
+                    taken,
+                    patient: target.patient,
+                    item: item.clone(),
+                };
+                sent.push((target.to, Message::ReplicaWrite(write)));
+            }
+        }
+        for (to, message) in sent {
+            cx.send(&to, &message);
+        }
+        if let Some(target) = own {
+            self.write_local(cx, id, attempt, item.clone(), target);
+        }
+    }
+
+    /// Stores an operation's item on this board.
+    pub(super) fn write_local(
+        &mut self,
+        cx: &mut Context,
+        operation: u64,
+        attempt: u32,
+        item: Item,
+        target: WriteTarget,
+    ) {
+        let key = item.key.clone();
+        let (agreement, hint) = (cx.agreement([&key]), target.hint);
+        let mut batch = cx.item_batch(item, target.patient);
+        let running = self.operations.running.get(&operation);
+        if let Some(OperationKind::Restamp(restamp)) = running.map(|operation| &operation.kind) {
+            // Drop the old version in the same commit, so that a power cut leaves exactly one of
+            // the two.
+            let version = restamp.old.version;
+            let key = key.clone();
+            batch.changes.insert(0, Change::Drop { key, version });
+        }
+        let purpose = StorePurpose::LocalWrite {
+            operation,
+            attempt,
+            accepted: AcceptedWrite {
+                key,
+                hint,
+                agreement,
+            },
+        };
+        cx.store(batch, purpose);
+    }
+
+    /// Starts the deferred local write after another board has accepted the timestamp.
+    pub(super) fn on_stamp_accepted(&mut self, cx: &mut Context, id: u64) {
+        let Some(operation) = self.operations.running.get_mut(&id) else {
+            return;
+        };
+        let attempt = operation.attempt;
+        if let Step::Writing(writing) = &mut operation.step {
+            cx.clock.prove(writing.item.record.version.stamp);
+            if let Some(target) = writing.deferred_local.take() {
+                let item = writing.item.clone();
+                self.write_local(cx, id, attempt, item, target);
+            }
+        }
+    }
+}
