@@ -10,9 +10,13 @@ use clap::Command;
 use super::failure::Failure;
 
 /// The headings of the help with their verbs. Every verb is in exactly one group.
-const GROUPS: [(&str, &[&str]); 9] = [
+const GROUPS: [(&str, &[&str]); 10] = [
     ("Get started", &["run", "demo"]),
     ("Keys and values", &["put", "get", "remove", "scan", "list"]),
+    (
+        "Counters, sets and maps",
+        &["count", "add", "discard", "field"],
+    ),
     ("Files", &["cp", "ls", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
     ("Backup", &["backup", "export", "import"]),
@@ -53,6 +57,10 @@ pub(super) fn with_groups(command: Command) -> Command {
 pub(super) fn reserved(word: &str) -> Option<Failure> {
     let next = match word {
         "timer" | "cron" => "to schedule a job, see `roundel script --help`",
+        "hook" | "webhook" => "to create a webhook, see `roundel key hook --help`",
+        "incr" | "incrby" | "decr" | "decrby" => "to change a counter, use `roundel count KEY BY`",
+        "sadd" | "srem" => "to change a set, use `roundel add` and `roundel discard`",
+        "hset" | "hget" | "hdel" => "for the fields of a map, see `roundel field --help`",
         _ => return None,
     };
     Some(Failure::usage(format!("'{word}' is not a command"), next))

@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use super::client::args::ClientArgs;
+use super::client::item::TypedItem;
 use super::client::pages::{Method, Pages};
-use super::client::shape::Item;
 use super::client::target;
 use super::failure::Failure;
 use super::output::out::{Out, counted, escaped, note, shortened};
@@ -17,8 +17,8 @@ const KEY_WIDTH: usize = 24;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints one line for each key, with its value, in key order. With --json, each line is a JSON \
-object. On a terminal, long values are shortened; use `roundel get` or `roundel export` to see \
-them in full.
+object. On a terminal, counters, sets and maps are marked, and long values are shortened; use \
+`roundel get` or `roundel export` to see them in full.
 
 `roundel scan` covers the whole ring. `roundel list` shows only the replicas on one board.")]
 pub struct Args {
@@ -47,7 +47,7 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
     let mut progress = Progress::new("reading", "keys", None).unless(out.is_terminal);
     let width = out.is_terminal.then(|| out.width());
     let mut count = 0;
-    while let Some(items) = pages.next(&mut client).await? {
+    while let Some(items) = pages.next_typed(&mut client).await? {
         for item in &items {
             if args.client.json {
                 writeln!(out, "{}", item.to_line())?;
@@ -86,7 +86,7 @@ fn on_one_line(json: &str) -> String {
 }
 
 /// Formats key and value on one line. A binary value is shown as its length.
-fn format_item(item: &Item, width: Option<usize>) -> String {
+fn format_item(item: &TypedItem, width: Option<usize>) -> String {
     let value = match (&item.value, &item.value_base64) {
         (Some(json), _) => on_one_line(json.get()),
         (None, Some(text)) => format!("<{}>", counted(decoded_len(text) as u64, "byte")),
@@ -98,7 +98,10 @@ fn format_item(item: &Item, width: Option<usize>) -> String {
         None => format!("{key}\t{value}"),
         Some(width) => {
             let padding = KEY_WIDTH.saturating_sub(key.chars().count());
-            shortened(&format!("{key}{}  {value}", " ".repeat(padding)), width)
+            let line = format!("{key}{}  {value}", " ".repeat(padding));
+            let label = item.merged_type().map(|it| format!("  ({})", it.noun()));
+            let label = label.unwrap_or_default();
+            shortened(&line, width.saturating_sub(label.len())) + &label
         }
     }
 }
@@ -112,7 +115,7 @@ fn decoded_len(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    fn item(json: &str) -> Item {
+    fn item(json: &str) -> TypedItem {
         serde_json::from_str(json).unwrap()
     }
 
@@ -122,6 +125,15 @@ mod tests {
         assert_eq!(format_item(&text, None), r#"a\nb	{ "x": "1\"  2"}"#);
         let bytes = item("{\"key\":\"k\",\"value_base64\":\"AAEC/w==\"}");
         assert_eq!(format_item(&bytes, None), "k\t<4 bytes>");
+    }
+
+    #[test]
+    fn merged_value_is_marked_only_on_a_terminal() {
+        let set = item(r#"{"key":"k","type":"orset","value":["a","b"]}"#);
+        assert_eq!(format_item(&set, None), "k\t[\"a\",\"b\"]");
+        assert!(format_item(&set, Some(80)).ends_with(r#"["a","b"]  (set)"#));
+        let narrow = format_item(&set, Some(36));
+        assert!(narrow.ends_with("…  (set)") && narrow.chars().count() == 36);
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub mod list;
 pub mod lock;
 pub mod log;
 pub mod man;
+mod merge;
 pub mod nodes;
 pub mod output;
 mod path;
@@ -57,6 +58,7 @@ pub mod watch;
 pub mod zre;
 
 use failure::Failure;
+use merge::element::{self, Operation};
 use output::out::Out;
 
 const AFTER_HELP: &str = "\
@@ -94,6 +96,14 @@ enum Verb {
     List(list::Args),
     /// List the keys and values of the whole ring.
     Scan(list::Args),
+    /// Add a number to a counter.
+    Count(merge::count::Args),
+    /// Add elements to a set.
+    Add(element::Args),
+    /// Remove elements from a set.
+    Discard(element::Args),
+    /// Set, print or remove a field of a map.
+    Field(merge::field::Args),
     /// Copy files to or from the ring.
     Cp(file::copy::Args),
     /// List the buckets, or the files in one.
@@ -145,7 +155,7 @@ enum Verb {
     Zre(zre::Args),
     /// Read the ring's message log, or send messages to it.
     Relay(relay::Args),
-    /// Manage the cluster key, admit boards and create tokens.
+    /// Manage the cluster key, admit boards, and create tokens and webhooks.
     Key(key::Args),
     /// Print a shell completion script.
     Completions(completions::Args),
@@ -233,6 +243,9 @@ impl Verb {
             Verb::Get(args) => args.client.json,
             Verb::Remove(args) => args.client.json,
             Verb::List(args) | Verb::Scan(args) => args.client.json,
+            Verb::Count(args) => args.options.client.json,
+            Verb::Add(args) | Verb::Discard(args) => args.options.client.json,
+            Verb::Field(args) => args.options.client.json,
             Verb::Cp(args) => args.client.json,
             Verb::Ls(args) => args.client.json,
             Verb::Rm(args) => args.client.json,
@@ -289,6 +302,10 @@ impl Verb {
                 Verb::Remove(args) => remove::run(args, out).await,
                 Verb::List(args) => list::run(args, pages::Method::List, out).await,
                 Verb::Scan(args) => list::run(args, pages::Method::Scan, out).await,
+                Verb::Count(args) => merge::count::run(args, out).await,
+                Verb::Add(args) => element::run(args, Operation::Add, out).await,
+                Verb::Discard(args) => element::run(args, Operation::Discard, out).await,
+                Verb::Field(args) => merge::field::run(args, out).await,
                 Verb::Cp(args) => file::copy::run(args, out).await,
                 Verb::Ls(args) => file::list::run(args, out).await,
                 Verb::Rm(args) => file::remove::run(args, out).await,

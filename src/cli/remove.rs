@@ -172,7 +172,7 @@ async fn select(client: &mut Client, prefix: &str) -> Result<Selection, Failure>
     let mut pages = Pages::new(Method::Scan, prefix.to_owned(), None);
     let mut progress = Progress::new("counting", "keys", None);
     let mut selection = Selection::default();
-    while let Some(items) = pages.next(client).await? {
+    while let Some(items) = pages.next_typed(client).await? {
         progress.advance(items.len() as u64);
         for item in items {
             match item.locked {

@@ -9,6 +9,7 @@ mod export;
 mod fake;
 mod help;
 mod key;
+mod merge;
 mod remove;
 mod shell;
 mod strong;

@@ -39,6 +39,7 @@ mod tolerant;
 mod trigger;
 mod unit;
 mod verb;
+mod verb_merge;
 mod watch;
 mod webhook;
 mod worker;

@@ -10,6 +10,7 @@
 pub mod args;
 pub mod credential;
 pub mod fleet;
+pub(crate) mod item;
 pub mod pages;
 pub mod rpc;
 pub mod shape;

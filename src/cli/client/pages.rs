@@ -1,9 +1,10 @@
 //! Pagination over the results of `list_items` and `scan_items`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::item::TypedItem;
 use super::rpc::Client;
-use super::shape::{Item, Page};
+use super::shape::Item;
 use crate::failure::Failure;
 use roundel_base::limit;
 
@@ -22,6 +23,15 @@ struct Params<'a> {
     limit: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<&'a str>,
+}
+
+/// A [`super::shape::Page`] whose items keep their type.
+#[derive(Deserialize)]
+struct TypedPage {
+    items: Vec<TypedItem>,
+    next: Option<String>,
+    #[serde(default)]
+    degraded: bool,
 }
 
 /// A cursor over the pages of a list or a scan.
@@ -54,6 +64,15 @@ impl Pages {
     /// # Errors
     /// Fails if the call fails. Calling again retries the same page.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<Item>>, Failure> {
+        let items = self.next_typed(client).await?;
+        Ok(items.map(|items| items.into_iter().map(Item::from).collect()))
+    }
+
+    /// Like [`Pages::next`], but keeps the types of merged values.
+    pub(crate) async fn next_typed(
+        &mut self,
+        client: &mut Client,
+    ) -> Result<Option<Vec<TypedItem>>, Failure> {
         if self.done || self.remaining == 0 {
             return Ok(None);
         }
@@ -66,7 +85,7 @@ impl Pages {
             Method::List => "list_items",
             Method::Scan => "scan_items",
         };
-        let mut page: Page = client.call_as(name, &params).await?;
+        let mut page: TypedPage = client.call_as(name, &params).await?;
         page.items.truncate(self.remaining);
         self.remaining -= page.items.len();
         self.degraded |= page.degraded;

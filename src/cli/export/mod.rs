@@ -24,8 +24,9 @@ use file::{PendingExport, SaveOutcome};
 /// Arguments of `roundel export`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each line is a JSON object with \"key\", \"value\" or \"value_base64\", and \"version\". A key \
-that expires also has \"ttl_s\". Locks and the keys attached to them are not exported.
+Each line is a JSON object with \"key\", \"value\" or \"value_base64\", and \"version\". A \
+counter, set or map also has \"type\", and a key that expires has \"ttl_s\". Locks and the keys \
+attached to them are not exported.
 
 If a board is offline, items may be missing. The exit code is then 4, and if FILE exists, it is \
 kept and the export is written to FILE.incomplete.
@@ -195,7 +196,7 @@ impl Export {
             writeln!(writer, "{}", line(header))?;
         }
         let mut progress = Progress::new("exporting", "items", None);
-        while let Some(mut items) = self.pages.next(&mut self.client).await? {
+        while let Some(mut items) = self.pages.next_typed(&mut self.client).await? {
             // Locks are skipped. A restored lock would have no holder, and would end the lease of
             // the next holder.
             items.retain(|item| !item.locked);

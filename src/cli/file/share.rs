@@ -110,13 +110,19 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 /// Returns the scheme, host and port at which other machines reach the board.
 async fn origin_for_others(client: &mut Client) -> Result<String, Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+    let address = address_for_others(client).await?;
+    Ok(origin(address, state.cluster.private))
+}
+
+/// Returns the board's address, or the one that it announces if the client uses loopback.
+pub(crate) async fn address_for_others(client: &mut Client) -> Result<SocketAddr, Failure> {
     let mut address = client.address();
     if address.ip().is_loopback() {
         let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
         let announced = shape::address(node.addr.as_deref(), node.port);
         address = announced.and_then(|it| it.parse().ok()).unwrap_or(address);
     }
-    Ok(origin(address, state.cluster.private))
+    Ok(address)
 }
 
 /// Returns the start of a board's URLs. A private ring serves other machines only over TLS.

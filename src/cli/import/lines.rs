@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use tokio::sync::mpsc;
 
 use crate::backup::{self, Header, Trailer};
-use crate::client::shape::Item;
+use crate::client::item::TypedItem;
 use crate::failure::Failure;
 use roundel_base::{limit, text};
 
@@ -39,7 +39,7 @@ pub struct Line {
 /// A parsed line.
 #[derive(Debug)]
 pub enum Content {
-    Item(Item),
+    Item(TypedItem),
     Header(Header),
     Trailer(Trailer),
 }
@@ -156,7 +156,7 @@ fn parse(line: &[u8]) -> Result<Option<Content>, String> {
     if line.len() as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
         return Err("the line is too long".to_owned());
     }
-    let item: Item = match serde_json::from_str(text) {
+    let item: TypedItem = match serde_json::from_str(text) {
         Ok(item) => item,
         Err(error) => {
             let header = serde_json::from_str(text).map(Content::Header);

@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 
 use crate::backup::{Header, Trailer};
 use crate::client::args::{ClientArgs, Consistency};
+use crate::client::item::TypedItem;
 use crate::client::rpc::{Client, RpcError};
-use crate::client::shape::Item;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, note};
@@ -34,6 +34,19 @@ const PUTS_MAX: usize = 16;
 const REPORTED_MAX: u64 = 20;
 /// The number of file bytes in one unit of progress.
 const STEP_BYTES: u64 = 1_024;
+/// The parameters of `put` that older releases lack, and the next step for each.
+const NEWER_PARAMETERS: [(&str, &str); 2] = [
+    (
+        "triggers",
+        "this board's release cannot store items without firing triggers; update it, or choose an \
+         updated board with --node",
+    ),
+    (
+        "type",
+        "this board's release has no counters, sets and maps; update every board, or store them \
+         as plain values: jq -c 'del(.type)' FILE | roundel import",
+    ),
+];
 
 /// Arguments of `roundel import`.
 #[derive(Debug, clap::Args)]
@@ -42,8 +55,9 @@ Reads a file from `roundel backup`, `roundel export` or the web page. Existing k
 same names are overwritten; all other keys are kept.
 
 Each line is a JSON object with \"key\" and either \"value\" or \"value_base64\". \"version\" is \
-ignored. A strong key with \"ttl_s\" expires after that many seconds. Invalid lines are reported \
-and skipped, the other lines are stored, and the exit code is 1.
+ignored. A counter, set or map has \"type\", and replaces the current value instead of adding to \
+it. A strong key with \"ttl_s\" expires after that many seconds. Invalid lines are reported and \
+skipped, the other lines are stored, and the exit code is 1.
 
 A backup also restores scripts, timers, triggers and devices. Its keys do not fire triggers.")]
 pub struct Args {
@@ -95,6 +109,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         count: Counts::default(),
         fatal: None,
         skips_triggers: args.no_triggers,
+        has_noted_unknown_type: false,
         header: None,
         trailer: None,
     };
@@ -165,11 +180,13 @@ fn open(file: Option<&Path>) -> Result<(Box<dyn Read + Send>, Option<u64>), Fail
     Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
 }
 
-/// The parameters of a put, with the option to suppress triggers.
+/// The parameters of a put, with the type of a merged value and the option to suppress triggers.
 #[derive(Serialize)]
 struct Put<'a> {
     #[serde(flatten)]
     params: Params<'a>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     triggers: Option<bool>,
 }
@@ -195,6 +212,7 @@ struct Import {
     /// The number of the first line with a fatal error, and that error.
     fatal: Option<(u64, Failure)>,
     skips_triggers: bool,
+    has_noted_unknown_type: bool,
     /// The first and the last line of a backup, once they are read.
     header: Option<Header>,
     trailer: Option<Trailer>,
@@ -258,12 +276,20 @@ impl Import {
     }
 
     /// Starts a put once a slot is free and no put for the same key is in flight.
-    async fn start_put(&mut self, number: u64, item: Item) {
+    async fn start_put(&mut self, number: u64, item: TypedItem) {
         while self.in_flight.len() >= PUTS_MAX || self.keys.contains(&item.key) {
             self.finish_put().await;
         }
         if self.fatal.is_some() {
             return;
+        }
+        let kind = item.merged_type().map(|kind| kind.as_str());
+        if kind.is_none() && item.kind.is_some() && !self.has_noted_unknown_type {
+            self.has_noted_unknown_type = true;
+            note(&format!(
+                "line {number}: the type is not pncounter, orset or lwwmap; such lines are stored \
+                 as plain values"
+            ));
         }
         let mut client = self.idle.pop().unwrap_or_else(|| self.client.another());
         let consistency = self.consistency;
@@ -281,10 +307,12 @@ impl Import {
                 ttl_s: item.ttl_s,
                 held: None,
             };
-            let result = client
-                .call("put", &Put { params, triggers })
-                .await
-                .map(drop);
+            let put = Put {
+                params,
+                kind,
+                triggers,
+            };
+            let result = client.call("put", &put).await.map(drop);
             CompletedPut {
                 client,
                 key: item.key,
@@ -311,12 +339,11 @@ impl Import {
         let is_answer = matches!(error, RpcError::Answer(_));
         let why = error.to_string();
         let mut failure = Failure::from(error);
-        let is_old_board = why.contains("has no parameter 'triggers'");
-        if is_old_board {
-            failure = failure.with_next(
-                "this board's release cannot store items without firing triggers; update it, or \
-                 choose an updated board with --node",
-            );
+        let is_missing = |name| why.contains(&format!("has no parameter '{name}'"));
+        let missing = NEWER_PARAMETERS.iter().find(|(name, _)| is_missing(name));
+        let is_old_board = missing.is_some();
+        if let Some((_, next)) = missing {
+            failure = failure.with_next(next);
         }
         // These errors would affect every other item too.
         let is_fatal =

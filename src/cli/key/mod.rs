@@ -6,6 +6,7 @@ use super::failure::Failure;
 use super::output::out::Out;
 
 pub mod file;
+mod hook;
 pub mod join_code;
 pub mod owner_code;
 pub mod private;
@@ -53,6 +54,8 @@ enum Verb {
     Token(token::Args),
     /// Create, list or remove the keys of S3 clients, such as restic and rclone.
     S3(s3::Args),
+    /// Create, list or remove webhooks: URLs with which devices count, write keys or call scripts.
+    Hook(hook::Args),
 }
 
 impl Args {
@@ -64,6 +67,7 @@ impl Args {
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
             Verb::Revoke(args) | Verb::Accept(args) => args.client.json,
             Verb::S3(args) => args.client.json,
+            Verb::Hook(args) => args.client.json,
             Verb::Private(args) => args.client.json,
             Verb::Code(args) => args.client.json,
             Verb::Enter(args) => args.client.json,
@@ -88,6 +92,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Enter(args) => return join_code::enter(args, out).await,
         Verb::Private(args) => return private::run(args, out).await,
         Verb::S3(args) => return s3::run(args, out).await,
+        Verb::Hook(args) => return hook::run(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Show(args) => KeyRequest::Show(args),
         Verb::Rotate(args) => KeyRequest::Rotate(args),

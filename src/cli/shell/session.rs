@@ -15,6 +15,8 @@ use crate::client::shape::{NodeState, short};
 use crate::client::tls::Tls;
 use crate::client::{pages, target};
 use crate::failure::{Failure, Kind};
+use crate::merge::element::{self, Operation};
+use crate::merge::{count, field};
 use crate::output::out::{Out, Paint, escaped, table};
 use crate::{get, list, nodes, put, remove, ring, status};
 use roundel_service::method::{Method, Param, Table, Takes};
@@ -22,15 +24,16 @@ use roundel_wire::jsonrpc::nearest;
 
 /// The names of the plain commands.
 pub const COMMANDS: &[&str] = &[
-    "help", "search", "list", "use", "put", "get", "remove", "scan", "status", "ring", "nodes",
-    "exit",
+    "help", "search", "list", "use", "put", "get", "remove", "scan", "count", "add", "discard",
+    "field", "status", "ring", "nodes", "exit",
 ];
 
 const HELP: &str = "\
 search                 search the LAN for boards
 list                   list the known boards
 use NAME|ADDRESS|ID    send further commands to this board
-put KEY VALUE, get KEY, remove KEY, scan, status, ring, nodes
+put KEY VALUE, get KEY, remove KEY, scan, status, ring, nodes,
+count KEY BY, add KEY ELEMENT…, discard KEY ELEMENT…, field KEY NAME [VALUE]
                        the same as the `roundel` commands, with the same options
 method(params)         call a method on the current board:  put({\"key\": \"a\", \"value\": 1})
 method(board, params)  call it on a board given by name, id or address, or on . (the current one),
@@ -55,6 +58,14 @@ enum Verb {
     Remove(remove::Args),
     /// List the keys of the whole ring.
     Scan(list::Args),
+    /// Add a number to a counter.
+    Count(count::Args),
+    /// Add elements to a set.
+    Add(element::Args),
+    /// Remove elements from a set.
+    Discard(element::Args),
+    /// Set, print or remove a field of a map.
+    Field(field::Args),
     /// Show the health of the board and its data.
     Status(status::Args),
     /// Draw the ring.
@@ -163,7 +174,8 @@ impl Session {
             "list" => self.list(out).await?,
             "use" => self.use_board(argument, out).await?,
             "exit" | "quit" => return Ok(Flow::Exit),
-            "put" | "get" | "remove" | "scan" | "status" | "ring" | "nodes" => {
+            "put" | "get" | "remove" | "scan" | "count" | "add" | "discard" | "field"
+            | "status" | "ring" | "nodes" => {
                 self.run_verb(&words, out).await?;
             }
             other => return Err(self.unknown_command(other)),
@@ -356,24 +368,7 @@ impl Session {
     }
 
     async fn run_verb(&mut self, words: &[Word], out: &mut Out) -> Result<(), Failure> {
-        if words[0].text == "put" && words.iter().any(|word| word.raw == "-") {
-            let next = "type the value, pass a file as @FILE, or run `roundel put KEY -` outside \
-                the shell";
-            return Err(Failure::usage(
-                "the shell cannot read a value from standard input",
-                next,
-            ));
-        }
-        let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
-        // A value in double quotes is a JSON string, even if it contains a number.
-        if let ("put", [_, _, .., last]) = (words[0].text.as_str(), words)
-            && last.raw.starts_with('"')
-        {
-            texts.pop();
-            texts.push(last.raw.clone());
-        }
-        let has_node_flag = texts.iter().any(|text| text.starts_with("--node"));
-        let mut verb = match Verb::try_parse_from(texts) {
+        let mut verb = match Verb::try_parse_from(arguments(words)?) {
             Ok(verb) => verb,
             Err(error) if !error.use_stderr() => return Ok(write!(out, "{error}")?),
             Err(error) => {
@@ -386,9 +381,12 @@ impl Session {
                 return Err(Failure::usage(what, next));
             }
         };
+        if let Verb::Field(args) = &mut verb {
+            interpret_field_value(args, words)?;
+        }
         let address = self.client().await?.address();
         let client = verb.client();
-        if !has_node_flag {
+        if !words.iter().any(|word| word.text.starts_with("--node")) {
             client.node = Some(address.to_string());
             if client.tls == Tls::Off {
                 client.tls = self.args.tls;
@@ -404,6 +402,10 @@ impl Session {
             Verb::Get(args) => get::run(args, out).await,
             Verb::Remove(args) => remove::run(args, out).await,
             Verb::Scan(args) => list::run(args, pages::Method::Scan, out).await,
+            Verb::Count(args) => count::run(args, out).await,
+            Verb::Add(args) => element::run(args, Operation::Add, out).await,
+            Verb::Discard(args) => element::run(args, Operation::Discard, out).await,
+            Verb::Field(args) => field::run(args, out).await,
             Verb::Status(args) => status::run(args, out).await,
             Verb::Ring(args) => ring::run(args, out).await,
             Verb::Nodes(args) => nodes::run(args, out).await,
@@ -461,11 +463,50 @@ impl Verb {
             Verb::Get(args) => &mut args.client,
             Verb::Remove(args) => &mut args.client,
             Verb::Scan(args) => &mut args.client,
+            Verb::Count(args) => &mut args.options.client,
+            Verb::Add(args) | Verb::Discard(args) => &mut args.options.client,
+            Verb::Field(args) => &mut args.options.client,
             Verb::Status(args) => &mut args.client,
             Verb::Ring(args) => &mut args.client,
             Verb::Nodes(args) => &mut args.client,
         }
     }
+}
+
+/// Returns the arguments of a verb, for its parser.
+fn arguments(words: &[Word]) -> Result<Vec<String>, Failure> {
+    if words[0].text == "put" && words.iter().any(|word| word.raw == "-") {
+        return Err(no_standard_input());
+    }
+    let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
+    // A value in double quotes is a JSON string, even if it contains a number.
+    if let ("put", [_, _, .., last]) = (words[0].text.as_str(), words)
+        && last.raw.starts_with('"')
+    {
+        texts.pop();
+        texts.push(last.raw.clone());
+    }
+    Ok(texts)
+}
+
+/// Applies the shell's rules for the value of `put` to that of `field`. This follows the parsing,
+/// because the last word may also be the field's name.
+fn interpret_field_value(args: &mut field::Args, words: &[Word]) -> Result<(), Failure> {
+    let is_value = |word: &&Word| Some(&word.text) == args.value.as_ref();
+    if let Some(value) = words.iter().rfind(is_value) {
+        args.string |= value.raw.starts_with('"');
+        if value.text == "-" && !args.string {
+            return Err(no_standard_input());
+        }
+    }
+    Ok(())
+}
+
+fn no_standard_input() -> Failure {
+    Failure::usage(
+        "the shell cannot read a value from standard input",
+        "type the value, pass a file as @FILE, or run the command outside the shell",
+    )
 }
 
 /// Returns whether `text` looks like a host name or address rather than a board's name.

@@ -52,6 +52,13 @@ pub struct Answer {
     pub data: Value,
 }
 
+impl Answer {
+    /// Returns whether the board does not have the method.
+    pub(crate) fn is_unknown_method(&self) -> bool {
+        self.code == CODE_METHOD_NOT_FOUND
+    }
+}
+
 impl std::fmt::Display for Answer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let detail = self.data.as_str().or(self.data["reason"].as_str());

@@ -1,0 +1,59 @@
+//! Items together with their type, as scans return them and exports store them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::shape::{Item, present};
+use roundel_base::merge::Kind;
+
+/// An [`Item`] that also has the member `type`.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct TypedItem {
+    pub(crate) key: String,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(crate) value: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) value_base64: Option<String>,
+    /// Any JSON, because a file from another program may use the member for its own purpose.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<Value>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ttl_s: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) locked: bool,
+}
+
+impl TypedItem {
+    /// Returns the type, if the item is a merged value.
+    pub(crate) fn merged_type(&self) -> Option<Kind> {
+        Kind::from_name(self.kind.as_ref()?.as_str()?)
+    }
+
+    /// Serializes the item on one line. JSON only has line breaks between tokens, where a space is
+    /// equivalent.
+    pub(crate) fn to_line(&self) -> String {
+        serde_json::to_string(self)
+            .expect("an item is JSON")
+            .replace(['\n', '\r'], " ")
+    }
+}
+
+impl From<TypedItem> for Item {
+    fn from(item: TypedItem) -> Self {
+        Item {
+            key: item.key,
+            value: item.value,
+            value_base64: item.value_base64,
+            version: item.version,
+            ttl_s: item.ttl_s,
+            locked: item.locked,
+        }
+    }
+}
