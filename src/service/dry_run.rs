@@ -1,11 +1,14 @@
 //! Dry runs: changes are recorded instead of applied, and the run reads them back as if they were.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use roundel_base::item::Key;
 use roundel_base::sync::lock;
+use roundel_base::version::Version;
 use roundel_proto::board::DryRun;
 use roundel_wire::jsonrpc::{Code, Json};
 
@@ -21,6 +24,8 @@ const BYTES_MAX: usize = 1_000_000;
 pub(super) struct DryRunState {
     changes: Mutex<ChangeList>,
     pub(super) keys: Mutex<DryRun>,
+    /// The merged values that the run has changed. `keys` has their JSON, as plain values.
+    merged: Mutex<BTreeMap<Key, MergedValue>>,
     /// A copy of the board's registry; `None` until the run uses it.
     pub(super) registry: Mutex<Option<Registry>>,
 }
@@ -28,6 +33,13 @@ pub(super) struct DryRunState {
 #[derive(Debug, Default)]
 struct ChangeList {
     would: Vec<Box<RawValue>>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct MergedValue {
+    /// A placeholder that has the value's type.
+    version: Version,
     bytes: usize,
 }
 
@@ -71,6 +83,38 @@ impl DryRunState {
         let mut changes = lock(&self.changes);
         changes.bytes += would.get().len();
         changes.would.push(would);
+    }
+
+    /// Records that a key now has a merged value with this version and size.
+    ///
+    /// # Errors
+    /// -32005 if there is no room. A small change can make the run copy a large value.
+    pub(super) fn set_merged(
+        &self,
+        key: &Key,
+        version: Version,
+        bytes: usize,
+    ) -> Result<(), Failure> {
+        let mut merged = lock(&self.merged);
+        let others = merged.iter().filter(|(other, _)| *other != key);
+        if others.map(|(_, it)| it.bytes).sum::<usize>() + bytes > BYTES_MAX {
+            let reason = "a dry run can change at most 1 MB of merged values; try fewer keys";
+            return Err(Failure::new(Code::TooLarge, reason));
+        }
+        merged.insert(key.clone(), MergedValue { version, bytes });
+        Ok(())
+    }
+
+    /// Records that a put or remove has replaced the value of a key.
+    pub(super) fn clear_merged(&self, key: &Key) {
+        lock(&self.merged).remove(key);
+    }
+
+    /// Replaces the version of a merged value that the run has changed by one that has its type.
+    pub(super) fn overlay_version(&self, key: &Key, version: &mut Version) {
+        if let Some(merged) = lock(&self.merged).get(key) {
+            *version = merged.version;
+        }
     }
 
     /// Combines a result with all recorded changes.

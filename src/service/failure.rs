@@ -11,7 +11,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use roundel_base::call::{CallError, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::merge::MergeError;
+use roundel_base::merge::{Kind, MergeError};
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
 use roundel_base::version::Version;
 use roundel_proto::object::ObjectError;
@@ -52,6 +52,14 @@ struct Unmet<'a> {
     key: Option<&'a Key>,
     /// The key's current version; null if the key does not exist.
     version: Option<Version>,
+}
+
+/// The data of -32602 for a change of a key that has another type.
+#[derive(Serialize)]
+struct Mismatch<'a> {
+    reason: &'a str,
+    #[serde(rename = "type")]
+    kind: &'static str,
 }
 
 impl Failure {
@@ -148,6 +156,12 @@ impl From<TransactionTooLarge> for Failure {
     }
 }
 
+impl From<MergeError> for Failure {
+    fn from(error: MergeError) -> Self {
+        CallError::Merge(error).into()
+    }
+}
+
 /// Returns the JSON-RPC code of an error of the board.
 pub(crate) fn code_of(error: &CallError) -> Code {
     match error {
@@ -211,6 +225,10 @@ impl From<CallError> for Failure {
                     version: *version,
                 },
             ),
+            CallError::Merge(MergeError::WrongType { found, .. }) => {
+                let (reason, kind) = (&error.to_string(), found.map_or("plain", Kind::as_str));
+                Failure::with(code, &Mismatch { reason, kind })
+            }
             CallError::NotFound => advise("list the keys with `roundel scan`"),
             CallError::TooLarge { .. } => advise("store it in several smaller pieces"),
             CallError::Internal(_) => advise("please report this with the board's log"),

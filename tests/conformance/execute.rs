@@ -6,6 +6,7 @@ use roundel::base::access::{Access, Caller, Refusal, Scope};
 use roundel::base::call::{Call, CallError, Consistency, Reply, Unavailability};
 use roundel::base::id::Id;
 use roundel::base::item::{Key, Value};
+use roundel::base::merge::Mutation;
 use roundel::base::program::{
     Author, Authority, Definition, Entry, Kind, Namespace, Program, Slot,
 };
@@ -160,6 +161,41 @@ async fn a_put_is_authorised_counted_and_fires_triggers() {
     assert_eq!(fixture.take_calls(), [put("lamp/1", 1), touched]);
     assert!(requests("put", "ok") > done_before);
     assert!(fixture.audit_lines.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_mutation_needs_the_scope_write_and_fires_triggers_only_if_it_has_an_effect() {
+    let fixture = Fixture::new();
+    let (reader, writer) = (
+        client(Caller::Token(Scope::Read), Channel::Tls),
+        client(WRITER, Channel::Tls),
+    );
+    let names = || vec!["a".to_owned()];
+    let assign = |value, stamp| Mutation::Assign { value, stamp };
+    // Each change, and whether the triggers are told that the key was removed.
+    for (mutation, expected) in [
+        (Mutation::RemoveElements(names()), None),
+        (Mutation::AddElements(names()), Some(false)),
+        (Mutation::RemoveElements(names()), Some(false)),
+        (Mutation::RemoveElements(names()), None),
+        (assign(None, Stamp(1)), None),
+        (assign(None, Stamp(1_000)), Some(true)),
+    ] {
+        let call = Call::Mutate {
+            key: Key::new("lamp/1").unwrap(),
+            mutation,
+            consistency: Consistency::Quorum,
+        };
+        let refused = fixture.execute(&reader, call.clone()).await;
+        assert!(matches!(refused, Err(ExecuteError::Denied(_))), "{call:?}");
+        assert_eq!(fixture.take_calls(), []);
+        fixture.execute(&writer, call.clone()).await.unwrap();
+        let touched = match fixture.take_calls().last() {
+            Some(Call::Touched { removed, .. }) => Some(*removed),
+            _ => None,
+        };
+        assert_eq!(touched, expected, "{call:?}");
+    }
 }
 
 #[tokio::test]

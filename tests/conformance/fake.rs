@@ -21,6 +21,7 @@ use roundel::base::id::Id;
 use roundel::base::item::{Item, Key, Record};
 use roundel::base::keys::{CodeView, Digits, Fingerprint, KeyName, KeyView};
 use roundel::base::member::{Cluster, ClusterId, RingMode, Standing};
+use roundel::base::merge::{BoardTag, Mutation, Writer, shown};
 use roundel::base::rng::seeded;
 use roundel::base::version::{Stamp, Version};
 use roundel::runtime::client::Connection;
@@ -122,7 +123,7 @@ impl State {
                 let record = self.items.get(key).ok_or(CallError::NotFound)?;
                 let value = record.value.clone().ok_or(CallError::NotFound)?;
                 Reply::Value {
-                    value,
+                    value: shown(value, &record.version),
                     version: record.version,
                     coverage,
                 }
@@ -149,8 +150,33 @@ impl State {
                     degraded: false,
                 }
             }
+            Call::Mutate { key, mutation, .. } => self.mutate(key, mutation, coverage)?,
             _ => return Ok(None),
         }))
+    }
+
+    fn mutate(
+        &mut self,
+        key: &Key,
+        mutation: &Mutation,
+        coverage: Coverage,
+    ) -> Result<Reply, CallError> {
+        let mut writer = Writer {
+            board: BoardTag::new(&self.id, ClusterId([7; 16])),
+            remembered: None,
+            is_complete: true,
+        };
+        let fresh = self.next_version();
+        let applied = writer.apply(self.items.get(key), mutation, fresh.stamp)?;
+        let version = applied.record.as_ref().map_or(fresh, |it| it.version);
+        self.items
+            .extend(applied.record.map(|it| (key.clone(), it)));
+        Ok(Reply::Mutated {
+            value: applied.value,
+            version,
+            is_changed: applied.is_changed,
+            coverage,
+        })
     }
 
     /// Answers all calls that are not on items.

@@ -47,6 +47,41 @@ fn ring_of_two(lab: &Lab) -> (Node<'_>, Node<'_>) {
     (node, other)
 }
 
+/// The actions on merged values, each with two arguments and the value that it returns.
+const CHANGES: [[&str; 4]; 5] = [
+    ["AddCount", "Key=n", "By=-3", "-3"],
+    [
+        "AddElements",
+        "Key=s",
+        r#"Elements=["b","<a>"]"#,
+        r#"["<a>","b"]"#,
+    ],
+    ["RemoveElements", "Key=s", r#"Elements=["b"]"#, r#"["<a>"]"#],
+    ["SetFields", "Key=m", r#"Fields={"a":1}"#, r#"{"a":1}"#],
+    ["RemoveFields", "Key=m", r#"Fields=["a"]"#, "{}"],
+];
+
+fn check_changes(lab: &Lab, url: &str) {
+    for [action, key, change, value] in CHANGES {
+        let arguments = [key, change, "Consistency=one"];
+        let answer = call(lab.board(0), url, &format!("{BUCKET}/{action}"), &arguments);
+        assert_eq!(text(&answer.unwrap(), "Value"), value, "{action}");
+    }
+}
+
+fn check_round_service(lab: &Lab, url: &str) {
+    let board = lab.board(0);
+    let round = "urn:cybergarage-org:service:round:1";
+    let product = call(board, url, &format!("{round}/GetProductInfo"), &[]).unwrap();
+    assert_eq!(product["ProductName"], "roundel");
+    let connection = call(board, url, &format!("{round}/GetConnectionInfo"), &[]).unwrap();
+    assert_eq!(connection["Address"], "10.77.0.2");
+    assert_eq!(
+        (&connection["Port"], &connection["Path"]),
+        (&38_400.into(), &"/rpc".into())
+    );
+}
+
 #[test]
 fn every_action_succeeds_with_valid_arguments() {
     let lab = Lab::new(ROUNDEL, "cp-actions", 3);
@@ -105,17 +140,14 @@ fn every_action_succeeds_with_valid_arguments() {
         (text(&got, "ValueBytes"), &got["IsBytes"]),
         ("AAEC/w==", &Value::Bool(true))
     );
-    let round = "urn:cybergarage-org:service:round:1";
-    let product = call(board, &url, &format!("{round}/GetProductInfo"), &[]).unwrap();
-    assert_eq!(product["ProductName"], "roundel");
-    let connection = call(board, &url, &format!("{round}/GetConnectionInfo"), &[]).unwrap();
-    assert_eq!(connection["Address"], "10.77.0.2");
-    assert_eq!(
-        (&connection["Port"], &connection["Path"]),
-        (&38_400.into(), &"/rpc".into())
-    );
+    check_round_service(&lab, &url);
+    check_changes(&lab, &url);
     let all: usize = SERVICES.iter().map(|service| service.actions.len()).sum();
-    assert_eq!(all, steps.len() + 2, "every action was called");
+    assert_eq!(
+        all,
+        steps.len() + 2 + CHANGES.len(),
+        "every action was called"
+    );
 }
 
 #[test]

@@ -42,7 +42,7 @@ const STEPS: [&str; 30] = [
     "typeof ring.call('get_script_log').next",
 ];
 
-fn dry_run(board: &Daemon, method: &str, params: Value) -> Value {
+pub fn dry_run(board: &Daemon, method: &str, params: Value) -> Value {
     let request =
         json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params, "dry": true});
     rpc(board.client(), &request)

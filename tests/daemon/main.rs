@@ -22,6 +22,7 @@ mod kv;
 mod link;
 mod lock;
 mod log;
+mod merge;
 mod object;
 mod owner;
 mod peer;

@@ -9,7 +9,7 @@ use crate::kv::{curl, stored};
 use crate::process::DEADLINE;
 
 /// Creates a webhook and returns its path.
-fn create(board: &Daemon, params: Value) -> String {
+pub fn create(board: &Daemon, params: Value) -> String {
     let made = until("a webhook", DEADLINE, || {
         let made = board.call("create_hook", params.clone());
         made.map_err(|error| error.to_string())

@@ -123,6 +123,7 @@ pub(super) fn payload_bytes(call: &Call) -> usize {
                 ..
             },
         ) => value.bytes().len(),
+        Call::Mutate { mutation, .. } => mutation.bytes(),
         Call::Strong(StrongCall::Transact(transaction)) => transaction.value_bytes(),
         Call::Strong(StrongCall::Etcd(EtcdCall::Txn(txn))) => etcd::request_bytes(txn),
         _ => 0,

@@ -2,6 +2,7 @@
 //! call its scope, and its name in the request counter and the audit log.
 
 use roundel_base::call::{Call, StrongCall};
+use roundel_base::merge::Mutation;
 use roundel_base::strong::request::Step;
 
 /// Returns the name of the method that makes this call; none if only the service itself makes it.
@@ -10,9 +11,10 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Put { .. } => "put",
         Call::Get { .. } => "get",
         Call::Remove { .. } => "remove",
+        Call::Mutate { mutation, .. } => mutation_method_name(mutation),
         Call::Strong(call) => return strong_method_name(call),
         Call::ListItems(_) => "list_items",
-        Call::ScanItems(_) => "scan_items",
+        Call::ScanItems(_) | Call::ScanRecords(_) => "scan_items",
         Call::FindSuccessor(_) => "find_ring_successor",
         Call::FindPredecessor(_) => "find_ring_predecessor",
         Call::Fingers => "get_ring_fingers",
@@ -36,8 +38,6 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Overview => "get_node_state",
         Call::Pause
         | Call::File(_)
-        | Call::Mutate { .. }
-        | Call::ScanRecords(_)
         | Call::Define(_)
         | Call::Touched { .. }
         | Call::Wrote { .. }
@@ -49,6 +49,17 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         | Call::Delays
         | Call::Relay { .. } => return None,
     })
+}
+
+fn mutation_method_name(mutation: &Mutation) -> &'static str {
+    match mutation {
+        Mutation::Count(_) => "add_count",
+        Mutation::AddElements(_) => "add_elements",
+        Mutation::RemoveElements(_) => "remove_elements",
+        Mutation::SetFields(_) => "set_fields",
+        Mutation::RemoveFields(_) => "remove_fields",
+        Mutation::Replace { .. } | Mutation::Join(_) | Mutation::Assign { .. } => "put",
+    }
 }
 
 fn strong_method_name(call: &StrongCall) -> Option<&'static str> {

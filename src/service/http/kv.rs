@@ -19,7 +19,9 @@ use super::guard::check_encoding;
 use crate::call::ExecuteError;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request};
-use crate::method::{check_value_size, page_result, unexpected_reply};
+use crate::method::{
+    check_value_size, mutate, page_result, replacement, type_name, unexpected_reply,
+};
 use crate::principal::{Principal, Refusal};
 use crate::{Backend, Failure, Service};
 
@@ -105,7 +107,11 @@ impl<B: Backend> Service<B> {
                 None => Answer::json(200, json),
             },
         };
-        Ok(as_data(answer).with("ETag", etag))
+        let answer = as_data(answer).with("ETag", etag);
+        Ok(match type_name(&version) {
+            Some(name) => answer.with("X-Roundel-Type", name),
+            None => answer,
+        })
     }
 
     /// Stores `body` under a key, or removes the key if there is no body.
@@ -118,32 +124,42 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<Answer, Failure> {
         let key = key_of(&form::decode(encoded_key)?)?;
-        let names = ["consistency", "ttl_s"];
-        let query = Query::parse(query, &names[..1 + usize::from(body.is_some())])?;
+        let names = ["consistency", "ttl_s", "type"];
+        let query = Query::parse(query, if body.is_some() { &names } else { &names[..1] })?;
         let (consistency, ttl_s) = (query.consistency()?, query.number("ttl_s", u64::MAX)?);
         let value = body.map(|body| form::value_of_body(fields.content_type.as_deref(), body));
         let value = value.transpose()?.map(check_value_size).transpose()?;
         let is_conditional = fields.if_match.is_some() || fields.if_none_match.is_some();
-        let call = match value {
-            _ if is_conditional || ttl_s.is_some() => {
+        let is_strong_write = is_conditional || ttl_s.is_some();
+        let call = match (value, query.get("type")) {
+            (Some(_), Some(_)) if is_strong_write => {
+                return Err(Failure::params(
+                    "a merged value takes no If-Match, If-None-Match or ttl_s; leave them out",
+                ));
+            }
+            (Some(value), Some(name)) => mutate(key, replacement(name, value)?, consistency)?,
+            (value, _) if is_strong_write => {
                 let write = self.strong_write(key, value, ttl_s, fields, context);
                 Box::pin(write).await?
             }
-            Some(value) => Call::Put {
+            (Some(value), None) => Call::Put {
                 key,
                 value,
                 consistency,
             },
-            None => Call::Remove { key, consistency },
+            (None, _) => Call::Remove { key, consistency },
         };
-        let Reply::Written {
-            version,
-            existed,
-            coverage,
-            ..
-        } = self.call_as(context, call).await?
-        else {
-            return Err(unexpected_reply());
+        let (version, existed, coverage) = match self.call_as(context, call).await? {
+            Reply::Written {
+                version,
+                existed,
+                coverage,
+                ..
+            } => (version, existed, coverage),
+            Reply::Mutated {
+                version, coverage, ..
+            } => (version, false, coverage),
+            _ => return Err(unexpected_reply()),
         };
         let (acks, degraded) = (coverage.acks, coverage.degraded);
         let members = format!("\"version\":\"{version}\",\"acks\":{acks},\"degraded\":{degraded}");

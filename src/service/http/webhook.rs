@@ -17,6 +17,7 @@ use super::guard::check_encoding;
 use super::kv::key_of;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request, Transport};
+use crate::method::{count, mutate};
 use crate::principal::{Refusal, is_local, refuse};
 use crate::program::{HookTarget, params_of};
 use crate::{Backend, Failure, Service};
@@ -82,6 +83,10 @@ impl<B: Backend> Service<B> {
                 return Err(Failure::params(reason));
             }
             HookTarget::Key(key) => vec![(key_of(key)?, value)],
+            HookTarget::Count(key) => {
+                let call = mutate(key_of(key)?, count(amount_of(&value))?, Consistency::Quorum)?;
+                return Ok(self.call_as(context, call).await.map(drop)?);
+            }
             HookTarget::Method(method) => return self.call_hooked(method, &value, context).await,
         };
         for (key, value) in items {
@@ -155,6 +160,17 @@ fn value_of(request: &Request, fields: &Fields) -> Result<Value, Failure> {
         }
     };
     Ok(Value::Json(json.into()))
+}
+
+/// Returns the amount that a request adds to a counter: its value if that is a number, or else its
+/// member `by`. Devices send further members of their own, which are ignored.
+fn amount_of(value: &Value) -> Option<Json<'_>> {
+    let json = json_of(value)?;
+    if json.is_number() {
+        return Some(json);
+    }
+    let by = json.members()?.into_iter().find(|(name, _)| name == "by");
+    by.map(|(_, by)| by)
 }
 
 /// Returns one item for each member of an object. All keys are checked before any is written.

@@ -30,6 +30,12 @@ const NOT_SUPPORTED: [&str; 1] = ["expect"];
 /// The largest revision: the largest integer that every JSON parser represents exactly.
 const REVISION_MAX: u64 = (1 << 53) - 1;
 
+/// The parameter that [`Args::key_required`] reads in the methods on one key.
+pub(super) const KEY: Param = Param::required("key", "text of 1 to 1,024 bytes");
+/// The parameter that [`Args::consistency`] reads.
+pub(super) const CONSISTENCY: Param =
+    Param::optional("consistency", "\"one\", \"quorum\" or \"all\"");
+
 /// The arguments of a request.
 pub struct Args<'a> {
     params: &'static [Param],

@@ -13,12 +13,10 @@ use roundel_base::limit;
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::Args;
-use super::shape::{Content, CoverageRow, ItemRow, items, json, unexpected_reply};
-use super::{Method, Outcome, Param, Run, Scope, Takes, strong};
+use super::argument::{Args, CONSISTENCY, KEY};
+use super::shape::{Content, CoverageRow, ItemRow, items, json, type_name, unexpected_reply};
+use super::{Method, Outcome, Param, Run, Scope, Takes, merge, strong};
 
-const KEY: Param = Param::required("key", "text of 1 to 1,024 bytes");
-const CONSISTENCY: Param = Param::optional("consistency", "\"one\", \"quorum\" or \"all\"");
 const PAGE: &[Param] = &[
     Param::optional("prefix", "text"),
     Param::optional("limit", "1 to 1,000"),
@@ -45,6 +43,10 @@ pub(super) const METHODS: &[Method] = &[
                 "triggers",
                 "false: do not fire triggers; requires the scope admin",
             ),
+            Param::optional(
+                "type",
+                "\"pncounter\", \"orset\" or \"lwwmap\": store a merged value",
+            ),
         ]),
         result: "{key, node, version, acks, hinted, degraded}",
         doc: "Stores a value under a key, and waits until the requested number of replicas is on \
@@ -55,13 +57,16 @@ pub(super) const METHODS: &[Method] = &[
                 let consistency = args.consistency(&key)?;
                 args.skips_triggers()?;
                 let strong = strong::put(args, &key, &value)?;
+                if let Some(name) = args.text_of("type")? {
+                    return merge::mutate(key, merge::replacement(&name, value)?, consistency);
+                }
                 Ok(strong.unwrap_or(Call::Put {
                     key,
                     value,
                     consistency,
                 }))
             },
-            result: |_, args, reply| write_result(args, reply, false),
+            result: |env, args, reply| write_result(env, args, reply, false),
         },
     },
     Method {
@@ -70,7 +75,7 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[KEY, CONSISTENCY]),
-        result: "{key, value | value_base64, version, acks, hinted, degraded}",
+        result: "{key, value | value_base64, type?, version, acks, hinted, degraded}",
         doc: "Reads the value under a key.",
         run: Run::Board {
             call: |args| {
@@ -96,7 +101,7 @@ pub(super) const METHODS: &[Method] = &[
                 let strong = strong::remove(args, &key)?;
                 Ok(strong.unwrap_or(Call::Remove { key, consistency }))
             },
-            result: |_, args, reply| write_result(args, reply, true),
+            result: |env, args, reply| write_result(env, args, reply, true),
         },
     },
     Method {
@@ -105,7 +110,7 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(PAGE),
-        result: "{items: [{key, value | value_base64, version}], next}",
+        result: "{items: [{key, value | value_base64, type?, version}], next}",
         doc: "Lists one page of the items stored on this board, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ListItems),
@@ -118,7 +123,8 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(PAGE),
-        result: "{items: [{key, value | value_base64, version, ttl_s?, locked?}], next, degraded}",
+        result: "{items: [{key, value | value_base64, type?, version, ttl_s?, locked?}], next, \
+                 degraded}",
         doc: "Lists one page of the items in the whole ring, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ScanItems),
@@ -183,15 +189,18 @@ struct WriteResult {
     covered: CoverageRow,
 }
 
-fn write_result(args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
-    let Reply::Written {
-        node,
-        version,
-        existed,
-        coverage,
-    } = reply
-    else {
-        return Err(unexpected_reply());
+fn write_result(env: &Environment, args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
+    let (node, version, existed, coverage) = match reply {
+        Reply::Written {
+            node,
+            version,
+            existed,
+            coverage,
+        } => (node, version, existed, coverage),
+        Reply::Mutated {
+            version, coverage, ..
+        } => (env.id, version, false, coverage),
+        _ => return Err(unexpected_reply()),
     };
     json(&WriteResult {
         key: args.key_required("key")?,
@@ -207,6 +216,8 @@ struct GetResult<'a> {
     key: Key,
     #[serde(flatten)]
     content: Content<'a>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<&'static str>,
     version: Version,
     #[serde(flatten)]
     covered: CoverageRow,
@@ -224,6 +235,7 @@ fn get_result(_: &Environment, args: &Args<'_>, reply: Reply) -> Outcome {
     json(&GetResult {
         key: args.key_required("key")?,
         content: Content::of(&value)?,
+        kind: type_name(&version),
         version,
         covered: coverage.into(),
     })

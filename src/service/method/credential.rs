@@ -38,6 +38,7 @@ pub(super) const METHODS: &[Method] = &[
                 "secret",
                 "the secret of an earlier webhook, to keep its URL",
             ),
+            Param::optional("count", "the key of a counter to add to, instead of key"),
         ],
         "{name, path}",
         "Creates a webhook. Only over TLS or on the board itself.",
@@ -48,8 +49,8 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Admin,
         ProgramMethod::GetCredentials,
         &[],
-        "{tokens: [{name, scope, expires, valid}], hooks: [{name, key?, prefix?, method?, uses, \
-         last_used_ago_s}]}",
+        "{tokens: [{name, scope, expires, valid}], hooks: [{name, key?, prefix?, method?, count?, \
+         uses, last_used_ago_s}]}",
         "Lists tokens and webhooks without their secrets, and each webhook's use on this board.",
     ),
     method(

@@ -12,6 +12,7 @@ mod credential;
 mod file;
 mod key;
 mod label;
+mod merge;
 mod message;
 mod openrpc;
 mod peer;
@@ -33,9 +34,10 @@ pub use argument::Args;
 pub(crate) use bucket::{check_value_size, page_result};
 pub use file::FileMethod;
 pub(crate) use label::{Label, labels};
+pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
-pub(crate) use shape::{standing, unexpected_reply};
+pub(crate) use shape::{standing, type_name, unexpected_reply};
 pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
@@ -180,6 +182,7 @@ impl Table {
         let each = [
             ring::METHODS,
             bucket::METHODS,
+            merge::METHODS,
             strong::METHODS,
             file::METHODS,
             state::METHODS,

@@ -12,14 +12,14 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 const TYPES: [(&str, &str); 7] = [
     (
         "string",
-        "access_key after at base64 bucket bytes_base64 certificate code cond consistency \
+        "access_key after at base64 bucket bytes_base64 certificate code cond consistency count \
          delimiter dest enc encoding event fingerprint grant group head_base64 id key kind label \
          lang language method mode name node origin password peer prefix scope secret split \
          sponsoring_node src text to type url user usn value_base64 zone",
     ),
     (
         "integer",
-        "duration expires_s held lease limit number offset since timeout ttl_s wait_s wrap",
+        "by duration expires_s held lease limit number offset since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",
@@ -28,7 +28,7 @@ const TYPES: [(&str, &str); 7] = [
     ),
     (
         "array",
-        "aliases devices else if methods routes then timers",
+        "aliases devices elements else fields if methods routes then timers",
     ),
     ("object", "headers"),
     ("string null", "expect"),
@@ -38,10 +38,11 @@ const TYPES: [(&str, &str); 7] = [
     ),
 ];
 /// Method, parameter and type.
-const TYPE_EXCEPTIONS: [(&str, &str, &str); 4] = [
+const TYPE_EXCEPTIONS: [(&str, &str, &str); 5] = [
     ("get_node_events", "after", "integer"),
     ("get_messages", "after", "integer"),
     ("get_script_log", "after", "integer"),
+    ("set_fields", "fields", "object"),
     ("set_program", "triggers", "array"),
 ];
 

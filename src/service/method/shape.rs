@@ -17,6 +17,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Value};
 use roundel_base::keys::Fingerprint;
 use roundel_base::member::Standing;
+use roundel_base::merge::{Kind, kind_of};
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
 use roundel_base::strong::request::LeaseInfo;
@@ -140,12 +141,19 @@ impl<'a> Content<'a> {
     }
 }
 
+/// Returns the `type` of the value with this version, or `None` for a plain value.
+pub(crate) fn type_name(version: &Version) -> Option<&'static str> {
+    kind_of(version).map(Kind::as_str)
+}
+
 /// One item of a page.
 #[derive(Serialize)]
 pub(super) struct ItemRow<'a> {
     key: &'a Key,
     #[serde(flatten)]
     content: Content<'a>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<&'static str>,
     version: Version,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_s: Option<u32>,
@@ -166,6 +174,7 @@ pub(super) fn items<'a>(
             Ok(ItemRow {
                 key: &item.key,
                 content: Content::of(value)?,
+                kind: type_name(&item.record.version),
                 version: item.record.version,
                 ttl_s: lease.map(|it| it.ttl_s),
                 locked: lease.is_some_and(|it| it.is_locked),

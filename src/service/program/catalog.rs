@@ -199,6 +199,8 @@ pub(crate) enum HookTarget {
     Prefix(String),
     /// Calls the script with this name.
     Method(String),
+    /// Adds to the counter under this key.
+    Count(String),
 }
 
 /// The definition that keeps a revocable token valid.

@@ -184,6 +184,20 @@ fn changed_keys<'a>(call: &'a Call, reply: &'a Reply) -> Vec<KeyChange<'a>> {
             })
         }
         (
+            Call::Mutate { key, .. },
+            Reply::Mutated {
+                value,
+                version,
+                is_changed: true,
+                ..
+            },
+        ) => vec![KeyChange {
+            key,
+            version: *version,
+            value: value.as_ref(),
+            is_removed: value.is_none(),
+        }],
+        (
             Call::Strong(StrongCall::Transact(transaction)),
             Reply::Strong(StrongReply::Done {
                 answer:

@@ -2,8 +2,13 @@
 
 use serde_json::value::RawValue;
 
-use roundel_base::call::{Call, CallError, Consistency, Reply};
+use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
+use roundel_base::id::Id;
+use roundel_base::item::{Key, Record, Value};
+use roundel_base::member::ClusterId;
+use roundel_base::merge::{Applied, BoardTag, MergeError, Mutation, Writer, kind_of};
 use roundel_base::sync::lock;
+use roundel_base::version::{Stamp, Version};
 use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::{Json, Request};
 
@@ -11,7 +16,7 @@ use super::device::mask;
 use crate::context::CallContext;
 use crate::dry_run::DryRunState;
 use crate::method::{Args, Method, Outcome, Run};
-use crate::{Backend, Service};
+use crate::{Backend, Failure, Service};
 
 impl<B: Backend> Service<B> {
     /// Runs a method as far as possible without changing anything. Boxed, so that the futures of
@@ -52,7 +57,10 @@ impl<B: Backend> Service<B> {
 
     /// Simulates a call on keys, given the run's earlier changes. Returns `None` if they do not
     /// affect the call.
-    async fn simulate(&self, dry: &DryRunState, call: &Call) -> Result<Option<Reply>, CallError> {
+    async fn simulate(&self, dry: &DryRunState, call: &Call) -> Result<Option<Reply>, Failure> {
+        if let Call::Mutate { key, mutation, .. } = call {
+            return self.simulate_mutation(dry, key, mutation).await.map(Some);
+        }
         if let Call::ScanItems(page) = call {
             let wider = lock(&dry.keys).widen_page(page);
             let mut reply = self.board.call(Call::ScanItems(wider)).await?;
@@ -66,6 +74,9 @@ impl<B: Backend> Service<B> {
                 let keys = lock(&dry.keys);
                 keys.overlay_page(page, items, next);
                 keys.overlay_leases(items, leased);
+                for item in items {
+                    dry.overlay_version(&item.key, &mut item.record.version);
+                }
             }
             return Ok(Some(reply));
         }
@@ -81,11 +92,97 @@ impl<B: Backend> Service<B> {
             let found = match self.board.call(get).await {
                 Ok(Reply::Value { value, version, .. }) => Some((value, version)),
                 Ok(_) | Err(CallError::NotFound) => None,
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             };
             lock(&dry.keys).load_key(key, found);
         }
-        let reply = lock(&dry.keys).answer(self.env().id, self.now(), call);
-        reply.transpose()
+        Ok(self.answer_dry(dry, call).transpose()?)
     }
+
+    /// Answers a call from the run's private copies, if they have its keys.
+    fn answer_dry(&self, dry: &DryRunState, call: &Call) -> Option<Result<Reply, CallError>> {
+        let mut reply = lock(&dry.keys).answer(self.env().id, self.now(), call)?;
+        match (call, &mut reply) {
+            (Call::Get { key, .. }, Ok(Reply::Value { version, .. })) => {
+                dry.overlay_version(key, version);
+            }
+            (Call::Put { key, .. } | Call::Remove { key, .. }, Ok(_)) => dry.clear_merged(key),
+            _ => {}
+        }
+        Some(reply)
+    }
+
+    async fn simulate_mutation(
+        &self,
+        dry: &DryRunState,
+        key: &Key,
+        mutation: &Mutation,
+    ) -> Result<Reply, Failure> {
+        let consistency = Consistency::Quorum;
+        let get = Call::Get {
+            key: key.clone(),
+            consistency,
+        };
+        let found = match self.answer_dry(dry, &get) {
+            Some(found) => found,
+            None => self.board.call(get).await,
+        };
+        let current = match found {
+            Ok(Reply::Value { value, version, .. }) => Some((value, version)),
+            Ok(_) | Err(CallError::NotFound) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let (id, now) = (self.env().id, Stamp::new(self.now().wall.0, 1));
+        let applied = apply_to_shown(current, mutation, id, now)?;
+        let version = applied.record.map(|record| record.version);
+        let version = version.unwrap_or(Version {
+            stamp: now,
+            node: id,
+        });
+        if let Some(value) = applied.value.clone().filter(|_| applied.is_changed) {
+            dry.set_merged(key, version, value.bytes().len())?;
+            let put = Call::Put {
+                key: key.clone(),
+                value,
+                consistency,
+            };
+            lock(&dry.keys).answer(id, self.now(), &put).transpose()?;
+        }
+        Ok(Reply::Mutated {
+            value: applied.value,
+            version,
+            is_changed: applied.is_changed,
+            coverage: Coverage::default(),
+        })
+    }
+}
+
+/// Applies a mutation to the result of a get. A merged record is rebuilt from its JSON, so its size
+/// is only an estimate of the stored one.
+fn apply_to_shown(
+    current: Option<(Value, Version)>,
+    mutation: &Mutation,
+    board: Id,
+    now: Stamp,
+) -> Result<Applied, MergeError> {
+    let mut writer = Writer {
+        board: BoardTag::new(&board, ClusterId([0; 16])),
+        remembered: None,
+        is_complete: true,
+    };
+    let mut record = None;
+    if let Some((value, version)) = current {
+        record = match kind_of(&version) {
+            Some(kind) if !matches!(mutation, Mutation::Replace { .. }) => {
+                let json = value.bytes().clone();
+                let restore = Mutation::Replace { kind, json };
+                writer.apply(None, &restore, now)?.record
+            }
+            _ => Some(Record {
+                version,
+                value: Some(value),
+            }),
+        };
+    }
+    writer.apply(record.as_ref(), mutation, now.next())
 }

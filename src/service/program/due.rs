@@ -11,6 +11,7 @@ use serde_json::{Value as JsonValue, json};
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::merge::kind_of;
 use roundel_base::object::{self, Object, Stored};
 use roundel_base::program::firing::{Cause, Change, Firing, Misfire, MisfireReason, RunOutcome};
 use roundel_base::program::{Split, delay};
@@ -335,7 +336,12 @@ impl<B: Backend> Service<B> {
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.
     async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Value, Version)> {
-        for consistency in [Consistency::One, Consistency::Quorum] {
+        // One replica of a merged value can have a later version and still lack this change.
+        let levels = match kind_of(&since) {
+            Some(_) => [Consistency::Quorum, Consistency::One],
+            None => [Consistency::One, Consistency::Quorum],
+        };
+        for consistency in levels {
             let key = key.clone();
             let found = self.board.call(Call::Get { key, consistency }).await;
             if let Ok(Reply::Value { value, version, .. }) = found

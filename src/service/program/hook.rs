@@ -1,4 +1,4 @@
-//! Webhooks: secret URLs that write one key or prefix, or call one script.
+//! Webhooks: secret URLs that write one key or prefix, add to one counter, or call one script.
 //!
 //! A webhook is a definition, so every board knows it. Only the hash of its secret is stored. Each
 //! board counts and limits the requests that it receives, in memory: a sensor that reports every
@@ -12,9 +12,13 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
+use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
+use roundel_base::item::Key;
 use roundel_base::limit;
+use roundel_base::merge::{self, MergeError};
 use roundel_base::program::Kind;
+use roundel_base::strong::is_strong;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
@@ -87,6 +91,9 @@ impl<B: Backend> Service<B> {
     pub(super) async fn create_hook(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         let name = define::name(args)?;
         let target = self.hook_target(args)?;
+        if let Some(key) = args.key("count")? {
+            self.check_countable(key).await?;
+        }
         let secret = match args.text_of("secret")? {
             Some(secret) => self.check_chosen_secret(secret.into_owned())?,
             None => URL_SAFE_NO_PAD.encode(&self.random_secret()[..SECRET_BYTES]),
@@ -120,20 +127,40 @@ impl<B: Backend> Service<B> {
 
     fn hook_target(&self, args: &Args<'_>) -> Result<HookTarget, Failure> {
         let prefix = Some(args.prefix()?).filter(|prefix| !prefix.is_empty());
-        match (args.key("key")?, prefix, args.text_of("method")?) {
-            (Some(key), None, None) => Ok(HookTarget::Key(key.as_str().to_owned())),
-            (None, Some(prefix), None) if prefix.len() < limit::KEY_BYTES_MAX => {
+        let (key, count) = (args.key("key")?, args.key("count")?);
+        match (key, prefix, args.text_of("method")?, count) {
+            (None, None, None, Some(key)) => Ok(HookTarget::Count(key.into())),
+            (Some(key), None, None, None) => Ok(HookTarget::Key(key.as_str().to_owned())),
+            (None, Some(prefix), None, None) if prefix.len() < limit::KEY_BYTES_MAX => {
                 Ok(HookTarget::Prefix(prefix))
             }
-            (None, None, Some(method)) if self.is_script(&method) => {
+            (None, None, Some(method), None) if self.is_script(&method) => {
                 Ok(HookTarget::Method(method.into_owned()))
             }
-            (None, None, Some(method)) => Err(Failure::params(format!(
+            (None, None, Some(method), None) => Err(Failure::params(format!(
                 "there is no script named '{method:.64}'; define it first"
             ))),
             _ => Err(Failure::params(
-                "a webhook needs exactly one of 'key', 'prefix' (not empty) and 'method'; give one",
+                "a webhook needs exactly one of 'key', 'prefix' (not empty), 'count' and \
+                 'method'; give one",
             )),
+        }
+    }
+
+    /// Refuses a key on which every request would fail, since a device shows nobody its errors.
+    async fn check_countable(&self, key: Key) -> Result<(), MergeError> {
+        if is_strong(&key) {
+            return Err(MergeError::StrongKey);
+        }
+        let (consistency, wanted) = (Consistency::Quorum, merge::Kind::Counter);
+        let Ok(Reply::Value { version, .. }) =
+            self.board.call(Call::Get { key, consistency }).await
+        else {
+            return Ok(());
+        };
+        match merge::kind_of(&version) {
+            Some(merge::Kind::Counter) => Ok(()),
+            found => Err(MergeError::WrongType { found, wanted }),
         }
     }
 

@@ -18,12 +18,14 @@ pub(crate) mod retry;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use roundel_base::access::{Caller, Scope};
 
+use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::rnd1::body_digest;
@@ -33,7 +35,7 @@ use roundel_wire::jsonrpc::{
 
 use super::call::{CallOptions, check_secret};
 use super::context::CallContext;
-use super::method::{Args, Method, Outcome, ProgramMethod, Run, watches_one_key};
+use super::method::{ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, watches_one_key};
 use super::principal::Principal;
 use super::{Backend, Failure, Service};
 
@@ -138,17 +140,7 @@ impl<B: Backend> Service<B> {
             }
         };
         if !is_confidential && let Err(failure) = self.refuse_secrets(&message) {
-            let id = match &message {
-                Message::Single(Ok(request)) => request.id,
-                _ => None,
-            };
-            let ts = dialect.ts(self.clock().now(), false);
-            let text = emit(id.unwrap_or(Json::NULL), ts, None, Err(&failure));
-            return RpcResponse {
-                status: dialect.status(&failure),
-                text: Some(text),
-                location: None,
-            };
+            return self.refuse_message(&message, &failure, dialect);
         }
         self.retain_bytes(requests(&message).iter().flatten().map(parsed_bytes).sum());
         let session = principal.seal.as_ref().map(|seal| seal.session());
@@ -160,13 +152,18 @@ impl<B: Backend> Service<B> {
             let mut retries = lock(&self.shared.retries);
             retries.answer(now, key.clone(), body_digest(body))
         };
-        let response = pending
-            .get_or_init(|| async { self.run_message(message, &principal.into(), dialect).await })
-            .await
-            .clone();
+        let run = || async {
+            if pending.has_started.swap(true, Ordering::Relaxed)
+                && let Err(failure) = self.check_repeatable(&message)
+            {
+                return self.refuse_message(&message, &failure, dialect);
+            }
+            self.run_message(message, &principal.into(), dialect).await
+        };
+        let response = pending.response.get_or_init(run).await.clone();
         let bytes = response.text.as_ref().map_or(0, String::len);
         if bytes > limit::RETRY_BYTES_MAX {
-            lock(&self.shared.retries).remove(&key);
+            lock(&self.shared.retries).drop_response(&key);
         }
         response
     }
@@ -181,6 +178,43 @@ impl<B: Backend> Service<B> {
         let is_plain = request.cond.is_none() && !request.is_for_several();
         let is_read = callee.is_some_and(|callee| callee.reads() && callee.scope() == Scope::Read);
         request.id.is_some() && request.dest == Dest::Here && is_plain && is_read
+    }
+
+    /// Returns the response that fails a whole document.
+    fn refuse_message(
+        &self,
+        message: &Message<'_>,
+        failure: &Failure,
+        dialect: Dialect,
+    ) -> RpcResponse {
+        let id = match message {
+            Message::Single(Ok(request)) => request.id,
+            _ => None,
+        };
+        let ts = dialect.ts(self.clock().now(), false);
+        RpcResponse {
+            status: dialect.status(failure),
+            text: Some(emit(id.unwrap_or(Json::NULL), ts, None, Err(failure))),
+            location: None,
+        }
+    }
+
+    /// Checks that a document can run a second time without counting twice.
+    fn check_repeatable(&self, message: &Message<'_>) -> Result<(), Failure> {
+        let requests = requests(message).iter().flatten();
+        let mut methods = requests.filter_map(|it| self.resolve(&it.method)?.built_in());
+        if !methods.any(|method| method.name == ADD_COUNT) {
+            return Ok(());
+        }
+        Err(Failure::from(CallError::Unavailable {
+            reason: "an earlier attempt of this request may have counted, and its response is \
+                     lost; read the counter before you count again"
+                .into(),
+            outcome: Some(WriteOutcome::Unknown),
+            acks: 0,
+            needed: 0,
+            absent: Vec::new(),
+        }))
     }
 
     fn refuse_secrets(&self, message: &Message<'_>) -> Result<(), Failure> {

@@ -4,9 +4,13 @@
 //! request again, with the same id and a new session sequence number. The retry gets the response
 //! to the first request, which may still be pending. A different request with that id replaces the
 //! cached response. Unauthenticated clients have no session, so their responses are not cached.
+//!
+//! If the first request was interrupted, or its response is too large to cache, the retry runs
+//! again, unless it would count twice.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::sync::OnceCell;
 
@@ -19,8 +23,16 @@ use roundel_security::rnd1::{Party, body_digest};
 type Key = (Party, String);
 /// A session and the digest of the ids, since an id can be as long as its request.
 type DigestedKey = (Party, [u8; 32]);
-/// The response to a request; empty while the request is running.
-pub(super) type PendingAnswer = Arc<OnceCell<RpcResponse>>;
+/// The state of a request, which its retries share.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    /// Empty while the request is running.
+    pub(super) response: OnceCell<RpcResponse>,
+    /// Whether an attempt has begun to run.
+    pub(super) has_started: AtomicBool,
+}
+
+type PendingAnswer = Arc<Attempts>;
 
 /// The cache of responses.
 #[derive(Debug, Default)]
@@ -64,9 +76,14 @@ impl RetryCache {
         answer
     }
 
-    /// Removes a response that is too large to cache.
-    pub(crate) fn remove(&mut self, key: &Key) {
-        self.cached.remove(&digested(key));
+    /// Drops a response that is too large to cache, but remembers that its request has run.
+    pub(crate) fn drop_response(&mut self, key: &Key) {
+        if let Some(cached) = self.cached.get_mut(&digested(key)) {
+            cached.answer = Arc::new(Attempts {
+                response: OnceCell::new(),
+                has_started: true.into(),
+            });
+        }
     }
 }
 

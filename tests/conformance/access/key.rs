@@ -244,6 +244,47 @@ async fn retried_request_runs_once() {
 }
 
 #[tokio::test]
+async fn retried_count_is_not_repeated_when_its_response_is_lost() {
+    let harness = keyed_harness();
+    let mut client = Client::begin(&harness, &key(1), Transport::Tcp).await;
+    let count =
+        |id: u64| json!({"jsonrpc": "2.0", "id": id, "method": "add_count", "params": ["n"]});
+    let assert_unknown = |answer: Answer| {
+        let body: Value = serde_json::from_slice(&answer.body).unwrap();
+        assert_eq!(body["error"]["data"]["outcome"], "unknown", "{body}");
+    };
+    let first = harness.handle(&client.post(&count(1))).await;
+    let second = harness.handle(&client.post(&count(1))).await;
+    assert_eq!((first.status, first.body), (200, second.body));
+
+    let large = json!({"jsonrpc": "2.0", "id": 3, "method": "echo", "params": ["x".repeat(5_000)]});
+    let batch = json!([count(2), large]);
+    assert_eq!(harness.handle(&client.post(&batch)).await.status, 200);
+    assert_unknown(harness.handle(&client.post(&batch)).await);
+
+    // The client disconnects while the second request of its batch waits for another board.
+    let other = Id::of(b"other");
+    {
+        let mut state = harness.unserved.board.state();
+        let member = crate::fake::member(other, state.endpoint, true);
+        state.members.push(member);
+        state.unresponsive.insert(other);
+        state.real_sleep = true;
+    }
+    let stuck =
+        json!({"jsonrpc": "2.0", "id": 5, "method": "echo", "dest": other, "forward": true});
+    let batch = json!([count(4), stuck]);
+    let (request, time) = (client.post(&batch), std::time::Duration::from_millis(50));
+    let attempt = tokio::time::timeout(time, harness.handle(&request));
+    assert!(attempt.await.is_err());
+    assert_unknown(harness.handle(&client.post(&batch)).await);
+
+    let total = harness.handle(&client.post(&get(6, "n"))).await;
+    let total: Value = serde_json::from_slice(&total.body).unwrap();
+    assert_eq!(total["result"]["value"], 3);
+}
+
+#[tokio::test]
 async fn a_rotation_keeps_sessions_through_its_overlap_and_then_ends_them() {
     let harness = keyed_harness();
     let mut client = Client::begin(&harness, &key(1), Transport::Tcp).await;

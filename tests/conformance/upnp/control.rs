@@ -80,6 +80,7 @@ fn fault(answer: &Answer) -> (u16, String) {
 
 /// Arguments with which every action succeeds.
 fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str)> {
+    let change = |key, name, json| vec![("Key", key), (name, json), ("Consistency", "quorum")];
     match (service.name, action) {
         ("Ring", "FindSuccessor" | "FindPredecessor") => vec![("Key", "lamp"), ("Id", "")],
         ("Ring", "Join") => vec![("Sponsor", "192.0.2.9:38400")],
@@ -94,6 +95,10 @@ fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str
         ("Bucket", "ListItems" | "ScanItems") => {
             vec![("Prefix", ""), ("After", ""), ("Limit", "0")]
         }
+        ("Bucket", "AddCount") => change("count", "By", "-3"),
+        ("Bucket", "AddElements" | "RemoveElements") => change("set", "Elements", "[\"<a>\"]"),
+        ("Bucket", "SetFields") => change("map", "Fields", "{\"on\": true}"),
+        ("Bucket", "RemoveFields") => change("map", "Fields", "[\"on\"]"),
         _ => Vec::new(),
     }
 }

@@ -73,7 +73,8 @@ const NEEDS: [(Scope, &str); 3] = [
         Scope::Write,
         "put remove whisper shout log_message transact take_lock renew_lease end_lease \
          post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry \
-         put_object copy_object remove_object share_object set_bucket remove_bucket",
+         put_object copy_object remove_object share_object set_bucket remove_bucket \
+         add_count add_elements remove_elements set_fields remove_fields",
     ),
     (
         Scope::Admin,
@@ -107,8 +108,9 @@ const DOCUMENTS: [&str; 6] = [
     "/presentation/session",
 ];
 /// The scope that each request for keys requires.
-const KEY_ROUTES: [(&str, &str, Scope); 4] = [
+const KEY_ROUTES: [(&str, &str, Scope); 5] = [
     ("GET", "/kv/", Scope::Read),
+    ("PUT", "/kv/table?type=pncounter", Scope::Write),
     ("PUT", "/kv/table", Scope::Write),
     ("GET", "/kv/table", Scope::Read),
     ("DELETE", "/kv/table", Scope::Write),

@@ -18,6 +18,7 @@
   const Buffer = ArrayBuffer;
   const { isView } = ArrayBuffer;
   const { isArray } = Array;
+  const { isInteger } = Number;
   const Failure = Error;
   const text = String;
 
@@ -56,6 +57,20 @@
     return base64 === undefined ? item.value : apply(fromBase64, Bytes, [base64]);
   }
 
+  /**
+   * Calls a method of a set or map with one name or an array of them.
+   * @param {string} method
+   * @param {string} key
+   * @param {string} parameter the parameter that takes the names
+   * @param {string | string[]} names
+   * @param {object} [options]
+   * @returns {*} the new value
+   */
+  function changeList(method, key, parameter, names, options) {
+    if (!isOptions(options)) refuse("pass several names as one array, like ['a', 'b']");
+    return result(method, { ...options, key, [parameter]: isArray(names) ? names : [names] }).value;
+  }
+
   function deepFreeze(it) {
     if (it !== null && typeof it === 'object') {
       const names = keys(it);
@@ -87,6 +102,64 @@
     /** Whether there was a value. */
     remove(key, options) {
       return result('remove', { ...options, key }).removed;
+    },
+
+    /**
+     * Adds to a counter.
+     * @param {string} key
+     * @param {number} [by] a whole number, 1 by default
+     * @param {{consistency?: string}} [options]
+     * @returns {number} the new total
+     */
+    count(key, by, options) {
+      // JSON turns NaN and Infinity into null, which would count as 1.
+      if (by !== undefined && !isInteger(by)) refuse('ring.count expects a whole number to add');
+      return result('_add_count', { ...options, key, by }).value;
+    },
+
+    /**
+     * Adds to a set.
+     * @param {string} key
+     * @param {string | string[]} elements
+     * @param {{consistency?: string}} [options]
+     * @returns {string[]} the new set, sorted
+     */
+    add(key, elements, options) {
+      return changeList('_add_elements', key, 'elements', elements, options);
+    },
+
+    /**
+     * Removes from a set.
+     * @param {string} key
+     * @param {string | string[]} elements
+     * @param {{consistency?: string}} [options]
+     * @returns {string[]} the new set, sorted
+     */
+    discard(key, elements, options) {
+      return changeList('_remove_elements', key, 'elements', elements, options);
+    },
+
+    /**
+     * Sets fields of a map, and keeps the others.
+     * @param {string} key
+     * @param {Object<string, *>} fields
+     * @param {{consistency?: string}} [options]
+     * @returns {Object<string, *>} the new map
+     */
+    fields(key, fields, options) {
+      if (!isOptions(fields)) refuse('ring.fields expects a key and an object, like {on: true}');
+      return result('_set_fields', { ...options, key, fields }).value;
+    },
+
+    /**
+     * Removes fields from a map.
+     * @param {string} key
+     * @param {string | string[]} names
+     * @param {{consistency?: string}} [options]
+     * @returns {Object<string, *>} the new map
+     */
+    removeFields(key, names, options) {
+      return changeList('_remove_fields', key, 'fields', names, options);
     },
 
     /** A page of the ring's items, in key order: {items: [{key, value, version}], next}. */

@@ -57,6 +57,11 @@ pub(super) const ADDED: &[&str] = &[
     "make_s3_key",
     "list_s3_keys",
     "remove_s3_key",
+    "add_count",
+    "add_elements",
+    "remove_elements",
+    "set_fields",
+    "remove_fields",
 ];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.

@@ -294,7 +294,7 @@ pub fn markdown(methods: &Table) -> String {
                 action.name,
                 names(action.takes.iter().map(|argument| argument.name).collect()),
                 names(action.gives.iter().map(|argument| argument.name).collect()),
-                action.method,
+                action.method.trim_start_matches('_'),
                 action.doc.or(method).unwrap_or_default(),
             )
             .expect("writing to a String cannot fail");

@@ -281,8 +281,44 @@ const BUCKET: Service = Service {
                 output("Degraded", FLAG.name, "degraded"),
             ],
         },
+        mutation("AddCount", "_add_count", TAKES_BY),
+        mutation("AddElements", "_add_elements", TAKES_ELEMENTS),
+        mutation("RemoveElements", "_remove_elements", TAKES_ELEMENTS),
+        mutation("SetFields", "_set_fields", TAKES_FIELDS),
+        mutation("RemoveFields", "_remove_fields", TAKES_FIELDS),
     ],
 };
+
+// `By` is JSON text, because a counter exceeds the range of the type i4.
+const TAKES_BY: &[In] = &mutation_inputs("By", "by");
+const TAKES_ELEMENTS: &[In] = &mutation_inputs("Elements", "elements");
+const TAKES_FIELDS: &[In] = &mutation_inputs("Fields", "fields");
+
+const fn mutation_inputs(name: &'static str, param: &'static str) -> [In; 3] {
+    [
+        input("Key", KEY.name, "key"),
+        input(name, JSON.name, param),
+        input("Consistency", CONSISTENCY, "consistency"),
+    ]
+}
+
+/// Defines an action that changes a merged value.
+const fn mutation(name: &'static str, method: &'static str, takes: &'static [In]) -> Action {
+    const GIVES: &[Out] = &[
+        output("Value", JSON.name, "value"),
+        output("Version", VERSION.name, "version"),
+        output("Acks", COUNT.name, "acks"),
+        output("Hinted", COUNT.name, "hinted"),
+        output("Degraded", FLAG.name, "degraded"),
+    ];
+    Action {
+        name,
+        method,
+        doc: None,
+        takes,
+        gives: GIVES,
+    }
+}
 
 const CLUSTER: Service = Service {
     owner: Owner::RingNode,
