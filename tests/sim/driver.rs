@@ -9,7 +9,8 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
-use roundel_base::store::{Batch, Change, Load, LoadId};
+use roundel_base::merge::Merged;
+use roundel_base::store::{Batch, Change, Load, LoadId, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_proto::board::{Answer, LinkCommand, LinkEvent, LinkId, Route, Transmit};
@@ -44,13 +45,7 @@ impl World {
                 break;
             };
             match output {
-                Output::Store(id, batch) => {
-                    if self.verbose {
-                        log_changes(self.now, index, &batch);
-                    }
-                    running.batches.push_back((id, batch));
-                    self.commit(index);
-                }
+                Output::Store(id, batch) => self.queue_batch(index, id, batch),
                 Output::Load(id, load) => {
                     let wait = self.rng.duration(LOAD_TIME);
                     let incarnation = self.incarnation_of(index);
@@ -84,6 +79,21 @@ impl World {
             let lag = self.faults.timer_lag;
             running.wake = due.map(|due| due.max(self.now) + self.rng.duration(lag));
         }
+    }
+
+    fn queue_batch(&mut self, index: usize, id: StoreId, mut batch: Batch) {
+        if self.mutant.rewrites_lanes() {
+            self.rewrite_batch(index, &mut batch);
+        }
+        if self.verbose {
+            log_changes(self.now, index, &batch);
+        }
+        if let Some(clients) = &mut self.merging {
+            clients.note_batch(&batch);
+        }
+        let running = self.nodes[index].running.as_mut().expect("it runs");
+        running.batches.push_back((id, batch));
+        self.commit(index);
     }
 
     /// Starts the next group commit, unless one is in progress.
@@ -313,6 +323,9 @@ impl World {
                 if self.mutant == Mutant::WallClock {
                     transmit.bytes = self.restamp_frame(index, transmit.bytes);
                 }
+                if self.mutant.rewrites_lanes() {
+                    transmit.bytes = self.rewrite_frame(index, transmit.bytes);
+                }
                 if self.mutant == Mutant::FiltersLost {
                     transmit.bytes = empty_filter(transmit.bytes);
                 }
@@ -474,10 +487,10 @@ fn log_changes(now: Time, index: usize, batch: &Batch) {
     for change in &batch.changes {
         match change {
             Change::Merge(Item { key, record }) => {
-                let what = if record.value.is_some() {
-                    "value"
-                } else {
-                    "tombstone"
+                let what = match (Merged::of(record), &record.value) {
+                    (Some(state), _) => format!("value {state:x?}"),
+                    (None, Some(_)) => "value".to_owned(),
+                    (None, None) => "tombstone".to_owned(),
                 };
                 println!(
                     "{now:>12.6} {index} stores {key} {}, a {what}",

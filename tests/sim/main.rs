@@ -40,6 +40,7 @@ mod lease;
 #[path = "../driver/listing.rs"]
 mod listing;
 mod lock;
+mod merge;
 mod model;
 mod mutant;
 mod nemesis;
@@ -52,6 +53,7 @@ mod read_write;
 mod replay;
 mod restore;
 mod rng;
+mod scheduled;
 mod script;
 mod store;
 mod strong;
@@ -287,6 +289,7 @@ fn replay() {
         (_, true) => campaign::run_restored(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_FILES") => file::run(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_MERGE") => merge::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
             let name = std::env::var("ROUNDEL_STRONG").unwrap_or_default();
@@ -357,8 +360,8 @@ fn time_to_form(seed: u64) -> Duration {
 }
 
 /// Replays the seeds that once found a bug; each file in `seed/` describes its bug. A seed marked
-/// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `files`, `strong`,
-/// `transactions`, `locks` or `etcd` with that workload.
+/// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `files`, `merge`,
+/// `strong`, `transactions`, `locks` or `etcd` with that workload.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn regression_seeds_pass() {
@@ -372,6 +375,7 @@ fn regression_seeds_pass() {
                     (seed, |seed, _, verbose| campaign::run_keyed(seed, verbose))
                 }
                 Some((seed, "files")) => (seed, file::run),
+                Some((seed, "merge")) => (seed, merge::run),
                 Some((seed, "pair")) => (seed, campaign::run_pair),
                 Some((seed, "strong")) => (seed, strong::run),
                 Some((seed, name)) if STRONG_WORKLOADS.iter().any(|(known, ..)| *known == name) => {

@@ -52,6 +52,10 @@ pub enum Mutant {
     TxnHalfApplied,
     /// The `version` of a key counts its puts before the entry `Raise`.
     VersionsBeforeRaise,
+    /// A change of a merged value folds the board's lanes although only a quorum was read.
+    FoldedAfterQuorum,
+    /// A change extends the board's newest lane in the record, which need not be the last it wrote.
+    ForgottenLaneExtended,
 }
 
 impl Mutant {

@@ -21,12 +21,14 @@ use crate::etcd::ledger::Ledger;
 use crate::fault::{Fault, Faults};
 use crate::forge::Voters;
 use crate::key::{Keying, Step};
+use crate::merge;
 use crate::model::{Model, OperationId};
 use crate::mutant::Mutant;
 use crate::network::{Arrival, End, Network};
 use crate::node::{Card, Node, Power, identities};
 use crate::restore::Backup;
 use crate::rng::{SimRng, mix, mix_bytes};
+use crate::scheduled::Scheduled;
 
 /// The true wall-clock time at the start of a world.
 const WALL_START_MS: u64 = 1_790_000_000_000;
@@ -69,34 +71,6 @@ pub enum SimEvent {
     KeyringWritten(usize, u64),
 }
 
-#[derive(Debug)]
-struct Scheduled {
-    at: Time,
-    sequence: u64,
-    /// Boxed, because the heap moves its elements.
-    sim_event: Box<SimEvent>,
-}
-
-impl PartialEq for Scheduled {
-    fn eq(&self, other: &Self) -> bool {
-        self.sequence == other.sequence
-    }
-}
-
-impl Eq for Scheduled {}
-
-impl PartialOrd for Scheduled {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Scheduled {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.sequence).cmp(&(other.at, other.sequence))
-    }
-}
-
 /// The complete state of one simulation.
 pub struct World {
     pub now: Time,
@@ -107,6 +81,8 @@ pub struct World {
     pub model: Model,
     /// The log of the strong keys, in a world with clients of etcd's API.
     pub ledger: Option<Ledger>,
+    /// The clients of merged values, in a world that has them.
+    pub merging: Option<merge::Clients>,
     pub mutant: Mutant,
     /// Time at which a board last founded a ring although one existed.
     pub second_ring: Option<Time>,
@@ -163,6 +139,7 @@ impl World {
             nodes: Vec::new(),
             model: Model::new(faults.keys),
             ledger: None,
+            merging: None,
             mutant,
             second_ring: None,
             voters: Voters::new(),
