@@ -107,6 +107,7 @@
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
+//! | foreign peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |

@@ -303,6 +303,8 @@ impl Node {
         let channels = part::Channels::new(&config);
         channels.connect(&mut environment);
         let service = Service::new(handle.clone(), environment);
+        let signer = Identity::from_pkcs8(&start.document);
+        service.sign_deltas_with(Box::new(signer.expect("the same document was read before")));
         if !config.etcd {
             service.disable_etcd();
         }

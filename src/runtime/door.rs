@@ -1,12 +1,13 @@
-//! The listener: one TCP port for HTTP, HTTPS, ZeroMQ and frames between boards. The first byte
-//! selects the protocol.
+//! The listener: one TCP port for HTTP, HTTPS, ZeroMQ and frames. The first byte selects the
+//! protocol.
 //!
 //! | First byte | Protocol |
 //! |---|---|
 //! | a letter | HTTP/1, or HTTP/2 for gRPC (`http`) |
-//! | 0x16 | HTTP over TLS |
+//! | 0x16 | TLS, with HTTP or a foreign peer's frames inside |
 //! | 0xff | ZeroMQ (`router`), if enabled |
-//! | 0x01, 0x02 | a link from another board, passed on unread |
+//! | 0x01 or 0x02, then 0x01 to 0x06 | a foreign peer's frames (`decube`) |
+//! | 0x01 or 0x02, then any other | a link from another board, passed on unread |
 //!
 //! [`serve`] takes a bound listener and runs one task per connection. A connection above the limit
 //! of its source waits briefly for a slot (`reception/backlog`); if it gets none, it receives a 503
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use nix::sys::socket::{MsgFlags, recv, send};
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -29,6 +31,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_service::exchange::Post;
 use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
+use roundel_wire::decube::frame::{is_foreign, is_version};
 use roundel_wire::zmtp;
 
 use super::reception::{Client, Connections, Full, Options, Queued, Slot, canonical, stopped};
@@ -145,16 +148,15 @@ async fn serve_connection<B: Backend>(
     };
     let deadline = Instant::now() + connections.options.header_time_max;
     let first = tokio::select! {
-        first = peek_first_byte(&stream, deadline) => first,
+        first = timeout_at(deadline, peek_opening(&stream)) => first,
         () = slot.evicted() => return,
     };
-    let first = match first {
-        None => return,
-        Some(0x01 | 0x02) => {
-            return forward_to_driver(FrameConnection { stream, from, slot }, &frames);
-        }
-        Some(first) => first,
+    let Ok(Some([first, kind])) = first else {
+        return;
     };
+    if is_version(first) && !is_foreign(kind) {
+        return forward_to_driver(FrameConnection { stream, from, slot }, &frames);
+    }
     let slot = Arc::new(slot);
     let client = Client {
         stream,
@@ -199,12 +201,25 @@ fn reject(stream: &TcpStream) {
     let _ = send(stream.as_raw_fd(), response.as_bytes(), flags);
 }
 
-/// Peeks at the first byte of a connection. Returns `None` if none arrives before the deadline.
-async fn peek_first_byte(stream: &TcpStream, deadline: Instant) -> Option<u8> {
-    let mut first = [0];
-    match timeout_at(deadline, stream.peek(&mut first)).await {
-        Ok(Ok(1)) => Some(first[0]),
-        _ => None,
+/// Peeks at the first byte of a connection, and at the second if the first begins a frame. Returns
+/// `None` if the connection ends before that.
+async fn peek_opening(stream: &TcpStream) -> Option<[u8; 2]> {
+    loop {
+        let ready = stream.ready(Interest::READABLE).await.ok()?;
+        let peeked = stream.try_io(Interest::READABLE, || {
+            let mut bytes = [0; 2];
+            match recv(stream.as_raw_fd(), &mut bytes, MsgFlags::MSG_PEEK)? {
+                0 => Ok(None),
+                1 if is_version(bytes[0]) && ready.is_read_closed() => Ok(None),
+                // This clears the readiness, so the task sleeps until more bytes arrive.
+                1 if is_version(bytes[0]) => Err(io::ErrorKind::WouldBlock.into()),
+                _ => Ok(Some(bytes)),
+            }
+        });
+        match peeked {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            peeked => return peeked.ok()?,
+        }
     }
 }
 

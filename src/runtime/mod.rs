@@ -7,6 +7,7 @@ pub mod client;
 pub mod counters;
 pub mod datadir;
 mod dealer;
+mod decube;
 pub mod device;
 pub mod discovery;
 pub mod door;

@@ -15,6 +15,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use roundel_base::limit;
+use roundel_wire::decube::frame::is_version;
 
 /// Initial buffer size of a connection. Most request heads are smaller.
 const INITIAL_BUFFER_BYTES: usize = 512;
@@ -48,12 +49,20 @@ impl<S> Opened<S> {
     }
 }
 
-/// Reads until the request head is complete. The caller applies the timeout.
+/// Reads until the request head is complete, or a frame has begun. The caller applies the timeout.
 ///
 /// # Errors
 /// Any error from the stream.
 pub async fn head<S: AsyncRead + Unpin>(stream: S) -> io::Result<Opened<S>> {
-    read_until(stream, is_head_complete).await
+    read_until(stream, |bytes, seen| {
+        begins_frame(bytes) || is_head_complete(bytes, seen)
+    })
+    .await
+}
+
+/// Returns whether the first bytes of a connection are those of a frame.
+pub(crate) fn begins_frame(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|first| is_version(*first))
 }
 
 /// Reads until the first TLS record is complete. The caller applies the timeout.

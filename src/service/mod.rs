@@ -20,6 +20,7 @@
 //! | [`quota`] | limits on memory and work, for each source address and in total |
 //! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
 //! | `etcd` | etcd's v3 API over the strong keys |
+//! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -45,6 +46,7 @@ pub mod address;
 pub mod call;
 mod cause;
 mod context;
+pub mod delta;
 mod dry_run;
 pub mod duplex;
 mod etcd;
@@ -215,6 +217,7 @@ struct Shared {
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
     files: file::FileState,
+    syncs: delta::SyncState,
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
@@ -239,6 +242,7 @@ impl<B: Backend> Service<B> {
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
                 files: file::FileState::default(),
+                syncs: Default::default(),
                 media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()

@@ -6,8 +6,10 @@
 //! ```
 //!
 //! `length` counts the payload. `checksum` is CRC-16/CCITT-FALSE over header bytes 0..6 and the
-//! payload. `wire::peer` defines the payloads. Version 0x02 (compression) is not supported and is
-//! refused. Source: DeCube's network protocol, "Binary Protocol".
+//! payload. `wire::peer` defines the payloads. Version 0x02 (compression) is for foreign peers
+//! (`wire::decube`), and is refused here.
+//!
+//! Source: DeCube's network protocol, "Binary Protocol".
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc::{CRC_16_IBM_3740, Crc, Table};
@@ -160,7 +162,7 @@ pub fn take(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
 const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_IBM_3740);
 
 /// Computes a frame's checksum. `header` is the six bytes before the checksum field.
-fn checksum<'a>(header: &[u8], payload: impl IntoIterator<Item = &'a [u8]>) -> u16 {
+pub(crate) fn checksum<'a>(header: &[u8], payload: impl IntoIterator<Item = &'a [u8]>) -> u16 {
     let mut digest = CRC.digest();
     digest.update(header);
     payload.into_iter().for_each(|part| digest.update(part));

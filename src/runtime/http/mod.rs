@@ -3,7 +3,7 @@
 //! Each connection is a task (hyper: keep-alive, pipelining). A slow handshake, head or body, or an
 //! unread response, closes it. `service` interprets the requests. The bodies of files are
 //! streamed (`streamed`); all others are read whole (`body`). A connection that begins with the
-//! preface of HTTP/2 goes to `http2`.
+//! preface of HTTP/2 goes to `http2`, and one that begins with a frame to `decube`.
 //!
 //! Source: RFC 9112; limits of `base/limit.rs`.
 
@@ -50,7 +50,7 @@ use roundel_telemetry as telemetry;
 
 use super::reception::{Client, Connections, Slot, canonical, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE};
-use super::{opening, post};
+use super::{decube, opening, post};
 
 use body::BodyError;
 use head::{ConnectionInfo, request_of};
@@ -107,7 +107,7 @@ pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Ar
     let _observed = slot.observe(&stream);
     let opened = match first {
         HANDSHAKE_BYTE => Box::pin(open_tls(stream, deadline, from, &slot, &connections)).await,
-        byte if byte.is_ascii_alphabetic() => {
+        byte if byte.is_ascii_alphabetic() || opening::begins_frame(&[byte]) => {
             match timeout_at(deadline, opening::head(stream)).await {
                 Ok(Ok(opened)) => Some(Channel::Plain(opened)),
                 _ => None,
@@ -127,6 +127,10 @@ pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Ar
         // Boxed like the other stages, so that a client that sends no request pays for none of
         // them.
         let slot = slot.clone();
+        if opening::begins_frame(channel.buffered()) {
+            let ends = (from, local);
+            return Box::pin(decube::serve(channel, ends, slot, connections, shutdown)).await;
+        }
         if http2::is_preface(channel.buffered()) {
             return Box::pin(http2::serve(channel, info, slot, connections, shutdown)).await;
         }

@@ -91,6 +91,14 @@ impl<B: Backend> Service<B> {
         Ok(())
     }
 
+    /// Lets the requests that wait for a work permit go first, between two steps of a long one.
+    pub(crate) async fn requeue(&self) {
+        if let Some(ticket) = &self.ticket {
+            drop(ticket.pause());
+            ticket.resume().await;
+        }
+    }
+
     /// Records that the request holds `bytes` more bytes until its response is ready.
     pub(crate) fn retain_bytes(&self, bytes: usize) {
         if let Some(ticket) = &self.ticket {

@@ -152,6 +152,21 @@ impl<B: Backend> Service<B> {
         self.run_authorized(&method.into(), context, audited).await
     }
 
+    /// Takes step 3 early for a request that is costly to parse, and will call the named built-in
+    /// method or others of its scope. Only a refusal is counted.
+    pub(crate) fn authorize_as(
+        &self,
+        name: &str,
+        context: &CallContext,
+    ) -> Result<(), ExecuteError> {
+        let callee = Callee::from(self.table().find(name).ok_or(ExecuteError::Unsupported)?);
+        let allowed = self.authorize(context.caller, callee.scope());
+        allowed.map_err(ExecuteError::from).inspect_err(|error| {
+            self.audit_refusal(&callee, context, error.error_code());
+            roundel_telemetry::count_request(callee.label(), error.error_code());
+        })
+    }
+
     /// Runs `run` if the caller has the scope of `callee`, and counts the request by its outcome.
     ///
     /// `run` is a closure, because a future that is passed by value is stored twice.

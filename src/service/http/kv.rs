@@ -55,19 +55,8 @@ impl<B: Backend> Service<B> {
     }
 
     async fn list_keys(&self, query: &str, context: &CallContext) -> Result<Answer, Failure> {
-        let query = Query::parse(query, &["prefix", "after", "limit"])?;
-        let prefix = query.get("prefix").unwrap_or_default();
-        if !prefix.is_empty() {
-            key_of(prefix)?;
-        }
-        let after = query.get("after").filter(|after| !after.is_empty());
-        let limit = query.number("limit", limit::PAGE_ITEMS_MAX as u64)?;
-        let limit = limit.map_or(limit::PAGE_ITEMS_MAX, |limit| limit as usize);
-        let page = PageRequest {
-            prefix: prefix.to_owned(),
-            after: after.map(key_of).transpose()?,
-            limit,
-        };
+        let page = page_request(query)?;
+        let (prefix, limit) = (form::encode(&page.prefix), page.limit);
         let reply = self.call_as(context, Call::ScanItems(page)).await?;
         let text = String::from(Box::<str>::from(page_result(&reply, true)?));
         let answer = as_data(Answer::json(200, text));
@@ -77,7 +66,7 @@ impl<B: Backend> Service<B> {
         else {
             return Ok(answer);
         };
-        let (prefix, next) = (form::encode(prefix), form::encode(next.as_str()));
+        let next = form::encode(next.as_str());
         let link = format!("</kv/?prefix={prefix}&after={next}&limit={limit}>; rel=\"next\"");
         Ok(answer.with("Link", link))
     }
@@ -276,6 +265,23 @@ impl From<FormError> for Failure {
     }
 }
 
+/// Parses the query of a listing.
+pub(super) fn page_request(query: &str) -> Result<PageRequest, Failure> {
+    let query = Query::parse(query, &["prefix", "after", "limit"])?;
+    let prefix = query.get("prefix").unwrap_or_default();
+    if !prefix.is_empty() {
+        key_of(prefix)?;
+    }
+    let after = query.get("after").filter(|after| !after.is_empty());
+    let limit = query.number("limit", limit::PAGE_ITEMS_MAX as u64)?;
+    let limit = limit.map_or(limit::PAGE_ITEMS_MAX, |limit| limit as usize);
+    Ok(PageRequest {
+        prefix: prefix.to_owned(),
+        after: after.map(key_of).transpose()?,
+        limit,
+    })
+}
+
 /// Checks the length of a key.
 pub(super) fn key_of(text: &str) -> Result<Key, Failure> {
     let code = match text.is_empty() {
@@ -312,7 +318,7 @@ fn is_excluded(fields: &Fields, etag: Option<&str>) -> bool {
 }
 
 /// Keeps browsers from running stored data, from giving it to other sites, and from reusing it.
-fn as_data(answer: Answer) -> Answer {
+pub(super) fn as_data(answer: Answer) -> Answer {
     answer
         .with("Content-Security-Policy", "sandbox")
         .with("X-Content-Type-Options", "nosniff")

@@ -11,6 +11,7 @@
 //! | `notation` | JSON or BSON |
 //! | `async_reply` | responses that are posted to a client's callback URL |
 //! | `kv` | keys as HTTP resources |
+//! | `delta` | the deltas of foreign peers as an HTTP resource |
 //! | [`streamed`] | routes the requests whose bodies are streamed |
 //! | `file`, `chunk` | files and content-addressed chunks as HTTP resources |
 //! | `webhook` | requests from devices that can only call a URL |
@@ -23,6 +24,7 @@ pub mod caller;
 pub mod charge;
 mod chord;
 mod chunk;
+mod delta;
 mod file;
 pub(crate) mod guard;
 mod health;

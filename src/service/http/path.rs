@@ -12,6 +12,8 @@ pub(super) const JSON_RPC: &str = "/jsonrpc";
 pub(super) const CHORD: &str = "/chord";
 /// The endpoint at which clients with the cluster key request a challenge.
 pub(super) const CHALLENGE: &str = "/rnd1";
+/// The endpoint at which foreign peers exchange deltas.
+pub(super) const DELTAS: &str = "/crdt/delta";
 /// The start of every webhook's path.
 pub(super) const HOOK: &str = "/hook/";
 /// The path below which files are served.

@@ -10,7 +10,7 @@ use roundel_wire::jsonrpc::{Code, Message, Query};
 use super::caller::Entry;
 use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
+use super::path::{CHALLENGE, CHORD, DELTAS, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::rpc::{Dialect, RpcResponse};
@@ -144,6 +144,7 @@ impl<B: Backend> Service<B> {
                 Ok(self.handle_ring_message(request, caller).await)
             }
             CHORD => Ok(self.not_allowed("POST, PUT")),
+            DELTAS => Box::pin(self.handle_deltas(request, fields, query, principal)).await,
             CHALLENGE if reads => Ok(self.challenge(request)),
             "/healthz" if reads => Ok(self.handle_health().await),
             "/metrics" if reads => Ok(self.handle_metrics().await),

@@ -168,6 +168,17 @@ impl<'a> Json<'a> {
             .ok()?;
         Some(members)
     }
+
+    /// The first `count_max` elements of an array. `None` if the value is not an array.
+    pub fn elements(&self, count_max: usize) -> Option<Vec<Json<'a>>> {
+        let mut elements = Vec::new();
+        let scanned = Scanner::new(self.0).for_response().array(|scanner| {
+            let element = scanner.value()?;
+            elements.extend((elements.len() < count_max).then_some(element));
+            Ok(())
+        });
+        scanned.ok().map(|()| elements)
+    }
 }
 
 impl fmt::Debug for Json<'_> {
