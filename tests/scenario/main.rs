@@ -20,6 +20,7 @@ mod large;
 mod legacy;
 mod lock;
 mod mdns;
+mod merged;
 mod oversize;
 mod owner;
 mod pair;

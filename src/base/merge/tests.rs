@@ -332,12 +332,12 @@ fn lanes_of_restarts_are_folded_by_a_complete_read() {
     }
     assert_eq!(lanes(&board.change(Mutation::Count(1), 4)), 3);
     let before = board.record.clone().unwrap();
-    assert!(board.writer.would_fold(&before));
+    assert_eq!(board.writer.lanes_after_change(&before), 3);
     board.writer.is_complete = true;
     let folded = board.change(Mutation::Count(1), 5);
     assert_eq!((lanes(&folded), text(&folded)), (1, "5".into()));
     assert_eq!(join(&before, &folded), folded);
-    assert!(!board.writer.would_fold(&folded));
+    assert_eq!(board.writer.lanes_after_change(&folded), 1);
 }
 
 #[test]

@@ -123,15 +123,16 @@ impl Writer {
         }
     }
 
-    /// Returns whether the next change leaves this board with several lanes in a record, unless
-    /// the record is complete.
-    pub fn would_fold(&self, record: &Record) -> bool {
+    /// Returns how many lanes this board has in a record after its next change, unless they are
+    /// folded.
+    pub fn lanes_after_change(&self, record: &Record) -> usize {
         let state = Merged::of(record).unwrap_or_default();
         let own = state.kind().and_then(|kind| self.own_part(&state, kind));
-        own.is_some_and(|at| match &state.parts[at].lanes[..] {
-            [only] => Some(only.to) != self.remembered,
-            _ => true,
-        })
+        let lanes = own.map_or(&[][..], |at| &state.parts[at].lanes);
+        let extends = lanes
+            .last()
+            .is_some_and(|it| Some(it.to) == self.remembered);
+        lanes.len() + usize::from(!extends)
     }
 
     fn count(

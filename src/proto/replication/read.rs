@@ -165,6 +165,13 @@ impl Read {
         targets
     }
 
+    /// Like [`Read::widen`], and also returns those of `boards` that were not queried yet.
+    pub fn widen_to(&mut self, boards: &[Id]) -> Vec<Id> {
+        self.substitutes = boards.to_vec();
+        self.widened = false;
+        self.widen()
+    }
+
     /// Returns all further boards if the value never changes and no reply has had it.
     pub fn widen_if_missing(&mut self) -> Vec<Id> {
         match self.is_immutable && self.newest().is_none() {
@@ -356,6 +363,11 @@ impl Read {
     pub fn is_complete(&self) -> bool {
         let mut boards = self.sets.iter().flatten().chain(self.boards.keys());
         !self.saw_behind && boards.all(|id| self.has_answered(id))
+    }
+
+    /// Returns whether a board has replied with its record, even if it is behind.
+    pub fn has_reply_from(&self, id: &Id) -> bool {
+        self.has_answered(id) || self.is_behind(id)
     }
 
     /// Returns the replicas and hints that have replied so far.

@@ -23,6 +23,9 @@ const BATCH_BYTES_MAX: usize = 256 * 1_024;
 /// The most keys whose last change number is remembered, at about 30 bytes each. A change of any
 /// other key needs a reply from every replica, or else adds a lane to its record.
 const REMEMBERED_KEYS_MAX: usize = 65_536;
+/// A board with more lanes in a record queries the whole ring if the replicas do not suffice. So a
+/// key that is changed only right after each start does not grow.
+const UNSETTLED_LANES_MAX: usize = 4;
 
 /// A mutation that is not answered yet.
 #[derive(Debug)]
@@ -94,6 +97,35 @@ pub(in crate::board) fn check_mutation(
     match mutation.foreign_stamp() {
         Some(stamp) if cx.is_foreign_future(stamp) => Err(MergeError::Future.into()),
         _ => Ok(()),
+    }
+}
+
+/// Returns whether all acknowledged writes are on their replicas, as far as this board knows. After
+/// a start or a partition, some may be only on boards that are no longer replicas.
+fn is_settled(cx: &Context) -> bool {
+    cx.partition.is_none() && !cx.is_behind()
+}
+
+/// Returns whether a read includes every acknowledged change that this board has made to the key.
+fn is_complete(cx: &Context, read: &Read) -> bool {
+    match is_settled(cx) {
+        true => read.is_complete(),
+        false => {
+            let boards = cx.storage_member_ids();
+            !cx.is_rejoining() && boards.iter().all(|id| read.has_reply_from(id))
+        }
+    }
+}
+
+/// Returns the further boards to query so that this board's `lanes` can be folded, if that is
+/// worth it.
+fn widen_to_fold(cx: &Context, read: &mut Read, lanes: usize) -> Vec<Id> {
+    match is_settled(cx) {
+        true if lanes > 1 => read.widen(),
+        false if lanes > UNSETTLED_LANES_MAX && cx.offline_storage_peers().is_empty() => {
+            read.widen_to(&cx.storage_member_ids())
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -187,16 +219,13 @@ impl Bucket {
             self.start_restamp(cx, &key);
             return self.fail(cx, id, 0, 0);
         }
-        // After a partition, acknowledged changes may still be on boards that are not replicas.
-        let is_settled = cx.partition.is_none() && !cx.is_behind();
         let writer = Writer {
             board: BoardTag::new(&cx.me, roster.cluster().id),
             remembered: mutations.remembered.get(&hash_of(&key)).copied(),
-            is_complete: is_settled && read.is_complete(),
+            is_complete: is_complete(cx, read),
         };
-        if is_settled && slow.is_empty() && current.as_ref().is_some_and(|it| writer.would_fold(it))
-        {
-            let more = read.widen();
+        if let Some(record) = current.as_ref().filter(|_| slow.is_empty()) {
+            let more = widen_to_fold(cx, read, writer.lanes_after_change(record));
             if !more.is_empty() {
                 return self.send_reads(cx, id, &key, more);
             }
