@@ -49,11 +49,11 @@ fn every_target_has_a_corpus_and_passes_it() {
 }
 
 #[test]
-fn decoders_of_etcd_and_s3_survive_mutations_of_their_corpus() {
+fn decoders_of_etcd_s3_and_deltas_survive_mutations_of_their_corpus() {
     let is_long = std::env::var_os("ROUNDEL_LONG").is_some();
     let rounds = if is_long { 1_000_000 } else { 10_000 };
     let targets = target::TARGETS.iter();
-    let prefixes = ["etcd_", "http2", "s3_", "conditional"];
+    let prefixes = ["etcd_", "http2", "s3_", "conditional", "decube_", "merged_"];
     for (name, run) in targets.filter(|(name, _)| prefixes.iter().any(|it| name.starts_with(it))) {
         let seeds: Vec<_> = corpus(name)
             .iter()

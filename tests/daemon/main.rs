@@ -10,6 +10,7 @@ mod backup;
 mod boundary;
 mod copy;
 mod datagram;
+mod decube;
 mod delay;
 mod device;
 mod disk;

@@ -6,6 +6,7 @@
 //! descriptions have no target, because roundel only writes them.
 
 pub mod board;
+pub mod decube;
 pub mod device;
 pub mod etcd;
 pub mod http2;
@@ -65,6 +66,9 @@ pub const TARGETS: &[Target] = &[
     ("etcd_json", etcd::json),
     ("http2", http2::meter),
     ("frame", frame),
+    ("decube_frame", decube::frame),
+    ("decube_delta", decube::delta),
+    ("merged_record", decube::record),
     ("worker", worker),
     ("zmtp", zmtp),
     ("zre", zre),

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 31] = [
+const PAGES: [(&str, &str); 32] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -61,6 +61,7 @@ const PAGES: [(&str, &str); 31] = [
     page!("message-log"),
     page!("zeromq"),
     page!("zre"),
+    page!("decube"),
     page!("keys"),
     page!("upgrading"),
     page!("releasing"),

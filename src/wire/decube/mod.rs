@@ -20,6 +20,8 @@ mod message;
 mod object;
 mod signature;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub use delta::{Change, Delta, emit_deltas};
 pub use message::{Batch, SyncRequest, operations, token};

@@ -5,6 +5,7 @@
 //! Each method is called with a parameter that does not exist. An authorised caller gets a
 //! parameter error, so nothing is executed. Any other caller gets only the authorisation error.
 
+mod delta;
 mod etcd;
 mod file;
 
@@ -577,6 +578,7 @@ fn access_matches_table_for_every_caller_and_route() {
             }
             let (checked, mut differs) = compare(&mut caller, grants[route.column], &needs);
             differs.extend(files.compare(&mut caller, grants[route.column], on));
+            differs.extend(delta::compare(&mut caller, grants[route.column]));
             cells += checked;
             let place = format!("private {on}: {name} by {} at {}", route.column, route.to);
             wrong.extend(differs.into_iter().map(|it| format!("{place}: {it}")));

@@ -1,0 +1,5 @@
+//! Fuzzes `delta` of `decube.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::decube::delta(bytes));

@@ -1,0 +1,5 @@
+//! Fuzzes `frame` of `decube.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::decube::frame(bytes));
