@@ -103,6 +103,8 @@
 //! | failure detection (SWIM) | `proto/detector/` |
 //! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/` |
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
+//! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
+//! | DeCube's frames and deltas | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
@@ -122,7 +124,6 @@
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |
 //! | listeners and connection limits | `runtime/{door,reception,http,tls,udp}` |
-//! | HTTP/2 and its protection against floods | `runtime/http/http2/` |
 //! | HTTP/2: floods, pings, the memory of streams | `runtime/http/http2/`, `service/quota/stream` |
 //! | the storage engine and its recovery | `runtime/store/` |
 //! | what the verbs share | `cli/client/`, `cli/output/` |
@@ -145,6 +146,8 @@
 //! - A board drops an item for which it is not a replica only after every replica has confirmed
 //!   it, or, for an old hint, after a write quorum has.
 //! - A tombstone is collected only when no board in the roster holds an older version.
+//! - Replicas of a merged value are joined, never overwritten. An acknowledged count is counted
+//!   once, unless a put or remove of its key ends the value.
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
 //!   board has shown that no record and no transfer refers to it.
 //! - A store changes to format 3 only when its ring is raised, and never while an update is on
