@@ -66,6 +66,10 @@ fn bad_arguments_send_nothing() {
         (&["count", "k", ""], "whole number"),
         (&["count", "k", "-1.5"], "whole number"),
         (&["count", "k", "9223372036854775808"], "2^53"),
+        (&["count", "k", "-9223372036854775808"], "2^53"),
+        (&["add", "k", "a", ""], "1 to 1024 bytes"),
+        (&["field", "k", "", "1"], "1 to 1024 bytes"),
+        (&["add"; 67], "xargs -n 64"),
         (&["add", "k"], "<ELEMENT>"),
         (&["field", "k", "a", "1", "--remove"], "--remove"),
         (&["field", "k", "a", "-"], "a field holds JSON"),
@@ -105,6 +109,19 @@ fn unknown_outcome_warns_that_only_a_count_cannot_be_repeated() {
         assert!(text(&output.stderr).contains(said), "{output:?}");
     }
     assert_eq!(fake.requests().len(), 2);
+}
+
+#[test]
+fn specific_remedy_of_the_board_is_the_next_step() {
+    for (answer, remedy) in [
+        (-32_005, "discard some elements"),
+        (-32_002, "confirm it with `roundel key confirm`"),
+    ] {
+        let reason = json!({"reason": format!("refused; {remedy}")});
+        let fake = FakeBoard::new(move |_, _| error(answer, reason.clone()));
+        let printed = text(&fake.run(&["add", "k", "a"]).stderr);
+        assert!(printed.contains(&format!("next: {remedy}")), "{printed}");
+    }
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! `roundel count`: adds a number to a counter.
 
-use std::num::{IntErrorKind, ParseIntError};
+use std::num::IntErrorKind;
 
 use super::{Change, Options, to_json};
 use crate::failure::Failure;
 use crate::output::out::Out;
+use roundel_base::merge::COUNT_MAX;
 
 /// Arguments of `roundel count`.
 #[derive(Debug, clap::Args)]
@@ -44,14 +45,13 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 
 /// Parses the number that is added to a counter. The board checks the range of the total.
 fn parse_step(text: &str) -> Result<i64, &'static str> {
-    text.trim()
-        .parse()
-        .map_err(|error: ParseIntError| match error.kind() {
-            IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
-                "a counter stays within ±2^53; count in a larger unit"
-            }
-            _ => {
-                "expected a whole number, such as 1 or -20; for fractions, count in a smaller unit"
-            }
-        })
+    match text.trim().parse::<i64>().map_err(|error| *error.kind()) {
+        Ok(by) if (-COUNT_MAX..=COUNT_MAX).contains(&by) => Ok(by),
+        Ok(_) | Err(IntErrorKind::PosOverflow | IntErrorKind::NegOverflow) => {
+            Err("expected a number from -2^53 to 2^53; count in a larger unit")
+        }
+        Err(_) => {
+            Err("expected a whole number, such as 1 or -20; for fractions, use a smaller unit")
+        }
+    }
 }

@@ -1,8 +1,9 @@
 //! `roundel add` and `roundel discard`: change the elements of a set.
 
-use super::{Change, Options, REPEAT, to_json};
+use super::{Change, Options, REPEAT, parse_name, to_json};
 use crate::failure::Failure;
 use crate::output::out::Out;
+use roundel_base::merge::NAMES_MAX;
 
 /// Arguments of `roundel add` and `roundel discard`.
 #[derive(Debug, clap::Args)]
@@ -18,7 +19,8 @@ pub(crate) struct Args {
     /// The key of the set.
     key: String,
     /// 1 to 64 texts, each of 1 to 1,024 bytes.
-    #[arg(value_name = "ELEMENT", required = true, allow_negative_numbers = true)]
+    #[arg(value_name = "ELEMENT", required = true, allow_negative_numbers = true,
+        value_parser = parse_name)]
     elements: Vec<String>,
     #[command(flatten)]
     pub(crate) options: Options,
@@ -34,8 +36,14 @@ pub(crate) enum Operation {
 /// Adds or discards the elements, and prints the set.
 ///
 /// # Errors
-/// Fails if no board is found or the call fails.
+/// A usage error if there are too many elements. Also fails if no board is found or the call fails.
 pub(crate) async fn run(args: Args, operation: Operation, out: &mut Out) -> Result<(), Failure> {
+    if args.elements.len() > NAMES_MAX {
+        return Err(Failure::usage(
+            format!("one command takes at most {NAMES_MAX} elements"),
+            format!("use several commands, for example with `xargs -n {NAMES_MAX}`"),
+        ));
+    }
     let change = Change {
         method: match operation {
             Operation::Add => "_add_elements",

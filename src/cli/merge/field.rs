@@ -5,7 +5,7 @@ use std::io::Write;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::{Change, Members, Options, REPEAT, to_json};
+use super::{Change, Members, Options, REPEAT, parse_name, to_json};
 use crate::client::shape::GetResult;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// The key of the map.
     key: String,
     /// The name of the field.
-    #[arg(allow_negative_numbers = true)]
+    #[arg(allow_negative_numbers = true, value_parser = parse_name)]
     name: String,
     /// JSON, a string, or JSON from @FILE or - (standard input).
     #[arg(allow_negative_numbers = true)]

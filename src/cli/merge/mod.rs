@@ -18,6 +18,7 @@ use crate::client::shape::GetResult;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, note};
+use roundel_base::merge::NAME_BYTES_MAX;
 
 /// The next step after an unknown outcome, for changes that can be repeated.
 const REPEAT: &str = "the change may or may not have been applied; it is safe to repeat it";
@@ -86,9 +87,29 @@ impl Change<'_> {
                     .with_what(what)
                     .with_next("update every board of the ring; see docs/upgrading.md");
             }
+            RpcError::Answer(answer) if answer.is_too_large() => {
+                // The board's remedy depends on the type, unlike the one for the error code.
+                let reason = answer.data["reason"]
+                    .as_str()
+                    .unwrap_or_default()
+                    .to_owned();
+                let failure = Failure::from(error);
+                return match reason.rsplit_once("; ") {
+                    Some((cause, next)) => failure.with_what(cause).with_next(next),
+                    None => failure,
+                };
+            }
             _ => return error.into(),
         };
         Failure::from(error).with_next(next)
+    }
+}
+
+/// Parses an element or the name of a field.
+fn parse_name(text: &str) -> Result<String, String> {
+    match (1..=NAME_BYTES_MAX).contains(&text.len()) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("expected 1 to {NAME_BYTES_MAX} bytes of text")),
     }
 }
 

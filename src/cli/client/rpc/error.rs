@@ -36,6 +36,8 @@ const CODE_SCRIPT_FAILED: i64 = -32_023;
 /// A value exceeds a size limit.
 const CODE_TOO_LARGE: i64 = -32_005;
 
+/// The remedy for a refusal that no credentials can overcome.
+const CONFIRM: &str = "`roundel key confirm`";
 const WRONG_KEY: &str = "the board did not accept the cluster key";
 const NEW_KEY: &str = "check that the file has this ring's current key; `roundel key export` on a \
                        board saves it, and so does the Access view of the web page";
@@ -56,6 +58,11 @@ impl Answer {
     /// Returns whether the board does not have the method.
     pub(crate) fn is_unknown_method(&self) -> bool {
         self.code == CODE_METHOD_NOT_FOUND
+    }
+
+    /// Returns whether a size limit was exceeded.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.code == CODE_TOO_LARGE
     }
 }
 
@@ -203,7 +210,7 @@ impl From<RpcError> for Failure {
                 let failure = match reason.rsplit_once("; ") {
                     _ if reason.contains("/rnd1") => Failure::new(kind, WRONG_KEY, NEW_KEY),
                     // The board's own next step is more specific than the one for the code.
-                    Some((cause, next)) if is_generic(answer.code) => {
+                    Some((cause, next)) if is_generic(answer.code) || next.contains(CONFIRM) => {
                         Failure::new(kind, format!("{cause} ({})", answer.message), next)
                     }
                     _ => Failure::new(kind, what, next),
