@@ -313,9 +313,9 @@ async fn bad_put_error_names_the_parameter() {
         ("put", json!({"key": "k", "valeu": 1}), -32602, "'value'"),
         (
             "put",
-            json!(["k", 1, "one", null, null, 1, 1, 1, true, 5]),
+            json!(["k", 1, "one", null, null, 1, 1, 1, true, null, 5]),
             -32602,
-            "at most 9",
+            "at most 10",
         ),
         (
             "put",
