@@ -189,7 +189,7 @@ fn webhook_counts(browser: &Browser, board: &Board) {
     browser.click("#hook-new");
     browser.wait("the form", "document.getElementById('form').open");
     browser.fill("#field-name", "gate");
-    browser.click("#field-kind option[value=count]");
+    browser.append("#field-kind", "Adds");
     browser.fill("#field-count", "visitors");
     browser.capture_viewport("merged-webhook-form");
     let hook = create(browser, "merged-webhook");
@@ -207,6 +207,23 @@ fn unconfirmed_count_is_not_called_safe_to_repeat(browser: &Browser, board: &mut
     board.kill();
     browser.click("#editor-save");
     browser.wait_for_text("#editor-fault", "Check the total before you repeat it");
+}
+
+/// Checks that a visitor, whose page is on the Overview, sees a map but no way to change it.
+pub fn visitor_can_only_view(browser: &Browser, board: &Board) {
+    let fields = json!({"key": "heating", "fields": {"target": 21}});
+    board.call("set_fields", fields).unwrap();
+    browser.go("data");
+    browser.wait_for_text("#items", "heating");
+    browser.click("#items [aria-label='View heating']");
+    browser.wait_for_text("#editor-title", "View map");
+    browser.wait_for_text("#merged-rows", "21");
+    browser.capture_viewport("merged-visitor");
+    let controls = "return [...document.querySelectorAll('#editor :is(button, input, select)')]
+        .filter((it) => it.checkVisibility() && !it.readOnly).map((it) => it.innerText)";
+    assert_eq!(browser.run(controls), json!(["Close"]));
+    browser.click("#editor-cancel");
+    browser.go("overview");
 }
 
 /// One scenario, because starting a browser takes longer than most of its steps.

@@ -101,6 +101,7 @@ fn visitor_is_read_only_and_owner_claims_and_logs_in_over_https() {
         assert_eq!(browser.run(&format!("return {CAN_WRITE}")), false);
         assert_eq!(put(&browser)["error"]["code"], -32002);
         browser.capture_page("stranger", Some(700));
+        crate::merged::visitor_can_only_view(&browser, ring.board(0));
         let act = "return document.getElementById('reader-act').checkVisibility()";
         assert_eq!(browser.run(act), false, "no password without TLS");
         browser.click("#reader-https");

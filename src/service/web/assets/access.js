@@ -162,7 +162,10 @@ async function newHook() {
       const { name, path } = await call('_create_hook', { name: values.name.trim(), [values.kind]: values[values.kind] });
       const url = `http://${address}${path}`;
       const example = values.kind === 'count' ? '' : `${values.kind === 'prefix' ? '/temp' : ''}?value=21.5`;
-      reveal(`Webhook ${name}`, ['Copy this URL into the device now. It is not shown again.', copyable(url),
+      // A device shows nobody its errors, so the page checks that the ring can count.
+      const warnings = values.kind !== 'count' ? [] : await call('_add_count', { key: values.count, by: 0 })
+        .then(() => [], (error) => [make('p', { class: 'fault' }, `The webhook cannot count yet. ${error.message}`)]);
+      reveal(`Webhook ${name}`, [...warnings, 'Copy this URL into the device now. It is not shown again.', copyable(url),
         'To try it:', copyable(`curl "${url}${example}"`),
         'Reserve this board’s address in your router, so that the URL keeps working.']);
       load();
