@@ -47,9 +47,15 @@ impl Writer<'_> {
 
 /// Returns the items on a board's own disk. Unlike a `get`, this repairs no replica.
 pub fn replica(node: &Node) -> Vec<Value> {
-    let page = node.call("list_items", json!({"limit": 1_000})).unwrap();
-    assert!(page["next"].is_null(), "one page holds all items");
-    page["items"].as_array().expect("a page has items").clone()
+    let (mut items, mut params) = (Vec::new(), json!({"limit": 1_000}));
+    loop {
+        let mut page = node.call("list_items", params.clone()).unwrap();
+        items.append(page["items"].as_array_mut().expect("a page has items"));
+        if page["next"].is_null() {
+            return items;
+        }
+        params["after"] = page["next"].take();
+    }
 }
 
 /// Waits until all boards store the same items with the same versions, and returns them.
@@ -58,7 +64,7 @@ pub fn wait_for_equal_replicas(nodes: &[Node]) -> Vec<Value> {
         let mut replicas: Vec<_> = nodes.iter().map(replica).collect();
         match replicas.iter().all(|items| *items == replicas[0]) {
             true => Ok(replicas.swap_remove(0)),
-            false => Err(json!(replicas).to_string()),
+            false => Err(format!("{:.4000}", json!(replicas).to_string())),
         }
     })
 }

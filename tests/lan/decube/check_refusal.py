@@ -4,6 +4,7 @@ Nearly every case is a valid change of the key `target` with one defect. mod.rs 
 replica has changed.
 """
 
+import contextlib
 import json
 import os
 import socket
@@ -62,7 +63,6 @@ def wrong_members() -> dict[str, object]:
         "a time ahead": PUT | {"timestamp": AHEAD},
         "a lane born ahead": merged("pncounter", LANE | {"born": AHEAD, "last": AHEAD}),
         "a lane changed ahead": merged("pncounter", LANE | {"last": AHEAD}),
-        "since ahead": merged("pncounter", since=AHEAD),
         "a field ahead": merged("lwwmap", LANE, entries=[ENTRY | {"value": 1, "timestamp": AHEAD}]),
         "a counter without a time": without(merged("pncounter", LANE), "timestamp"),
         "overlapping lanes": merged("pncounter", LANE, LANE | {"from": 5, "to": 9}),
@@ -128,7 +128,8 @@ def check_deltas(version: int) -> None:
     refused("65 deltas", TOO_LARGE, link.ask, BATCH, {"operations": [PUT] * 65})
     forged = IDENTITY.batch([PUT, PUT]) | {"operations": [PUT]}
     refused("a wrong batch signature", BAD_MEMBER, link.ask, BATCH, forged)
-    refused("a short root", BAD_MEMBER, link.ask, SYNC, {"merkle_root": b"short"})
+    refused("a number as prefix", BAD_MEMBER, link.ask, SYNC, {"prefix": 1})
+    equal(link.push([merged("pncounter", since=AHEAD)]), 0, "a delta without lanes")
     link.close()
 
 
@@ -140,7 +141,7 @@ def check_http() -> None:
             after_good = b"[" + PUT_TEXT + b"," + text + b"]"
             refused(f"a good delta and {what}", code, http.post, after_good)
     equal(refused("65 deltas", TOO_LARGE, http.push, [PUT] * 65).status, 413)
-    for query in ("limit=0", "limit=1001", "limit=x", "prefix=%ff"):
+    for query in ("limit=0", "limit=1001", "limit=x"):
         error = refused(query, BAD_MEMBER, http.request, "GET", f"/crdt/delta?{query}")
         equal(error.status, 400, query)
 
@@ -191,8 +192,11 @@ def check_headers() -> None:
     for data in (good[:5], good[:-1], frame(3, DELTA, PUT_TEXT)):
         link = Frames(BOARD, 1)
         link.socket.sendall(data)
-        link.socket.shutdown(socket.SHUT_WR)
-        assert b"applied" not in link.reader.read(), data
+        # Both calls fail if the board has already reset the connection.
+        with contextlib.suppress(OSError):
+            link.socket.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(ConnectionResetError):
+            assert b"applied" not in link.reader.read(), data
         link.close()
 
 

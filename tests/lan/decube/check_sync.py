@@ -12,7 +12,7 @@ import time
 from peer import Peer, now_ns
 from ring import BAD_MEMBER, BOARDS, TOO_LARGE, UNAVAILABLE, Client, connect, equal, refused
 from text import Raw, encode
-from transport import Frames, Http, Refused, Transport
+from transport import SYNC, Frames, Http, Refused, Transport
 
 NAME = sys.argv[1]
 RANDOM_ROUNDS = 12
@@ -170,6 +170,21 @@ def full_set(client: Client, transport: Transport) -> None:
     equal(values["set"], ("orset", [f"a{n:0999}" for n in range(150)]))
 
 
+def key_larger_than_a_frame(prefix: str, link: Frames) -> None:
+    """Builds a set whose JSON exceeds 1 MiB, although it is within the limit on disk."""
+    for actor in "ab":
+        entries = [{"actor": actor, "number": n, "name": f"{actor}{n}"} for n in range(7_500)]
+        data = {"lanes": [{"actor": actor, "from": 0, "to": 7_500}], "entries": entries}
+        link.push([{"type": "orset", "key": prefix + "a", "timestamp": now_ns(), "data": data}])
+    link.push([{"type": "lww", "key": prefix + "b", "data": {"value": 1}}])
+    request = {"prefix": prefix, "after": prefix}
+    key = refused("a large key", TOO_LARGE, link.ask, SYNC, request).data["key"]
+    rest = json.loads(link.ask(SYNC, request | {"after": key}))["deltas"]
+    equal([delta["key"] for delta in rest], [prefix + "b"])
+    (delta,) = map(json.loads, Http(link.board).pull(key).deltas)
+    equal(len(delta["data"]["entries"]), 15_000)
+
+
 def change_at_random(draw: random.Random, peer: Peer, client: Client) -> None:
     key, name, number = draw.choice("abc"), draw.choice("xyä"), draw.randint(-9, 9)
     # Each key has a usual type, and sometimes gets another.
@@ -235,6 +250,8 @@ def main() -> None:
     late_deltas(peer, connect(NAME, third), old)
     short_forms(Client(first, f"forms {NAME}/"), connect(NAME, second))
     full_set(Client(first, f"full {NAME}/"), connect(NAME, second))
+    if NAME == "1.1":
+        key_larger_than_a_frame("escapes/", Frames(first, 2))
     joins_agree(connect(NAME, third))
 
 

@@ -90,3 +90,13 @@ fn python_peer_of_a_private_ring_needs_tls_and_a_token() {
     nodes[0].call("set_private", json!({"on": true})).unwrap();
     finish(start(&lab, 1, &nodes, "check_token.py", &[&read, &write]));
 }
+
+#[test]
+#[ignore = "writes 65,537 keys"]
+fn sync_of_too_many_keys_is_refused_and_http_lists_them() {
+    let lab = Lab::in_memory(ROUNDEL, "decube-size", 3);
+    let nodes = ring::form(&lab, 0..2);
+    let mut script = start(&lab, 2, &nodes, "check_size.py", &[]);
+    let status = script.wait_exit(10 * SCRIPT_TIMEOUT);
+    assert!(status.success(), "{}", script.log());
+}
