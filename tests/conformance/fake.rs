@@ -164,6 +164,7 @@ impl State {
         let mut writer = Writer {
             board: BoardTag::new(&self.id, ClusterId([7; 16])),
             remembered: None,
+            number_min: 0,
             is_complete: true,
         };
         let fresh = self.next_version();

@@ -87,6 +87,7 @@ fn apply(record: &mut Option<Record>, mutation: &Mutation) -> bool {
     let mut writer = Writer {
         board: BoardTag::new(&Id::ZERO, ClusterId(Default::default())),
         remembered: None,
+        number_min: 0,
         is_complete: true,
     };
     let stamp = record.as_ref().map_or(Stamp(0), |it| it.version.stamp);

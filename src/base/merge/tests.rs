@@ -24,6 +24,7 @@ impl Replica {
         let writer = Writer {
             board: BoardTag::new(&id, ClusterId([0; 16])),
             remembered: None,
+            number_min: 0,
             is_complete: false,
         };
         Replica {
@@ -35,6 +36,7 @@ impl Replica {
 
     fn try_change(&mut self, mutation: Mutation, at: u64) -> Result<bool, MergeError> {
         mutation.check()?;
+        self.writer.number_min = time(at).0;
         let applied = self
             .writer
             .apply(self.record.as_ref(), &mutation, time(at))?;

@@ -31,6 +31,9 @@ pub struct Writer {
     pub board: BoardTag,
     /// The last change number that the board has tried to write under the key, if it remembers.
     pub remembered: Option<u64>,
+    /// The lowest change number to use. It is above all that the board has used and forgotten,
+    /// because the record may lack the lanes that span those.
+    pub number_min: u64,
     /// The record includes every acknowledged change that the board has made to the key.
     pub is_complete: bool,
 }
@@ -244,9 +247,9 @@ impl Writer {
         });
         let part = &mut state.parts[at];
         let newest = part.lanes.last().copied();
-        // Timestamps as numbers do not repeat after a restart, even from a restored SD card.
         let used = newest.map(|lane| lane.to).max(self.remembered);
-        let first = used.map_or(0, |to| to.saturating_add(1)).max(now.0);
+        let next = used.map_or(0, |to| to.saturating_add(1));
+        let first = next.max(self.number_min);
         let born = newest.map_or(born, |lane| lane.born);
         let mut lane = Lane {
             from: first,

@@ -168,6 +168,7 @@ fn apply_to_shown(
     let mut writer = Writer {
         board: BoardTag::new(&board, ClusterId([0; 16])),
         remembered: None,
+        number_min: 0,
         is_complete: true,
     };
     let mut record = None;

@@ -21,13 +21,16 @@ use super::history::{Action, Content, KeyHistory, NAMES, Operation, Status};
 pub struct Circumstances {
     /// An SD card has lost data, perhaps the only replica of a write.
     pub is_card_damaged: bool,
-    /// This board was removed while it was offline. It brings back only its own writes, and may
-    /// have had the only replica of another board's.
+    /// An SD card was restored, and the boards that could have noticed have restarted. Its keys
+    /// return if their tombstones were collected.
+    pub is_restore_unnoticed: bool,
+    /// This board was removed while it was offline. It brings back only the writes that it made
+    /// after it noticed the partition, and may have had the only replica of another.
     pub removed_board: Option<usize>,
     /// Several rings existed. One may collect a tombstone while another still has the value.
     pub had_other_ring: bool,
-    /// Later timestamps come from a wrong clock. A put or remove with such a timestamp gets a new
-    /// one, which no client learns.
+    /// Later timestamps come from a wrong clock. Such a timestamp is replaced by one that no
+    /// client learns, so its order to a concurrent put or remove is open.
     pub future: Stamp,
 }
 
@@ -100,7 +103,7 @@ impl View<'_> {
         let Some(reader) = self.reader else {
             let removed = self.circumstances.removed_board;
             let is_at_risk = self.circumstances.is_card_damaged
-                || removed.is_some_and(|board| board != operation.node);
+                || removed.is_some_and(|board| board != operation.node || !operation.is_degraded);
             return operation.status == Status::Acknowledged
                 && (operation.cards > 1 || !is_at_risk);
         };
@@ -139,6 +142,7 @@ impl View<'_> {
         others.any(|reset| match reset.ends_until {
             Some(until) if until > self.circumstances.future => true,
             _ if precedes(reset, write) => false,
+            _ if born > self.circumstances.future => true,
             Some(until) if !is_restamped => born <= until,
             _ => born <= reset_max,
         })
@@ -153,8 +157,9 @@ impl View<'_> {
             return false;
         }
         let Circumstances { future, .. } = self.circumstances;
-        let was_apart =
-            self.circumstances.had_other_ring || self.circumstances.removed_board.is_some();
+        let was_apart = self.circumstances.had_other_ring
+            || self.circumstances.removed_board.is_some()
+            || self.circumstances.is_restore_unnoticed;
         let is_collected = was_apart && self.history.dropped.iter().any(|it| *it >= until);
         let is_covered = born <= until && write.started < reset.ended;
         until.max(born) <= *future && !is_collected && (is_covered || precedes(write, reset))

@@ -99,6 +99,8 @@ pub struct Operation {
     pub status: Status,
     /// A quorum of replicas took part, and none was offline.
     pub is_strict: bool,
+    /// The board knew that a replica was offline.
+    pub is_degraded: bool,
     /// The number of SD cards that had the result when it was acknowledged.
     pub cards: usize,
     /// For an acknowledged put or remove: the values that were born until then have ended.
@@ -122,6 +124,7 @@ impl Operation {
             ended: u64::MAX,
             status: Status::Pending,
             is_strict: false,
+            is_degraded: false,
             cards: 0,
             ends_until: None,
             born: None,
@@ -133,6 +136,7 @@ impl Operation {
         let is_quorum = self.consistency != Consistency::One && self.cluster.is_some();
         self.status = Status::Acknowledged;
         self.is_strict = is_quorum && !coverage.degraded && coverage.hinted == 0;
+        self.is_degraded = coverage.degraded;
         self.cards = coverage.acks + coverage.hinted;
     }
 }

@@ -47,6 +47,8 @@ const OPERATION_PAUSE: (Duration, Duration) = (Duration::ZERO, Duration::from_mi
 const STRIKE_CHANCE: u32 = 60_000;
 /// Time allowed for each step after the faults.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+/// The most lanes that a change leaves to a board whose items the others have not confirmed.
+const UNSETTLED_LANES_MAX: usize = 4;
 /// A timestamp this far ahead of the true time comes from a wrong clock.
 const FUTURE_MS: u64 = 3_600_000;
 
@@ -75,7 +77,7 @@ fn workload(world: &mut World, plan: &Plan) {
     run_clients(world, plan, Duration::from_secs(1));
     world.nemesis_on = true;
     plan.begin_theme(world);
-    if plan.theme == Theme::Removal {
+    if matches!(plan.theme, Theme::Removal | Theme::ClockAhead) {
         run_clients(world, plan, DETECTION_TIME);
     }
     let is_removed = plan.remove_board(world);
@@ -90,14 +92,26 @@ fn workload(world: &mut World, plan: &Plan) {
     campaign::end_faults(world);
     campaign::recover(world);
     await_replies(world);
+    let is_restored = plan.theme == Theme::Restore && world.damaged.is_some();
     let circumstances = Circumstances {
         is_card_damaged: world.damaged.is_some(),
+        is_restore_unnoticed: is_restored && !world.merge_clients().is_damage_noticed,
         removed_board: is_removed.then_some(plan.board),
         had_other_ring: world.second_ring.is_some(),
         future: Stamp::new(world.true_wall_ms() + FUTURE_MS, 0),
     };
     check_values(world, &circumstances);
-    check_lanes_fold(world);
+    // A board whose timestamps were refused waits for the others to confirm its items until its
+    // next survey.
+    let is_unconfirmed = world.merge_clients().stamp_max > circumstances.future;
+    check_lanes_fold(
+        world,
+        if is_unconfirmed {
+            UNSETTLED_LANES_MAX
+        } else {
+            1
+        },
+    );
     check_values(world, &circumstances);
     settle(world, |world| checker::check_equal(world));
 }
@@ -229,8 +243,9 @@ fn own_lanes(world: &World, node: usize, state: &Merged) -> usize {
     newest.map_or(0, |part| part.lanes.len())
 }
 
-/// In a healthy ring, a change by a board that has several lanes leaves it with one.
-fn check_lanes_fold(world: &mut World) {
+/// In a healthy ring, a change by a board that has several lanes leaves it with one, or at most
+/// with `lanes_max`.
+fn check_lanes_fold(world: &mut World, lanes_max: usize) {
     for index in 0..world.merge_clients().keys.len() {
         let key = world.merge_clients().keys[index].key.clone();
         for node in world.up() {
@@ -238,7 +253,7 @@ fn check_lanes_fold(world: &mut World) {
             for wait_s in [0, 2, 10, 60] {
                 let state = joined_state(world, &key);
                 let lanes = own_lanes(world, node, &state);
-                let Some(kind) = state.kind().filter(|_| lanes > 1) else {
+                let Some(kind) = state.kind().filter(|_| lanes > lanes_max) else {
                     break;
                 };
                 let is_full = world.merge_clients().keys[index].slots.len() == SLOTS;
@@ -251,7 +266,7 @@ fn check_lanes_fold(world: &mut World) {
                 await_replies(world);
                 let lanes = own_lanes(world, node, &joined_state(world, &key));
                 assert!(
-                    lanes == 1 || wait_s < 60,
+                    lanes <= lanes_max || wait_s < 60,
                     "board {node} keeps {lanes} lanes in {key}"
                 );
             }

@@ -1,12 +1,12 @@
 //! The mutants of merged values. The driver rewrites the record of a board's change on its way to
 //! the replicas, into the one that a faulty writer would have computed from the same read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roundel_base::call::Consistency;
 use roundel_base::item::{Item, Key, Record};
-use roundel_base::merge::{self, BoardTag, Lane, Merged};
+use roundel_base::merge::{self, Actor, BoardTag, Lane, Merged};
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::Message;
@@ -16,9 +16,15 @@ use crate::mutant::Mutant;
 use crate::process::frame_of;
 use crate::world::World;
 
-/// For each change, by its key, board and timestamp: its version, and the record that replaces it.
-/// Other records with that timestamp are the results of joins, and stay as they are.
-pub type Rewrites = BTreeMap<(Key, usize, Stamp), (Version, Record)>;
+/// The changes that the mutant has seen.
+#[derive(Default)]
+pub struct Rewrites {
+    /// By key, board and timestamp: the version of a change, and the record that replaces it. Other
+    /// records with that timestamp are the results of joins, and stay as they are.
+    changes: BTreeMap<(Key, usize, Stamp), (Version, Record)>,
+    /// The first numbers of all lanes.
+    lanes: BTreeSet<(Key, Actor, u64)>,
+}
 
 impl Mutant {
     pub fn rewrites_lanes(self) -> bool {
@@ -55,7 +61,7 @@ impl World {
         }
         let faulty = self.faulty_record(node, item);
         let faulty = faulty.unwrap_or_else(|| item.record.clone());
-        let rewrites = &mut self.merge_clients().rewrites;
+        let rewrites = &mut self.merge_clients().rewrites.changes;
         let change = rewrites.entry((item.key.clone(), node, version.stamp));
         let (original, faulty) = change.or_insert((version, faulty));
         if *original == version {
@@ -71,6 +77,8 @@ impl World {
         let mut own = state.parts.iter_mut().filter(|it| tag.owns(&it.actor));
         let part = own.find(|part| part.lanes.last().is_some_and(is_latest))?;
         let mut newest = part.lanes.pop()?;
+        let lanes = &mut self.merge_clients().rewrites.lanes;
+        let is_opened = lanes.insert((item.key.clone(), part.actor, newest.from));
         let mutant = self.mutant;
         let spanned = match mutant {
             Mutant::FoldedAfterQuorum if self.has_read_quorum(node, &item.key) => {
@@ -78,7 +86,7 @@ impl World {
                 std::mem::take(&mut part.lanes)
             }
             // The board has opened a lane, because it does not remember the one before.
-            Mutant::ForgottenLaneExtended if newest.from >= newest.last.0 => {
+            Mutant::ForgottenLaneExtended if is_opened => {
                 vec![part.lanes.pop()?]
             }
             _ => return None,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use roundel_base::call::Call;
 
-use crate::fault::{Fault, Faults, TO_1970_MS};
+use crate::fault::{Fault, Faults, TO_1970_MS, TO_2038_MS};
 use crate::rng::SimRng;
 use crate::world::{SimEvent, World};
 
@@ -21,6 +21,8 @@ pub enum Theme {
     Leave,
     /// One board is cut off and removed, continues alone, and returns.
     Removal,
+    /// One board starts alone with its clock in 2038, until the clock is set.
+    ClockAhead,
     /// One SD card is restored from a backup.
     Restore,
     /// One SD card is lost, rots, or drops writes that it has confirmed.
@@ -48,6 +50,7 @@ impl Plan {
             Theme::RingsMeet,
             Theme::Join,
             Theme::Removal,
+            Theme::ClockAhead,
             Theme::Leave,
             Theme::Restore,
             Theme::Restore,
@@ -55,7 +58,7 @@ impl Plan {
             Theme::Damage,
         ];
         // A ring of two does not survive the loss of an SD card.
-        let themes = &themes[..if nodes == 2 { 5 } else { themes.len() }];
+        let themes = &themes[..if nodes == 2 { 6 } else { themes.len() }];
         let plan = Plan {
             theme: rng.pick(themes).expect("a theme"),
             board: rng.below(nodes),
@@ -103,6 +106,13 @@ impl Plan {
             }
             Theme::Leave => (Some(Fault::Leave(board)), Fault::Join(board, other)),
             Theme::Removal => return world.apply(Fault::Partition(vec![vec![board]])),
+            Theme::ClockAhead => {
+                world.apply(Fault::PowerCut(board));
+                world.apply(Fault::Partition(vec![vec![board]]));
+                world.apply(Fault::Clock(board, TO_2038_MS));
+                world.follow_up((2_000, 6_000), Fault::Heal);
+                (Some(Fault::Start(board)), Fault::Clock(board, 0))
+            }
             Theme::Restore => (Some(Fault::Copy(board)), Fault::PutBack(board)),
         };
         first.into_iter().for_each(|fault| world.apply(fault));

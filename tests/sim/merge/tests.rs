@@ -9,7 +9,7 @@ use roundel_base::merge::Mutation;
 use super::{joined_state, run, settle};
 use crate::campaign;
 use crate::checker;
-use crate::fault::{Fault, Faults};
+use crate::fault::{Fault, Faults, TO_2038_MS};
 use crate::mutant::Mutant;
 use crate::world::World;
 use crate::{FAILURES_MAX, MUTANT_SEEDS, campaign_seeds, env_number};
@@ -77,10 +77,14 @@ fn counting_ring() -> World {
 }
 
 fn count(world: &mut World, node: usize) {
+    count_with(world, node, Consistency::Quorum);
+}
+
+fn count_with(world: &mut World, node: usize, consistency: Consistency) {
     let call = Call::Mutate {
         key: key(),
         mutation: Mutation::Count(1),
-        consistency: Consistency::Quorum,
+        consistency,
     };
     let reply = world.request(node, call, Duration::from_secs(10));
     assert!(
@@ -132,4 +136,29 @@ fn counter_stays_small_while_a_board_is_offline() {
     world.run_for(Duration::from_secs(5));
     (0..100).for_each(|turn| count(&mut world, turn % 2));
     assert_small(&world, 103);
+}
+
+/// Restarts board 0 out of reach of the others, counts there, and reconnects it.
+fn count_alone(world: &mut World, clock_off_ms: i64) {
+    world.apply(Fault::PowerCut(0));
+    world.apply(Fault::Partition(vec![vec![0]]));
+    world.apply(Fault::Clock(0, clock_off_ms));
+    world.apply(Fault::Full(0, false));
+    world.apply(Fault::Start(0));
+    world.run_for(Duration::from_secs(4));
+    count_with(world, 0, Consistency::One);
+    world.apply(Fault::Clock(0, 0));
+    world.apply(Fault::Heal);
+    world.run_for(Duration::from_secs(45));
+}
+
+#[test]
+fn change_numbers_do_not_repeat_after_a_clock_was_ahead() {
+    let mut world = counting_ring();
+    count_alone(&mut world, TO_2038_MS);
+    // Only the other boards store this count, so board 0 does not find it after its restart.
+    world.apply(Fault::Full(0, true));
+    count(&mut world, 0);
+    count_alone(&mut world, 0);
+    assert_small(&world, 6);
 }

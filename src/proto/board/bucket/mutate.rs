@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use super::delegate::INTERNAL;
 use super::*;
-use roundel_base::merge::{Applied, BoardTag, MergeError, Mutation, Writer};
+use roundel_base::merge::{Applied, BoardTag, MergeError, Mutation, NUMBER_MAX, Writer};
 use roundel_base::strong::is_strong;
 
 /// The most mutations that share one write.
@@ -26,6 +26,8 @@ const REMEMBERED_KEYS_MAX: usize = 65_536;
 /// A board with more lanes in a record queries the whole ring if the replicas do not suffice. So a
 /// key that is changed only right after each start does not grow.
 const UNSETTLED_LANES_MAX: usize = 4;
+/// The low bits of a change number. The bits above them hold the boot count.
+const NUMBER_BITS_PER_BOOT: u32 = 31;
 
 /// A mutation that is not answered yet.
 #[derive(Debug)]
@@ -59,16 +61,22 @@ pub(super) struct Mutations {
     /// The last change number written under a key, by the key's hash. Numbers are unique, so a
     /// collision only makes the board forget one.
     remembered: BTreeMap<u64, u64>,
+    /// A number above all that were evicted from `remembered`.
+    above_evicted: u64,
 }
 
 impl Mutations {
-    fn remember(&mut self, hash: u64, number: u64) {
+    fn remember(&mut self, hash: u64, number: u64, boot: u64) {
         if self.remembered.len() >= REMEMBERED_KEYS_MAX && !self.remembered.contains_key(&hash) {
             // The next hash is in effect a random key, which suits cyclic access better than the
             // oldest would.
             let mut others = self.remembered.range(hash..).chain(&self.remembered);
-            if let Some(evicted) = others.next().map(|(hash, _)| *hash) {
+            if let Some((&evicted, &last)) = others.next() {
                 self.remembered.remove(&evicted);
+                // A higher number was supplied by a foreign peer, and must not reach other keys.
+                if last >> NUMBER_BITS_PER_BOOT <= boot {
+                    self.above_evicted = self.above_evicted.max(last + 1);
+                }
             }
         }
         self.remembered.insert(hash, number);
@@ -127,6 +135,20 @@ fn widen_to_fold(cx: &Context, read: &mut Read, lanes: usize) -> Vec<Id> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the first change number of this start, which is above those of all earlier starts.
+///
+/// A timestamp would not do: the clock can be set back, and a change can reach other boards before
+/// this one has stored its clock. The boot count is stored before anything is sent. A restored SD
+/// card repeats it until a peer notices, so each start begins at a random point of its range.
+fn first_number(cx: &Context) -> u64 {
+    let boot = cx
+        .settings
+        .boot
+        .min((NUMBER_MAX >> NUMBER_BITS_PER_BOOT) - 1);
+    let [a, b, c, d, ..] = cx.settings.life.0;
+    boot << NUMBER_BITS_PER_BOOT | u64::from(u32::from_be_bytes([a, b, c, d]) >> 2)
 }
 
 fn hash_of(key: &Key) -> u64 {
@@ -222,6 +244,7 @@ impl Bucket {
         let writer = Writer {
             board: BoardTag::new(&cx.me, roster.cluster().id),
             remembered: mutations.remembered.get(&hash_of(&key)).copied(),
+            number_min: first_number(cx).max(mutations.above_evicted),
             is_complete: is_complete(cx, read),
         };
         if let Some(record) = current.as_ref().filter(|_| slow.is_empty()) {
@@ -322,9 +345,7 @@ impl Mutations {
                 }
             });
             queue.applied.push((call, result.map_err(CallError::from)));
-            // The commit stores the clock, so that no timestamp or change number is issued again.
-            let number = writer.remembered.map(Stamp).filter(|it| !cx.is_future(*it));
-            if let Some(stamp) = mutation.foreign_stamp().max(number) {
+            if let Some(stamp) = mutation.foreign_stamp() {
                 cx.clock.observe_high_water(stamp);
             }
         }
@@ -332,7 +353,7 @@ impl Mutations {
         queue.is_degraded = is_degraded;
         let is_any_applied = queue.applied.iter().any(|(_, result)| result.is_ok());
         if let Some(number) = writer.remembered {
-            self.remember(hash_of(key), number);
+            self.remember(hash_of(key), number, cx.settings.boot);
         }
         current.filter(|_| is_any_applied)
     }
