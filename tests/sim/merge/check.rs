@@ -99,7 +99,22 @@ impl View<'_> {
         write.slot.is_some_and(|slot| self.content.slots.has(slot))
     }
 
+    /// Whether a put or remove with a timestamp from a wrong clock may have overwritten the result
+    /// of an operation. If that write then loses a conflict, an older value takes the place of both.
+    fn may_be_overruled(&self, operation: &Operation) -> bool {
+        let future = self.circumstances.future;
+        let is_ahead = |reset: &Operation| reset.ends_until.is_none_or(|until| until > future);
+        let mut resets = self.operations().filter(|it| it.action.is_reset());
+        self.history.reset_max > future
+            && resets.any(|it| {
+                !std::ptr::eq(it, operation) && is_ahead(it) && it.ended > operation.started
+            })
+    }
+
     fn is_due(&self, operation: &Operation) -> bool {
+        if self.may_be_overruled(operation) {
+            return false;
+        }
         let Some(reader) = self.reader else {
             let removed = self.circumstances.removed_board;
             let is_at_risk = self.circumstances.is_card_damaged

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_base::item::Key;
+use roundel_base::limit;
 use roundel_base::merge::{BoardTag, Merged};
 use roundel_base::store::{Load, Loaded};
 use roundel_base::time::Time;
@@ -101,9 +102,10 @@ fn workload(world: &mut World, plan: &Plan) {
         future: Stamp::new(world.true_wall_ms() + FUTURE_MS, 0),
     };
     check_values(world, &circumstances);
-    // A board whose timestamps were refused waits for the others to confirm its items until its
-    // next survey.
-    let is_unconfirmed = world.merge_clients().stamp_max > circumstances.future;
+    // In a ring in which not every board is a replica, and after its timestamps were refused, a
+    // board can wait long for the others to confirm its items.
+    let is_larger = world.faults.nodes > limit::COPIES_MAX;
+    let is_unconfirmed = is_larger || world.merge_clients().stamp_max > circumstances.future;
     check_lanes_fold(
         world,
         if is_unconfirmed {
