@@ -38,10 +38,15 @@ pub enum MergeError {
     )]
     OutOfRange,
     /// A call has no element or field, or too many.
-    #[error("a call takes 1 to {NAMES_MAX} elements or fields; got {0}")]
+    #[error(
+        "a call takes 1 to {NAMES_MAX} elements or fields, not {0}; send more in several calls"
+    )]
     NameCount(usize),
     /// An element or a field name is empty or too long.
-    #[error("an element or a field name must be 1 to {NAME_BYTES_MAX} bytes of text; got {0}")]
+    #[error(
+        "an element or a field name must be 1 to {NAME_BYTES_MAX} bytes of text, not {0}; leave \
+         out empty ones, and shorten long ones"
+    )]
     NameLength(usize),
     /// The value of a typed put does not fit its type.
     #[error("the value of {} must be {}", .0.description(), shape(*.0))]

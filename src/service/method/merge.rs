@@ -125,6 +125,7 @@ pub(crate) fn count(by: Option<Json<'_>>) -> Result<Mutation, Failure> {
     let text = by.filter(|by| !by.is_null()).map_or("1", |by| by.text());
     match text.parse() {
         Ok(by) if (-COUNT_MAX..=COUNT_MAX).contains(&by) => Ok(Mutation::Count(by)),
+        Ok(_) => Err(MergeError::OutOfRange.into()),
         _ => Err(Failure::params(format!(
             "parameter 'by' must be a whole number from -{COUNT_MAX} to {COUNT_MAX}, without \
              quotes; to count fractions, use a smaller unit"

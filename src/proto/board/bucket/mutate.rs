@@ -26,7 +26,9 @@ const REMEMBERED_KEYS_MAX: usize = 65_536;
 /// A board with more lanes in a record queries the whole ring if the replicas do not suffice. So a
 /// key that is changed only right after each start does not grow.
 const UNSETTLED_LANES_MAX: usize = 4;
-/// The low bits of a change number. The bits above them hold the boot count.
+/// The low bits of a change number. The bits above them hold the boot count, which can be a Unix
+/// time. A key that uses up the 2^30 or more numbers of one start continues in those of the next.
+/// After a restart, only a read that has the key's latest lane then avoids a repeated number.
 const NUMBER_BITS_PER_BOOT: u32 = 31;
 
 /// A mutation that is not answered yet.
@@ -58,8 +60,7 @@ pub(super) struct Mutations {
     running: BTreeMap<CallId, Key>,
     /// The number of calls in all queues.
     len: usize,
-    /// The last change number written under a key, by the key's hash. Numbers are unique, so a
-    /// collision only makes the board forget one.
+    /// The last change number written under a key, by 64 bits of the key's hash.
     remembered: BTreeMap<u64, u64>,
     /// A number above all that were evicted from `remembered`.
     above_evicted: u64,
