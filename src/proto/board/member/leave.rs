@@ -27,6 +27,10 @@ impl Member {
         if cx.is_diskless() {
             return self.leave_diskless(cx, call);
         }
+        // A removed board has no membership to end, and a leave would stall its rejoin.
+        if cx.is_rejoining() {
+            return Err(Unavailability::Searching.into());
+        }
         if !cx.has_handoff_target() {
             return Err(Unavailability::NoBoardToTakeOver.into());
         }
