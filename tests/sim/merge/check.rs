@@ -100,7 +100,7 @@ impl View<'_> {
     }
 
     /// Whether a put or remove with a timestamp from a wrong clock may have overwritten the result
-    /// of an operation. If that write then loses a conflict, an older value takes the place of both.
+    /// of an operation. If that write then loses a conflict, an older value replaces both.
     fn may_be_overruled(&self, operation: &Operation) -> bool {
         let future = self.circumstances.future;
         let is_ahead = |reset: &Operation| reset.ends_until.is_none_or(|until| until > future);

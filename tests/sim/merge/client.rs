@@ -6,7 +6,6 @@ use roundel_base::call::Consistency;
 use roundel_base::item::Key;
 use roundel_base::merge::{self, Kind};
 use roundel_base::store::{Batch, Change, META_DAMAGE};
-use roundel_base::version::Stamp;
 
 use super::history::{Action, KeyHistory, NAMES, Operation, SLOTS, Status};
 use super::mutant::Rewrites;
@@ -24,8 +23,6 @@ const SLOTS_RESERVED: usize = 5;
 pub struct Clients {
     pub keys: Vec<KeyHistory>,
     pub rewrites: Rewrites,
-    /// The latest timestamp that was sent to a store.
-    pub stamp_max: Stamp,
     /// A board has noticed that its SD card has lost data.
     pub is_damage_noticed: bool,
     /// The indexes of the keys in use. A key that has run out of slots is replaced by a new one.
@@ -74,7 +71,6 @@ impl Clients {
             let mut keys = self.keys.iter_mut();
             match change {
                 Change::Merge(item) => {
-                    self.stamp_max = self.stamp_max.max(item.record.version.stamp);
                     if let Some(history) = keys.find(|it| it.key == item.key) {
                         history.note_stored(&item.record);
                     }

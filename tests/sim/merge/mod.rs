@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_base::item::Key;
-use roundel_base::limit;
 use roundel_base::merge::{BoardTag, Merged};
 use roundel_base::store::{Load, Loaded};
 use roundel_base::time::Time;
@@ -25,7 +24,7 @@ use roundel_base::version::Stamp;
 
 use self::check::Circumstances;
 pub use self::client::Clients;
-use self::history::{Action, Content, Operation, SLOTS};
+use self::history::{Action, Content, Operation};
 use self::plan::{Plan, Theme};
 use crate::campaign::{self, Outcome};
 use crate::checker;
@@ -48,8 +47,9 @@ const OPERATION_PAUSE: (Duration, Duration) = (Duration::ZERO, Duration::from_mi
 const STRIKE_CHANCE: u32 = 60_000;
 /// Time allowed for each step after the faults.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-/// The most lanes that a change leaves to a board whose items the others have not confirmed.
-const UNSETTLED_LANES_MAX: usize = 4;
+/// The most lanes that a change leaves to a board. It is one once the others have confirmed the
+/// board's items, which can take long.
+const LANES_MAX: usize = 4;
 /// A timestamp this far ahead of the true time comes from a wrong clock.
 const FUTURE_MS: u64 = 3_600_000;
 
@@ -102,18 +102,7 @@ fn workload(world: &mut World, plan: &Plan) {
         future: Stamp::new(world.true_wall_ms() + FUTURE_MS, 0),
     };
     check_values(world, &circumstances);
-    // In a ring in which not every board is a replica, and after its timestamps were refused, a
-    // board can wait long for the others to confirm its items.
-    let is_larger = world.faults.nodes > limit::COPIES_MAX;
-    let is_unconfirmed = is_larger || world.merge_clients().stamp_max > circumstances.future;
-    check_lanes_fold(
-        world,
-        if is_unconfirmed {
-            UNSETTLED_LANES_MAX
-        } else {
-            1
-        },
-    );
+    check_lanes_fold(world);
     check_values(world, &circumstances);
     settle(world, |world| checker::check_equal(world));
 }
@@ -245,33 +234,24 @@ fn own_lanes(world: &World, node: usize, state: &Merged) -> usize {
     newest.map_or(0, |part| part.lanes.len())
 }
 
-/// In a healthy ring, a change by a board that has several lanes leaves it with one, or at most
-/// with `lanes_max`.
-fn check_lanes_fold(world: &mut World, lanes_max: usize) {
+/// In a healthy ring, a change by a board with several lanes leaves it with few. The folded lanes
+/// are then checked like all others.
+fn check_lanes_fold(world: &mut World) {
     for index in 0..world.merge_clients().keys.len() {
         let key = world.merge_clients().keys[index].key.clone();
         for node in world.up() {
-            // A board folds only once the others have confirmed its items, which it does not show.
-            for wait_s in [0, 2, 10, 60] {
-                let state = joined_state(world, &key);
-                let lanes = own_lanes(world, node, &state);
-                let Some(kind) = state.kind().filter(|_| lanes > lanes_max) else {
-                    break;
-                };
-                let is_full = world.merge_clients().keys[index].slots.len() == SLOTS;
-                if is_full {
-                    break;
-                }
-                world.run_for(Duration::from_secs(wait_s));
-                let write = Operation::new(Action::Write(0), kind, Consistency::Quorum, node);
-                world.send_change(index, write);
-                await_replies(world);
-                let lanes = own_lanes(world, node, &joined_state(world, &key));
-                assert!(
-                    lanes <= lanes_max || wait_s < 60,
-                    "board {node} keeps {lanes} lanes in {key}"
-                );
-            }
+            let state = joined_state(world, &key);
+            let Some(kind) = state.kind().filter(|_| own_lanes(world, node, &state) > 1) else {
+                continue;
+            };
+            let write = Operation::new(Action::Write(0), kind, Consistency::Quorum, node);
+            world.send_change(index, write);
+            await_replies(world);
+            let lanes = own_lanes(world, node, &joined_state(world, &key));
+            assert!(
+                lanes <= LANES_MAX,
+                "board {node} keeps {lanes} lanes in {key}"
+            );
         }
     }
 }

@@ -117,6 +117,8 @@ fn count_after_restarts(delay: Duration) {
         world.run_for(Duration::from_secs(3));
     }
     assert_small(&world, 3 + restarts as u64);
+    let lanes = joined_state(&world, &key()).lanes().count();
+    assert_eq!(lanes, 3, "each board has one lane");
 }
 
 #[test]
