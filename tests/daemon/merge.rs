@@ -101,7 +101,7 @@ fn bad_change_names_its_cause_and_changes_nothing() {
             ["add_count", ["n", 1], -32602, "must stay between"],
             ["add_count", ["k", 1.5], -32602, "whole number"],
             ["add_count", ["k", "1"], -32602, "whole number"],
-            ["add_count", ["k", i64::MIN], -32602, "whole number"],
+            ["add_count", ["k", i64::MIN], -32602, "must stay between"],
             ["add_count", ["strong/k"], -32602, "do not merge"],
             ["add_elements", ["k", "a"], -32602, "array of texts"],
             ["add_elements", ["k", [7]], -32602, "array of texts"],
