@@ -81,12 +81,17 @@ impl Disk {
             self.lose_cache(rng);
             return Err(IoError);
         }
+        self.sync();
+        Ok(())
+    }
+
+    /// Like `flush`, but never fails.
+    pub fn sync(&mut self) {
         if !self.lies {
             for sector in std::mem::take(&mut self.dirty) {
                 self.write_through(sector);
             }
         }
-        Ok(())
     }
 
     /// Discards everything from this sector on.

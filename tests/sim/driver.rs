@@ -10,7 +10,7 @@ use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::merge::Merged;
-use roundel_base::store::{Batch, Change, Load, LoadId, StoreId};
+use roundel_base::store::{Batch, Change, Load, LoadId, META_DAMAGE, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_proto::board::{Answer, LinkCommand, LinkEvent, LinkId, Route, Transmit};
@@ -499,6 +499,9 @@ fn log_changes(now: Time, index: usize, batch: &Batch) {
             }
             Change::Drop { key, version } => {
                 println!("{now:>12.6} {index} drops {key} {version}");
+            }
+            Change::Meta { name, value } if *name == META_DAMAGE => {
+                println!("{now:>12.6} {index} sets its damage mark to {value:?}");
             }
             Change::Meta { .. } | Change::Row { .. } | Change::ClearRows => {}
         }

@@ -225,6 +225,8 @@ impl Node {
         if self.opened.is_none() {
             self.open(mutant);
         }
+        // Like the real store, sync the log that a killed process has left in the cache.
+        self.card.disk.sync();
         let window = self.card.window_until;
         let mut life = [0; 16];
         life.copy_from_slice(&rng.seed()[..16]);

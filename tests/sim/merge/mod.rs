@@ -47,6 +47,8 @@ const OPERATION_PAUSE: (Duration, Duration) = (Duration::ZERO, Duration::from_mi
 const STRIKE_CHANCE: u32 = 60_000;
 /// Time allowed for each step after the faults.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+/// For this long after a replica was slow, a board does not query it only in order to fold.
+const SLOW_TIME: Duration = Duration::from_secs(2);
 /// The most lanes that a change leaves to a board. It is one once the others have confirmed the
 /// board's items, which can take long.
 const LANES_MAX: usize = 4;
@@ -244,6 +246,9 @@ fn check_lanes_fold(world: &mut World) {
             let Some(kind) = state.kind().filter(|_| own_lanes(world, node, &state) > 1) else {
                 continue;
             };
+            if own_lanes(world, node, &state) >= LANES_MAX {
+                world.run_for(SLOW_TIME);
+            }
             let write = Operation::new(Action::Write(0), kind, Consistency::Quorum, node);
             world.send_change(index, write);
             await_replies(world);
