@@ -95,6 +95,9 @@ mod tests {
         };
         let needed = params.iter().filter(|it| it.required || it.name == "value");
         let example = |param: &Param| match param.name {
+            "key" if method.result.contains("type, value") && !method.reads => json!("a"),
+            "fields" if method.name == "set_fields" => json!({"a": 1}),
+            "elements" | "fields" => json!(["a"]),
             "key" | "prefix" | "name" | "value" => json!("strong/a"),
             "then" => json!([]),
             "lease" => json!(1),
