@@ -79,7 +79,7 @@ impl SyncRequest {
 /// Splits an array of deltas.
 ///
 /// # Errors
-/// It is no array, or has more than [`BATCH_MAX`] elements.
+/// The value is not an array, or has more than [`BATCH_MAX`] elements.
 pub fn operations(list: Json<'_>) -> Result<Vec<Json<'_>>, MessageError> {
     match list.elements(BATCH_MAX + 1) {
         Some(operations) if operations.len() > BATCH_MAX => Err(MessageError::TooMany),

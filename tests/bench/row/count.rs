@@ -50,7 +50,7 @@ pub const ONE_KEY: Row = Row {
     goals: &[Goal::at_least(ONE, WRITES.0, 5.0, ETCD).when_quiet()],
 };
 
-/// What a client does to a key.
+/// An operation of a client on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Write {
     Count,

@@ -38,7 +38,7 @@ impl Slots {
     }
 }
 
-/// What a client asks for. A `usize` is an index into [`NAMES`].
+/// The request of a client. A `usize` is an index into [`NAMES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Counts, adds an element or sets a field.

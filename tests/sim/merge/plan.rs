@@ -29,7 +29,7 @@ pub enum Theme {
     Damage,
 }
 
-/// What is drawn for a world before it starts.
+/// The random parameters of a world, chosen before it starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub theme: Theme,
