@@ -26,6 +26,7 @@ mod redis;
 mod report;
 mod row;
 mod serf;
+mod slow_storage;
 #[path = "../scale/survey.rs"]
 mod survey;
 #[path = "../scale/world.rs"]

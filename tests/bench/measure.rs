@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roundel::cli::bench::connection::ConnectOptions;
@@ -43,6 +44,10 @@ pub struct Measurement {
     pub written_bytes_per_op: f64,
     /// Resident memory of all servers after the load.
     pub rss_mb: f64,
+    /// The anonymous part of `rss_mb`.
+    pub anon_mb: f64,
+    /// Syncs of all servers that slow storage delayed, per operation.
+    pub delayed_syncs_per_op: f64,
 }
 
 pub fn key(number: usize) -> String {
@@ -76,12 +81,22 @@ where
     let (clients, warm) = load::run(clients, load(WARM_UP), &stop).await;
     check_success(warm)?;
     let before = usage_of_all(processes)?;
+    let syncs_before = context.delayed_syncs.load(Ordering::Relaxed);
     let (clients, measured) = load::run(clients, load(context.time), &stop).await;
+    let syncs = context.delayed_syncs.load(Ordering::Relaxed) - syncs_before;
     let after = usage_of_all(processes)?;
-    Ok((clients, summarise(check_success(measured)?, before, after)?))
+    Ok((
+        clients,
+        summarise(check_success(measured)?, before, after, syncs)?,
+    ))
 }
 
-fn summarise<E>(measured: Measured<E>, before: Usage, after: Usage) -> Result<Measurement, Fault> {
+fn summarise<E>(
+    measured: Measured<E>,
+    before: Usage,
+    after: Usage,
+    delayed_syncs: u64,
+) -> Result<Measurement, Fault> {
     let all = measured.all();
     if all.count() == 0 {
         return Err(Fault::new("not one operation was done"));
@@ -94,6 +109,8 @@ fn summarise<E>(measured: Measured<E>, before: Usage, after: Usage) -> Result<Me
         cpu_s_per_1000: (after.cpu_s - before.cpu_s) / count * 1e3,
         written_bytes_per_op: (after.written_bytes - before.written_bytes) / count,
         rss_mb: after.rss_bytes / 1e6,
+        anon_mb: after.anon_bytes / 1e6,
+        delayed_syncs_per_op: delayed_syncs as f64 / count,
     })
 }
 

@@ -32,6 +32,8 @@ pub struct Usage {
     pub cpu_s: f64,
     /// Resident memory.
     pub rss_bytes: f64,
+    /// The part of the resident memory that no file backs, so that the kernel cannot drop it.
+    pub anon_bytes: f64,
     /// Bytes written to storage.
     pub written_bytes: f64,
 }
@@ -114,6 +116,7 @@ pub fn usage(pid: u32) -> Result<Usage, Fault> {
     Ok(Usage {
         cpu_s: usage.cpu.as_secs_f64(),
         rss_bytes: usage.rss_bytes as f64,
+        anon_bytes: usage.anon_bytes as f64,
         written_bytes: usage.write_bytes as f64,
     })
 }
@@ -157,6 +160,7 @@ pub fn usage_of_all<'a>(processes: impl IntoIterator<Item = &'a Process>) -> Res
         for one in others.chain([own]) {
             sum.cpu_s += one.cpu_s;
             sum.rss_bytes += one.rss_bytes;
+            sum.anon_bytes += one.anon_bytes;
             sum.written_bytes += one.written_bytes;
         }
     }

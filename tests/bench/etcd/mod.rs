@@ -1,7 +1,7 @@
-//! Runs three members of etcd (Debian's etcd-server) on loopback, with gRPC and gateway clients.
+//! Runs three members of etcd (Debian's etcd-server) on loopback, with gRPC clients.
 //!
-//! etcd is fastest over gRPC with one connection to each member, shared by many clients. The
-//! gateway accepts the same calls as JSON over HTTP, which is comparable to roundel's protocol.
+//! etcd is fastest over gRPC with one connection to each member, shared by many clients. Its
+//! JSON gateway serves only for single requests, such as the check that it has started.
 
 pub mod counter;
 pub mod watch;
@@ -13,11 +13,9 @@ use base64::prelude::BASE64_STANDARD;
 use hyper::http::uri::PathAndQuery;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use roundel::cli::bench::exchange::{Exchange, HttpRequest};
 use roundel::cli::bench::load::{Kind, Operation};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::net::TcpStream;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
@@ -130,21 +128,6 @@ impl Etcd {
     pub async fn clients(&self, count: usize, call: Call) -> Result<Vec<Client>, Fault> {
         grpc_clients(&self.addresses, count, call).await
     }
-
-    /// Creates gateway clients, each with its own connection.
-    pub async fn gateway_clients(&self, count: usize) -> Result<Vec<GatewayClient>, Fault> {
-        let mut clients = Vec::new();
-        for index in 0..count {
-            let address = self.addresses[index % self.addresses.len()];
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            clients.push(GatewayClient {
-                exchange: Exchange::new(stream, address.to_string()),
-                random: StdRng::seed_from_u64(index as u64),
-            });
-        }
-        Ok(clients)
-    }
 }
 
 /// Creates gRPC clients that share one connection to each server, be it etcd or roundel.
@@ -237,12 +220,6 @@ pub enum EtcdError {
     /// A watch ended, or sent something other than what was expected next.
     #[error("a watch did not send {0}")]
     Watch(&'static str),
-    /// The connection to the gateway failed.
-    #[error(transparent)]
-    Gateway(#[from] std::io::Error),
-    /// The gateway returned this HTTP status instead of 200.
-    #[error("the gateway answers {0}")]
-    Refused(u16),
 }
 
 impl Client {
@@ -299,32 +276,6 @@ impl Operation for Client {
             Call::Put => self.put(random).await,
             Call::Fill => self.put(number as usize % KEYS).await,
             Call::Get => self.get(random).await,
-        }
-    }
-}
-
-/// A client that puts through the gateway.
-pub struct GatewayClient {
-    exchange: Exchange<TcpStream>,
-    random: StdRng,
-}
-
-impl Operation for GatewayClient {
-    type Error = EtcdError;
-
-    async fn once(&mut self, _: u64) -> Result<Kind, EtcdError> {
-        let key = BASE64_STANDARD.encode(key(self.random.random_range(0..KEYS)));
-        let value = BASE64_STANDARD.encode(value(self.random.random()));
-        let body = format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}");
-        let request = HttpRequest {
-            method: "POST",
-            target: GATEWAY_PUT,
-            shown: None,
-            body: body.as_bytes(),
-        };
-        match self.exchange.send(request).await?.status {
-            200 => Ok(Kind::Write),
-            status => Err(EtcdError::Refused(status)),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The table of benchmark rows, and the context in which they run.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -44,6 +45,8 @@ pub struct Row {
 pub const ROWS: &[Row] = &[
     put::MANY_CLIENTS,
     put::ONE_CLIENT,
+    put::SLOW_MANY_CLIENTS,
+    put::SLOW_ONE_CLIENT,
     get::ROW,
     kv::ROW,
     strong::MANY_CLIENTS,
@@ -95,6 +98,8 @@ pub struct Context {
     pub bench_exe: PathBuf,
     /// Sizes and programs of the rows on files.
     pub files: FileArgs,
+    /// Number of syncs that slow storage has delayed so far.
+    pub delayed_syncs: AtomicU64,
     data: TempDir,
 }
 
@@ -117,6 +122,7 @@ impl Context {
                 .map_err(|error| Fault::from(error).context(args.binary.display()))?,
             bench_exe: std::env::current_exe()?,
             files: args.files.clone(),
+            delayed_syncs: AtomicU64::new(0),
             data,
         })
     }

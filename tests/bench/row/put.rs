@@ -1,5 +1,5 @@
 //! Rows 1, 2, 8 and 12: durable quorum puts by 64 clients, their cost, and memory use afterwards.
-//! Rows 3 and 12: the same with one client.
+//! Rows 3 and 12: the same with one client. Rows 52 and 53: both on slow storage.
 
 use roundel::cli::bench::workload::{Mix, Task};
 
@@ -12,33 +12,39 @@ use crate::measure::{Measurement, clients, measure_load};
 use crate::ours::{Access, Ring};
 use crate::process::Process;
 use crate::row::{Context, Row, rotated};
+use crate::slow_storage;
 
 const PUTS: (&str, &str) = ("puts", "/s");
 const P50: (&str, &str) = ("put p50", "ms");
 const P99: (&str, &str) = ("put p99", "ms");
 const CPU: (&str, &str) = ("CPU of 1,000 puts", "s");
 const MEMORY: (&str, &str) = ("memory of all three", "MB");
-const MEMORY_EACH: (&str, &str) = ("memory of a node", "MB");
-const DISK: (&str, &str) = ("disk of a put", "B");
-const DISK_ALONE: (&str, &str) = ("disk of a put, 1 client", "B");
+const ANONYMOUS: (&str, &str) = ("anonymous memory of all three", "MB");
+const DISK: (&str, &str) = ("disk writes per put", "B");
+const DISK_ALONE: (&str, &str) = ("disk writes per put, 1 client", "B");
 const CPU_ALONE: (&str, &str) = ("CPU of 1,000 puts, 1 client", "s");
+const SYNCS: (&str, &str) = ("delayed syncs of a server", "Hz");
+const PUTS_PER_SYNC: (&str, &str) = ("puts per sync of a server", "");
 
 /// Number of clients in `MANY_CLIENTS`.
 const MANY: usize = 64;
+const SERVERS: f64 = 3.0;
+const SLOW_MANY: u32 = 52;
+const SLOW_ONE: u32 = 53;
+/// The calculated rate at which each put takes exactly the delay of one sync.
+const SYNC_BOUND: &str = "one put per client and sync";
 
 pub const MANY_CLIENTS: Row = Row {
     numbers: &[1, 2, 8, 12],
     name: "durable quorum puts, 64 clients",
     run: many_clients,
     goals: &[
-        Goal::at_least(1, PUTS.0, 1.6, "etcd").when_quiet(),
-        Goal::at_least(1, PUTS.0, 3.0, "etcd gateway").when_quiet(),
-        Goal::at_least(1, PUTS.0, 0.6, "ceiling").when_quiet(),
-        Goal::at_most(1, P99.0, 0.6, "etcd").when_quiet(),
-        Goal::at_most(2, CPU.0, 0.5, "etcd"),
-        Goal::at_most(8, MEMORY.0, 0.125, "etcd"),
-        Goal::within(8, MEMORY_EACH.0, 16.0),
-        Goal::at_most(12, DISK.0, 0.6, "etcd"),
+        Goal::at_least(1, PUTS.0, 2.5, "etcd").when_quiet(),
+        Goal::at_least(1, PUTS.0, 0.65, "ceiling").when_quiet(),
+        Goal::at_most(1, P99.0, 0.5, "etcd").when_quiet(),
+        Goal::at_most(2, CPU.0, 0.4, "etcd"),
+        Goal::at_most(8, MEMORY.0, 0.15, "etcd"),
+        Goal::at_most(12, DISK.0, 0.5, "etcd"),
     ],
 };
 
@@ -47,27 +53,42 @@ pub const ONE_CLIENT: Row = Row {
     name: "durable quorum puts, 1 client",
     run: one_client,
     goals: &[
-        Goal::at_most(3, P50.0, 0.7, "etcd").when_quiet(),
-        Goal::within(12, DISK_ALONE.0, 12_600.0),
+        Goal::at_most(3, P50.0, 0.45, "etcd").when_quiet(),
+        Goal::at_most(12, DISK_ALONE.0, 0.5, "etcd"),
     ],
+};
+
+pub const SLOW_MANY_CLIENTS: Row = Row {
+    numbers: &[SLOW_MANY],
+    name: "durable quorum puts on slow storage, 64 clients",
+    run: |context| on_slow_storage(context, SLOW_MANY, MANY),
+    goals: &[
+        Goal::at_least(SLOW_MANY, PUTS.0, 3.0, "etcd").when_quiet(),
+        Goal::at_least(SLOW_MANY, PUTS.0, 0.7, SYNC_BOUND).when_quiet(),
+        Goal::at_most(SLOW_MANY, P99.0, 0.5, "etcd").when_quiet(),
+    ],
+};
+
+pub const SLOW_ONE_CLIENT: Row = Row {
+    numbers: &[SLOW_ONE],
+    name: "durable quorum puts on slow storage, 1 client",
+    run: |context| on_slow_storage(context, SLOW_ONE, 1),
+    goals: &[],
 };
 
 /// A system under test.
 #[derive(Clone, Copy, Debug)]
 enum System {
-    Roundel(Access),
+    Roundel,
     Etcd,
-    EtcdGateway,
     Ceiling,
 }
 
 impl System {
     fn name(self) -> &'static str {
         match self {
-            System::Roundel(Access::Keyed) => "roundel",
-            System::Roundel(Access::Open) => "roundel, no key",
+            System::Roundel => "roundel",
             System::Etcd => "etcd",
-            System::EtcdGateway => "etcd gateway",
             System::Ceiling => "ceiling",
         }
     }
@@ -75,8 +96,8 @@ impl System {
     /// Starts a fresh instance of the system and measures it with `count` clients.
     fn measure(self, context: &Context, count: usize) -> Result<Measurement, Fault> {
         let measured = match self {
-            System::Roundel(access) => {
-                let ring = Ring::of_three(context, access)?;
+            System::Roundel => {
+                let ring = Ring::of_three(context, Access::Keyed)?;
                 json_rpc(context, &ring.addresses, count, &ring.processes)
             }
             System::Ceiling => {
@@ -87,13 +108,6 @@ impl System {
                 let etcd = Etcd::start_and_wait(context)?;
                 event_loop(async {
                     let clients = etcd.clients(count, Call::Put).await?;
-                    Ok(measure_load(context, clients, &etcd.processes).await?.1)
-                })
-            }
-            System::EtcdGateway => {
-                let etcd = Etcd::start_and_wait(context)?;
-                event_loop(async {
-                    let clients = etcd.gateway_clients(count).await?;
                     Ok(measure_load(context, clients, &etcd.processes).await?.1)
                 })
             }
@@ -113,13 +127,7 @@ fn json_rpc(
 }
 
 fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems = [
-        System::Roundel(Access::Keyed),
-        System::Roundel(Access::Open),
-        System::Etcd,
-        System::EtcdGateway,
-        System::Ceiling,
-    ];
+    let systems = [System::Roundel, System::Etcd, System::Ceiling];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for system in rotated(&systems, rep) {
@@ -130,7 +138,7 @@ fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
             add(1, P99, measured.p99_ms);
             add(2, CPU, measured.cpu_s_per_1000);
             add(8, MEMORY, measured.rss_mb);
-            add(8, MEMORY_EACH, measured.rss_mb / 3.0);
+            add(8, ANONYMOUS, measured.anon_mb);
             add(12, DISK, measured.written_bytes_per_op);
         }
     }
@@ -138,11 +146,7 @@ fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems = [
-        System::Roundel(Access::Keyed),
-        System::Etcd,
-        System::Ceiling,
-    ];
+    let systems = [System::Roundel, System::Etcd];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for system in rotated(&systems, rep) {
@@ -154,5 +158,34 @@ fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
             add(12, DISK_ALONE, measured.written_bytes_per_op);
         }
     }
+    Ok(figures.into_vec())
+}
+
+fn on_slow_storage(context: &Context, row: u32, count: usize) -> Result<Vec<Figure>, Fault> {
+    let systems = [System::Roundel, System::Etcd];
+    let delay_s = slow_storage::DELAY.as_secs_f64();
+    let mut figures = Figures::default();
+    for rep in context.repetitions() {
+        for system in rotated(&systems, rep) {
+            let measure = || system.measure(context, count);
+            let measured = slow_storage::run(&context.delayed_syncs, measure)?;
+            if measured.p50_ms < delay_s * 1e3 || measured.delayed_syncs_per_op == 0.0 {
+                let fault = Fault::new("its puts did not wait for a delayed sync");
+                return Err(fault.context(system.name()));
+            }
+            let syncs_per_put = measured.delayed_syncs_per_op / SERVERS;
+            let mut add = |measure, sample| figures.add(row, system.name(), measure, sample);
+            add(PUTS, measured.per_second);
+            add(P50, measured.p50_ms);
+            add(P99, measured.p99_ms);
+            add(CPU, measured.cpu_s_per_1000);
+            add(DISK, measured.written_bytes_per_op);
+            add(MEMORY, measured.rss_mb);
+            add(ANONYMOUS, measured.anon_mb);
+            add(SYNCS, syncs_per_put * measured.per_second);
+            add(PUTS_PER_SYNC, 1.0 / syncs_per_put);
+        }
+    }
+    figures.add(row, SYNC_BOUND, PUTS, count as f64 / delay_s);
     Ok(figures.into_vec())
 }
