@@ -9,12 +9,16 @@ use crate::ROUNDEL;
 /// Measures roundel against its peers and against bare servers, on this machine.
 ///
 /// Systems take turns, each on a fresh data directory. Prints medians with the least and the most,
-/// and how each goal is met; writes report.json and report.svg. Ends with 1 when a row failed.
+/// and how each goal is met; writes report.json, report.md and report.svg. Ends with 1 when a row
+/// failed.
 #[derive(Debug, Parser)]
 #[command(name = "cargo bench --features bench --", max_term_width = 100)]
 pub struct Args {
     /// Numbers of rows [default: all]; --list shows them.
     pub rows: Vec<u32>,
+    /// Leave out these rows, and those that are measured together with them.
+    #[arg(long, value_name = "ROW,...", value_delimiter = ',')]
+    pub skip: Vec<u32>,
     /// List the rows and end.
     #[arg(long)]
     pub list: bool,
@@ -22,6 +26,9 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = 5,
           value_parser = clap::value_parser!(u32).range(1..=100))]
     pub reps: u32,
+    /// The same for rows 54 and 55, which take minutes [default: --reps].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub growth_reps: Option<u32>,
     /// How long each load lasts.
     #[arg(long, value_name = "S", default_value_t = 10,
           value_parser = clap::value_parser!(u64).range(1..=600))]
@@ -35,7 +42,7 @@ pub struct Args {
           "/target/bench"))]
     pub out: PathBuf,
     /// Measure this roundel. Cargo's own is built with what the bench needs besides, and unwinds;
-    /// tests/bench/run names the one that is released.
+    /// tests/bench/run names the one that is shipped.
     #[arg(long, value_name = "FILE", env = "ROUNDEL_BINARY",
           default_value = ROUNDEL)]
     pub binary: PathBuf,

@@ -29,6 +29,7 @@ mod serf;
 mod slow_storage;
 #[path = "../scale/survey.rs"]
 mod survey;
+mod table;
 #[path = "../scale/world.rs"]
 #[allow(dead_code)]
 mod world;
@@ -39,7 +40,7 @@ use argument::Args;
 use clap::Parser;
 use fault::Fault;
 use machine::CpuMonitor;
-use report::{Report, RowReport};
+use report::{Baseline, Report, RowReport};
 use row::{Context, Row};
 
 /// The program that Cargo built for this target.
@@ -65,14 +66,14 @@ fn main() -> ExitCode {
 
 /// Runs the selected rows and writes the report. Returns false if a row failed.
 fn run(args: &Args) -> Result<bool, Fault> {
-    let rows = row::select(&args.rows)?;
+    let rows = row::select(&args.rows, &args.skip)?;
     if args.list {
         for row in rows {
             println!("{:<12} {}", row.format_numbers(), row.name);
         }
         return Ok(true);
     }
-    let baseline = args.baseline.as_deref().map(Report::read).transpose()?;
+    let baseline = args.baseline.as_deref().map(Baseline::read).transpose()?;
     let context = Context::new(args)?;
     let mut report = Report::begin(&context, args)?;
     println!("{}", report.preamble());
@@ -82,7 +83,10 @@ fn run(args: &Args) -> Result<bool, Fault> {
     report.end(&context)?;
     println!("{}", report.text(baseline.as_ref()));
     report.write(&args.out)?;
-    println!("written: {}/report.json, report.svg", args.out.display());
+    println!(
+        "written: {}/report.json, report.md, report.svg",
+        args.out.display()
+    );
     Ok(report.rows.iter().all(|row| row.failed.is_none()))
 }
 
@@ -101,8 +105,10 @@ fn run_row(row: &Row, context: &Context) -> Result<RowReport, Fault> {
     Ok(RowReport {
         numbers: row.numbers.to_vec(),
         name: row.name.to_owned(),
+        seconds: conditions.elapsed().as_secs_f64(),
         foreign_cpu_share: foreign,
         failed,
         figures,
+        judged: Vec::new(),
     })
 }

@@ -3,18 +3,18 @@
 //! once two of the three logs are synced.
 //!
 //! Checksums, recovery, membership, placement, keys and versions are left out on purpose, and
-//! nothing can be read back after a restart. It shows the cost of the machine, hyper and the
+//! nothing can be read back. It shows the cost of the machine, hyper and the
 //! sockets alone.
 //!
 //! On a link, a record is the length of the rest (u32), the length of the key (u16), the key and
 //! the value. The reply is the number of further records that are synced (u32). Numbers are
 //! little-endian.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -52,11 +52,8 @@ enum Waiter {
 /// An encoded record, in the same format for the log and the links.
 type Record = Bytes;
 
-type Store = Arc<Mutex<HashMap<Vec<u8>, Vec<u8>>>>;
-
 #[derive(Clone)]
 struct Server {
-    store: Store,
     log: mpsc::Sender<(Record, Waiter)>,
     peers: Vec<channel::UnboundedSender<(Record, Arc<Semaphore>)>>,
 }
@@ -83,9 +80,8 @@ pub fn serve(http: &str, link: &str, log: &Path, peers: &[String]) -> Result<(),
     let (to_log, records) = mpsc::channel();
     thread::spawn(move || commit(&file, &records));
     event_loop(async move {
-        let store = Store::default();
         let links = TcpListener::bind(link).await?;
-        tokio::spawn(accept_links(links, store.clone(), to_log.clone()));
+        tokio::spawn(accept_links(links, to_log.clone()));
         let mut to_peers = Vec::new();
         for peer in peers {
             let (to_peer, records) = channel::unbounded_channel();
@@ -93,7 +89,6 @@ pub fn serve(http: &str, link: &str, log: &Path, peers: &[String]) -> Result<(),
             tokio::spawn(replicate(loopback(peer.parse()?).port(), records));
         }
         let server = Server {
-            store,
             log: to_log,
             peers: to_peers,
         };
@@ -138,7 +133,6 @@ impl Server {
         };
         match (call.method, call.params.value) {
             ("put", Some(value)) => self.put(call.id, call.params.key, value).await,
-            ("get", None) => self.get(call.id, call.params.key),
             _ => error_response("no such method"),
         }
     }
@@ -146,7 +140,6 @@ impl Server {
     async fn put(&self, id: u64, key: &str, value: &RawValue) -> Bytes {
         let value = value.get().as_bytes();
         let record = record(key.as_bytes(), value);
-        locked(&self.store).insert(key.as_bytes().to_vec(), value.to_vec());
         let synced = Arc::new(Semaphore::new(0));
         for peer in &self.peers {
             // If one peer is offline, the other two logs still form a quorum.
@@ -158,20 +151,6 @@ impl Server {
         quorum.expect("nobody closes it").forget();
         format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"result\":{{\"acks\":{QUORUM}}}}}").into()
     }
-
-    fn get(&self, id: u64, key: &str) -> Bytes {
-        match locked(&self.store).get(key.as_bytes()) {
-            None => error_response("not found"),
-            Some(value) => {
-                let head = format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"result\":{{\"value\":");
-                [head.as_bytes(), value, b"}}"].concat().into()
-            }
-        }
-    }
-}
-
-fn locked(store: &Store) -> MutexGuard<'_, HashMap<Vec<u8>, Vec<u8>>> {
-    store.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn error_response(why: &str) -> Bytes {
@@ -229,18 +208,13 @@ async fn receive_acks(mut reader: OwnedReadHalf, waiting: Arc<Mutex<VecDeque<Arc
     }
 }
 
-async fn accept_links(listener: TcpListener, store: Store, log: mpsc::Sender<(Record, Waiter)>) {
+async fn accept_links(listener: TcpListener, log: mpsc::Sender<(Record, Waiter)>) {
     while let Ok((stream, _)) = listener.accept().await {
         let _ = stream.set_nodelay(true);
         let (reader, writer) = stream.into_split();
         let (to_writer, synced) = channel::unbounded_channel();
         tokio::spawn(send_acks(writer, synced));
-        tokio::spawn(receive_records(
-            reader,
-            store.clone(),
-            log.clone(),
-            to_writer,
-        ));
+        tokio::spawn(receive_records(reader, log.clone(), to_writer));
     }
 }
 
@@ -256,7 +230,6 @@ async fn send_acks(mut writer: OwnedWriteHalf, mut synced: channel::UnboundedRec
 
 async fn receive_records(
     mut reader: OwnedReadHalf,
-    store: Store,
     log: mpsc::Sender<(Record, Waiter)>,
     to_writer: channel::UnboundedSender<u32>,
 ) {
@@ -268,9 +241,6 @@ async fn receive_records(
                 break;
             }
             let record = received.split_to(length).freeze();
-            let key_length = u16::from_le_bytes([record[4], record[5]]) as usize;
-            let (key, value) = record[LENGTHS_BYTES..].split_at(key_length);
-            locked(&store).insert(key.to_vec(), value.to_vec());
             if log.send((record, Waiter::Peer(to_writer.clone()))).is_err() {
                 return;
             }

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
@@ -17,11 +17,11 @@ const PROBE_WRITES: usize = 300;
 const PROBE_BYTES: usize = 4_096;
 /// The disk counts as quiet if the probe's median is below this.
 pub const PROBE_QUIET_MS: f64 = 0.5;
-/// Highest load average per core, before the run, at which the machine counts as quiet.
-pub const LOAD_QUIET: f64 = 0.3;
-/// Highest share of all cores that other processes may use during a row on a quiet machine. The
-/// share includes the kernel's work for the benchmark's sockets and files.
+/// Highest share of all cores that other processes may use on a quiet machine, before the run and
+/// during each row. The share includes the kernel's work for the benchmark's sockets and files.
 pub const FOREIGN_QUIET: f64 = 0.15;
+/// How long the other processes are observed before the run.
+const FOREIGN_SAMPLE_TIME: Duration = Duration::from_secs(2);
 /// Unit of the times in /proc/stat.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -88,14 +88,12 @@ pub fn probe(dir: &Path) -> Result<Probe, Fault> {
     })
 }
 
-/// Returns the one-minute load average.
-pub fn load_average() -> Result<f64, Fault> {
-    let text = fs::read_to_string("/proc/loadavg")?;
-    let first = text
-        .split_whitespace()
-        .next()
-        .and_then(|it| it.parse().ok());
-    first.ok_or_else(|| Fault::new("/proc/loadavg has another form"))
+/// Measures the share of all cores that other processes use now. The load average would also count
+/// the build that has just ended.
+pub fn sample_foreign_share() -> Result<f64, Fault> {
+    let monitor = CpuMonitor::begin()?;
+    std::thread::sleep(FOREIGN_SAMPLE_TIME);
+    monitor.foreign_share()
 }
 
 /// Tracks CPU time from a starting point, to detect load from other processes.
@@ -114,12 +112,16 @@ impl CpuMonitor {
         })
     }
 
+    pub fn elapsed(&self) -> Duration {
+        self.start.elapsed()
+    }
+
     /// Returns the share of all cores used by other processes. Servers of the benchmark that are
     /// still running count as other processes.
     pub fn foreign_share(&self) -> Result<f64, Fault> {
         let cores = std::thread::available_parallelism()?.get() as f64;
         let foreign = (busy_s()? - self.busy_s) - (own_s()? - self.own_s);
-        Ok((foreign / self.start.elapsed().as_secs_f64() / cores).max(0.0))
+        Ok((foreign / self.elapsed().as_secs_f64() / cores).max(0.0))
     }
 }
 

@@ -25,10 +25,11 @@ const PREFIX: &str = "bench/";
 const STRONG_PREFIX: &str = "strong/bench/";
 /// Number of digits that makes a key 16 bytes long.
 const KEY_DIGITS: usize = 10;
-/// Unmeasured load at the start, so that connections open, caches fill and heaps grow.
-const WARM_UP: Duration = Duration::from_secs(1);
+/// Unmeasured load at the start, so that connections open, caches fill and heaps grow. Short
+/// loads warm up for a quarter of their time.
+const WARM_UP_MAX: Duration = Duration::from_secs(1);
 /// Timeout for writing all keys once.
-const FILL_TIME_MAX: Duration = Duration::from_secs(120);
+const FILL_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The result of one load.
 pub struct Measurement {
@@ -78,7 +79,8 @@ where
         time,
         count_max: u64::MAX,
     };
-    let (clients, warm) = load::run(clients, load(WARM_UP), &stop).await;
+    let warm_up = WARM_UP_MAX.min(context.time / 4);
+    let (clients, warm) = load::run(clients, load(warm_up), &stop).await;
     check_success(warm)?;
     let before = usage_of_all(processes)?;
     let syncs_before = context.delayed_syncs.load(Ordering::Relaxed);
@@ -136,14 +138,23 @@ where
     O: Operation,
     O::Error: std::error::Error,
 {
+    fill_keys(clients, KEYS).await
+}
+
+/// Like [`fill`], for any number of keys.
+pub async fn fill_keys<O>(clients: Vec<O>, keys: usize) -> Result<Vec<O>, Fault>
+where
+    O: Operation,
+    O::Error: std::error::Error,
+{
     let load = Load {
         pace: Pace::Closed,
         time: FILL_TIME_MAX,
-        count_max: KEYS as u64,
+        count_max: keys as u64,
     };
     let (clients, measured) = load::run(clients, load, &Stop::default()).await;
     match check_success(measured)?.writes.count() {
-        count if count == KEYS as u64 => Ok(clients),
+        count if count == keys as u64 => Ok(clients),
         count => Err(Fault::new(format!("only {count} keys were stored"))),
     }
 }
@@ -157,6 +168,12 @@ pub fn clients(
 ) -> Vec<Client> {
     let plan = Plan::new(PREFIX.to_owned(), KEY_DIGITS, KEYS, VALUE_BYTES);
     clients_of(plan.with_consistency(consistency), addresses, count, task)
+}
+
+/// Like [`clients`], for [`fill_keys`].
+pub fn fill_clients(addresses: &[SocketAddr], count: usize, keys: usize) -> Vec<Client> {
+    let plan = Plan::new(PREFIX.to_owned(), KEY_DIGITS, keys, VALUE_BYTES);
+    clients_of(plan, addresses, count, Task::Fill)
 }
 
 /// Like [`clients`], but for strong keys.

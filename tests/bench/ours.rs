@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::unistd::getpid;
 use roundel::security::key::ClusterKey;
@@ -16,75 +16,80 @@ use crate::fault::Fault;
 use crate::process::{POLL, Process, REQUEST_TIMEOUT, START_TIME_MAX};
 use crate::row::Context;
 
-/// Whether a ring has a cluster key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// The usual setup: a cluster key in a file.
-    Keyed,
-    /// `open = true`: traffic between boards is not authenticated.
-    Open,
-}
-
-/// The nodes of one ring on `lo`, each with its own data directory.
+/// The nodes of one ring on `lo`, with a cluster key and each with its own data directory.
 pub struct Ring {
     pub processes: Vec<Process>,
     pub addresses: Vec<SocketAddr>,
     /// The cluster key, for clients that sign their requests.
     pub key: ClusterKey,
+    program: PathBuf,
+    /// The name and the command line of each node.
+    launches: Vec<(String, Launch)>,
     // Declared after the processes, so that it is removed once they have exited.
     dir: TempDir,
 }
 
 impl Ring {
     /// Starts one node for each of `ports`, without waiting for them.
-    pub fn start(context: &Context, access: Access, ports: &[u16]) -> Result<Self, Fault> {
-        Ring::start_program(context, &context.binary, access, ports, "")
+    pub fn start(context: &Context, ports: &[u16]) -> Result<Self, Fault> {
+        Ring::start_program(context, &context.binary, ports, "")
     }
 
     /// Like [`Ring::start`], with any roundel and more lines for its configuration file.
     pub fn start_program(
         context: &Context,
         program: &Path,
-        access: Access,
         ports: &[u16],
         settings: &str,
     ) -> Result<Self, Fault> {
         let dir = context.temp_dir("roundel-")?;
         let key = ClusterKey::new(0, random()?);
-        let open = match access {
-            Access::Keyed => "",
-            Access::Open => "open = true\n",
-        };
         fs::write(
             dir.path().join("roundel.toml"),
-            format!("on_terminate = \"stop\"\n{open}{settings}"),
+            format!("on_terminate = \"stop\"\n{settings}"),
         )?;
         write_private(&dir.path().join("cluster.key"), &key.to_text())?;
         // A unique cluster name keeps this ring apart from those of other runs.
         let cluster = format!("bench-{}-{:08x}", getpid(), u32::from_be_bytes(random()?));
-        let mut processes = Vec::new();
+        let mut launches = Vec::new();
         for (index, port) in ports.iter().enumerate() {
             let name = format!("node-{}", index + 1);
-            let key_file = (access == Access::Keyed).then_some("cluster.key");
             let launch = Launch::new(program, &name)
                 .cluster(&cluster)
                 .name(&name)
                 .interface("lo")
                 .port(*port)
                 .option("--config", "roundel.toml")
-                .optional("--key-file", key_file);
-            let args = launch.arguments();
-            processes.push(Process::start(dir.path(), &name, program, args)?);
+                .option("--key-file", "cluster.key");
+            launches.push((name, launch));
         }
-        Ok(Ring {
-            processes,
+        let mut ring = Ring {
+            processes: Vec::new(),
             addresses: ports
                 .iter()
                 .map(|port| SocketAddr::from(([127, 0, 0, 1], *port)))
                 .collect(),
             key,
+            program: program.to_owned(),
+            launches,
             dir,
-        })
+        };
+        ring.spawn_nodes()?;
+        Ok(ring)
+    }
+
+    /// Kills all nodes and starts them on their data again, without waiting for them.
+    pub fn kill_and_restart(&mut self) -> Result<(), Fault> {
+        self.processes.clear();
+        self.spawn_nodes()
+    }
+
+    fn spawn_nodes(&mut self) -> Result<(), Fault> {
+        for (name, launch) in &self.launches {
+            let process = Process::start(self.dir.path(), name, &self.program, launch.arguments());
+            self.processes.push(process?);
+        }
+        Ok(())
     }
 
     /// The directory that holds the nodes' data directories.
@@ -93,9 +98,9 @@ impl Ring {
     }
 
     /// Starts three nodes and waits until they form one settled ring.
-    pub fn of_three(context: &Context, access: Access) -> Result<Self, Fault> {
+    pub fn of_three(context: &Context) -> Result<Self, Fault> {
         let ports = crate::process::free_ports::<3>()?;
-        let mut ring = Ring::start(context, access, &ports)?;
+        let mut ring = Ring::start(context, &ports)?;
         ring.settle()?;
         Ok(ring)
     }

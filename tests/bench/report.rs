@@ -1,4 +1,4 @@
-//! The benchmark report, as JSON and as human-readable text.
+//! The benchmark report, as JSON, as text and as Markdown.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,90 +9,113 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::argument::Args;
-use crate::drawing;
 use crate::fault::Fault;
 use crate::figure::{Figure, find, format_number};
-use crate::goal::{GoalResult, Judgement};
-use crate::machine::{
-    FOREIGN_QUIET, LOAD_QUIET, Machine, PROBE_QUIET_MS, Probe, load_average, probe,
-};
+use crate::goal::GoalResult;
+use crate::machine::{FOREIGN_QUIET, Machine, PROBE_QUIET_MS, Probe, probe, sample_foreign_share};
 use crate::row::{Context, ROWS};
+use crate::{ROUNDEL, drawing, table};
 
 /// The results of a whole run.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize)]
 pub struct Report {
     /// Start of the run, in seconds since the Unix epoch.
     pub unix_time: u64,
     pub machine: Machine,
     /// The measured commit, or empty if none was given.
     pub commit: String,
+    /// The kind and size of the measured binary.
+    pub binary: String,
     /// Versions of roundel and of the systems that it is compared with.
     pub versions: Vec<String>,
     /// Number of repetitions.
     pub reps: u32,
+    /// The same for the rows on growth.
+    pub growth_reps: u32,
     /// Duration of each load.
     pub seconds: u64,
+    /// How long idle boards were observed.
+    pub idle_seconds: u64,
     /// Disk probe before the first row.
     pub probe_before: Probe,
     /// Disk probe after the last row.
     pub probe_after: Option<Probe>,
-    /// Load average before the first row.
-    pub load_average: f64,
+    /// Share of all cores that other processes used before the first row.
+    pub foreign_cpu_share: f64,
     pub rows: Vec<RowReport>,
-    /// The outcome of each goal.
-    pub judged: Vec<GoalResult>,
 }
 
 /// One row of the table, or several that are measured together.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize)]
 pub struct RowReport {
     pub numbers: Vec<u32>,
     pub name: String,
+    /// How long the measurement took.
+    pub seconds: f64,
     /// Share of all cores that other processes used during the row.
     pub foreign_cpu_share: f64,
     /// The error message, if the row failed.
     pub failed: Option<String>,
     pub figures: Vec<Figure>,
+    /// The outcome of each goal, once the run has ended.
+    pub judged: Vec<GoalResult>,
 }
 
-impl Report {
-    /// Starts a report with the machine's description, load and disk probe.
-    pub fn begin(context: &Context, args: &Args) -> Result<Self, Fault> {
-        let load_average = load_average()?;
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        Ok(Report {
-            unix_time: since.map_or(0, |since| since.as_secs()),
-            machine: Machine::detect()?,
-            commit: args.commit.clone(),
-            versions: versions(&args.binary),
-            reps: args.reps,
-            seconds: args.seconds,
-            probe_before: probe(context.dir())?,
-            probe_after: None,
-            load_average,
-            rows: Vec::new(),
-            judged: Vec::new(),
-        })
-    }
+/// The figures of an earlier run's report.json.
+#[derive(Debug, Deserialize)]
+pub struct Baseline {
+    rows: Vec<BaselineRow>,
+}
 
-    /// Reads the report of an earlier run.
+#[derive(Debug, Deserialize)]
+struct BaselineRow {
+    figures: Vec<Figure>,
+}
+
+impl Baseline {
     pub fn read(path: &Path) -> Result<Self, Fault> {
         let text =
             fs::read_to_string(path).map_err(|it| Fault::from(it).context(path.display()))?;
         serde_json::from_str(&text).map_err(|it| Fault::from(it).context(path.display()))
     }
+}
+
+impl Report {
+    /// Starts a report with the machine's description, load and disk probe.
+    pub fn begin(context: &Context, args: &Args) -> Result<Self, Fault> {
+        // Otherwise the files of a build that has just ended are written during the disk probe.
+        nix::unistd::syncfs(fs::File::open(context.dir())?)?;
+        let foreign_cpu_share = sample_foreign_share()?;
+        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        Ok(Report {
+            unix_time: since.map_or(0, |since| since.as_secs()),
+            machine: Machine::detect()?,
+            commit: args.commit.clone(),
+            binary: describe_binary(&context.binary)?,
+            versions: versions(&args.binary),
+            reps: args.reps,
+            growth_reps: context.growth_reps,
+            seconds: args.seconds,
+            idle_seconds: args.idle_seconds,
+            probe_before: probe(context.dir())?,
+            probe_after: None,
+            foreign_cpu_share,
+            rows: Vec::new(),
+        })
+    }
 
     /// Probes the disk again and evaluates the goals.
     pub fn end(&mut self, context: &Context) -> Result<(), Fault> {
         self.probe_after = Some(probe(context.dir())?);
-        for row in &self.rows {
-            let quiet = self.is_quiet() && row.foreign_cpu_share <= FOREIGN_QUIET;
+        let quiet = self.is_quiet();
+        for row in &mut self.rows {
+            let quiet = quiet && row.foreign_cpu_share <= FOREIGN_QUIET;
             let goals = ROWS
                 .iter()
                 .find(|it| it.numbers == row.numbers)
                 .map_or(&[][..], |row| row.goals);
             let judged = goals.iter().map(|goal| goal.judge(&row.figures, quiet));
-            self.judged.extend(judged);
+            row.judged = judged.collect();
         }
         Ok(())
     }
@@ -101,7 +124,7 @@ impl Report {
         let probes = [Some(self.probe_before), self.probe_after];
         let mut probes = probes.iter().flatten();
         probes.all(|probe| probe.median_ms < PROBE_QUIET_MS)
-            && self.load_average <= LOAD_QUIET * self.machine.cores as f64
+            && self.foreign_cpu_share <= FOREIGN_QUIET
     }
 
     /// Describes the machine and its state before the first row.
@@ -114,24 +137,28 @@ impl Report {
         } = &self.machine;
         let probe = self.probe_before;
         format!(
-            "{cpu}, {cores} cores, {memory_mb} MB, Linux {kernel}\n{}\n\
-             probe: 4 KiB append + fdatasync, median {:.3} ms, p99 {:.3} ms; load average {:.2}{}\n\
-             {} repetitions, loads of {} s\n",
+            "{cpu}, {cores} cores, {memory_mb} MB, Linux {kernel}\n{}\nmeasured: {}\n\
+             probe: 4 KiB append + fdatasync, median {:.3} ms, p99 {:.3} ms; \
+             others use {:.0} % of the cores{}\n\
+             {} repetitions ({} for growth), loads of {} s, idle for {} s\n",
             self.versions.join("; "),
+            self.binary,
             probe.median_ms,
             probe.p99_ms,
-            self.load_average,
+            self.foreign_cpu_share * 100.0,
             match self.is_quiet() {
                 true => "",
                 false => " — busy: times and rates will not be judged",
             },
             self.reps,
+            self.growth_reps,
             self.seconds,
+            self.idle_seconds,
         )
     }
 
     /// Formats all figures and goal outcomes, with the changes since `baseline`.
-    pub fn text(&self, baseline: Option<&Report>) -> String {
+    pub fn text(&self, baseline: Option<&Baseline>) -> String {
         let mut text = String::new();
         for row in &self.rows {
             row.write(&mut text, baseline);
@@ -140,22 +167,32 @@ impl Report {
             let _ = writeln!(text, "probe after: median {:.3} ms", probe.median_ms);
         }
         let _ = writeln!(text, "\nGoals");
-        for judged in &self.judged {
-            let word = match judged.judgement {
-                Judgement::Met => "met",
-                Judgement::Missed => "MISSED",
-                Judgement::NotJudged => "not judged (busy)",
-                Judgement::Unmeasured => "not measured",
-            };
+        for judged in self.rows.iter().flat_map(|row| &row.judged) {
             let reached = judged.reached.map_or("–".to_owned(), format_number);
-            let GoalResult { row, goal, .. } = judged;
-            let _ = writeln!(text, "  {row:>2}  {goal:<52} {reached:>9}  {word}");
+            let reference = judged.reference.as_deref().unwrap_or("");
+            let goal = format!("{} {} {reference}", judged.measure, judged.limit);
+            let (row, outcome) = (judged.row, judged.judgement.label());
+            let _ = writeln!(text, "  {row:>2}  {goal:<64} {reached:>9}  {outcome}");
         }
         text
     }
 
-    /// Writes report.json and report.svg.
+    /// Formats the conditions of the run, and the goals as one table.
+    fn markdown(&self) -> String {
+        let mut text = String::new();
+        for line in self.preamble().lines() {
+            let _ = writeln!(text, "- {line}");
+        }
+        let _ = write!(text, "\n{}", table::HEAD);
+        for row in &self.rows {
+            text.push_str(&table::section(&row.name, &row.judged));
+        }
+        text
+    }
+
+    /// Writes report.json, report.md and report.svg.
     pub fn write(&self, dir: &Path) -> Result<(), Fault> {
+        fs::write(dir.join("report.md"), self.markdown())?;
         let json = serde_json::to_string_pretty(self)?;
         fs::write(dir.join("report.json"), json + "\n")?;
         let figures: Vec<Figure> = self.figures().cloned().collect();
@@ -173,7 +210,7 @@ impl Report {
 }
 
 impl RowReport {
-    fn write(&self, text: &mut String, baseline: Option<&Report>) {
+    fn write(&self, text: &mut String, baseline: Option<&Baseline>) {
         let numbers: Vec<_> = self.numbers.iter().map(u32::to_string).collect();
         let _ = writeln!(text, "Row {}: {}", numbers.join(", "), self.name);
         if let Some(failed) = &self.failed {
@@ -185,7 +222,7 @@ impl RowReport {
                 continue;
             };
             let line = format!(
-                "  {:>2}  {:<22} {:<16} {:>10} {:<4} ({} – {})",
+                "  {:>2}  {:<22} {:<32} {:>10} {:<4} ({} – {})",
                 figure.row,
                 figure.system,
                 figure.measure,
@@ -200,20 +237,44 @@ impl RowReport {
         let foreign = self.foreign_cpu_share * 100.0;
         let _ = writeln!(
             text,
-            "  others used {foreign:.0} % of the cores meanwhile\n"
+            "  took {:.0} s; others used {foreign:.0} % of the cores meanwhile\n",
+            self.seconds
         );
     }
 }
 
 /// Formats the change of a median relative to the baseline.
-fn change(figure: &Figure, median: f64, baseline: &Report) -> Option<String> {
-    let before: Vec<Figure> = baseline.figures().cloned().collect();
-    let before = find(&before, figure.row, &figure.system, &figure.measure)?;
+fn change(figure: &Figure, median: f64, baseline: &Baseline) -> Option<String> {
+    let mut rows = baseline.rows.iter();
+    let before =
+        rows.find_map(|row| find(&row.figures, figure.row, &figure.system, &figure.measure))?;
     let before = before.summary()?.median;
     let percent = (median / before - 1.0) * 100.0;
     percent
         .is_finite()
         .then(|| format!("  {percent:+.0} % (was {})", format_number(before)))
+}
+
+/// Names the build that `binary` comes from, with its linkage and size.
+fn describe_binary(binary: &Path) -> Result<String, Fault> {
+    /// A dynamically linked program names its loader within this many bytes.
+    const HEADER_BYTES: usize = 4_096;
+    let bytes = fs::read(binary)?;
+    let mut header = bytes.windows(4).take(HEADER_BYTES);
+    let is_static = !header.any(|window| window == b"/ld-");
+    let kind = if is_static && binary.ends_with("board/roundel") {
+        "the shipped binary, from image/cross.sh"
+    } else if Path::new(ROUNDEL)
+        .canonicalize()
+        .is_ok_and(|it| it == binary)
+    {
+        "Cargo's build, not the shipped binary"
+    } else {
+        "a binary given by --binary or ROUNDEL_BINARY"
+    };
+    let linkage = if is_static { "static" } else { "dynamic" };
+    let mb = bytes.len() as f64 / 1e6;
+    Ok(format!("{kind} ({linkage}, {mb:.1} MB)"))
 }
 
 /// Returns the versions of roundel and of the other systems. A system that is not installed is

@@ -1,5 +1,5 @@
-//! Tests of the benchmark's pure parts: medians, goals and the chart. They are a separate target
-//! because `cargo test` does not test the benchmark itself.
+//! Tests of the benchmark's pure parts: medians, goals, the table and the chart. They are a
+//! separate target because `cargo test` does not test the benchmark itself.
 
 #[path = "../bench/drawing.rs"]
 mod drawing;
@@ -7,6 +7,8 @@ mod drawing;
 mod figure;
 #[path = "../bench/goal.rs"]
 mod goal;
+#[path = "../bench/table.rs"]
+mod table;
 
 use figure::{Figure, Figures, find, format_number};
 use goal::{Goal, Judgement};
@@ -89,6 +91,36 @@ fn zero_reference_is_unmeasured() {
     let figures = figures(&[5.0], &[0.0]);
     let judged = Goal::at_least(1, "puts", 1.0, "etcd & <co>").judge(&figures, true);
     assert_eq!(judged.judgement, Judgement::Unmeasured);
+}
+
+#[test]
+fn table_has_one_line_per_goal() {
+    let figures = figures(&[2_500.0], &[1_000.0]);
+    let goals = [
+        Goal::at_least(1, "puts", 2.5, "etcd & <co>"),
+        Goal::at_most(1, "puts", 2.0, "etcd & <co>"),
+        Goal::compare(1, "puts", "etcd & <co>"),
+        Goal::within(1, "puts", 3_000.0).when_quiet(),
+        Goal::at_least(1, "puts", 1.0, "redis").for_system("signed"),
+    ];
+    let results = goals.map(|goal| goal.judge(&figures, false));
+    assert_eq!(
+        format!(
+            "{}{}",
+            table::HEAD,
+            table::section("durable puts", &results)
+        ),
+        "\
+| Row | Measurement | roundel | Compared with | Ratio | Goal | Result |
+|---|---|---|---|---|---|---|
+| | **durable puts** | | | | | |
+| 1 | puts | 2,500/s | etcd & <co>: 1,000/s | 2.50 × | ≥ 2.5 × | met |
+| 1 | puts | 2,500/s | etcd & <co>: 1,000/s | 2.50 × | ≤ 2 × | **not met** |
+| 1 | puts | 2,500/s | etcd & <co>: 1,000/s | 2.50 × |  |  |
+| 1 | puts | 2,500/s |  |  | ≤ 3000 /s | not judged (busy) |
+| 1 | puts (signed) | – | redis: – | – | ≥ 1 × | not measured |
+"
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub use cgroup::MemoryLimit;
 pub use s3::{BUCKET, Credentials, REGION, S3Client, fill};
 
 use crate::fault::Fault;
-use crate::ours::{Access, Ring, call_method};
+use crate::ours::{Ring, call_method};
 use crate::process::{Process, START_TIME_MAX, free_ports};
 use crate::row::Context;
 use garage::Garage;
@@ -53,7 +53,7 @@ impl Cluster {
         if system == ROUNDEL {
             let settings = format!("tombstone_age_s = {}\n", context.files.tombstone_age_s);
             let (program, ports) = (&context.binary, free_ports::<3>()?);
-            let ring = Ring::start_program(context, program, Access::Keyed, &ports, &settings)?;
+            let ring = Ring::start_program(context, program, &ports, &settings)?;
             return Cluster::of_ring(ring);
         }
         let garage = Garage::start(context)?;

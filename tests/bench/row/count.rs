@@ -19,7 +19,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{KEYS, Measurement, fill, key, measure_load};
-use crate::ours::{Access, Ring, call_method};
+use crate::ours::{Ring, call_method};
 use crate::row::{Context, Row, rotated};
 
 const MANY: u32 = 49;
@@ -128,7 +128,7 @@ fn add_figures(figures: &mut Figures, row: u32, system: &'static str, measured: 
 }
 
 fn measure_ring(context: &Context, write: Write, keys: usize) -> Result<Measurement, Fault> {
-    let ring = Ring::of_three(context, Access::Keyed)?;
+    let ring = Ring::of_three(context)?;
     // The first count raises the ring. Puts are measured on a raised ring too.
     let first = json!({"key": "first", "by": 1});
     call_method(ring.addresses[0], "add_count", &first)?;

@@ -16,7 +16,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::measure_load;
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::process::Process;
 use crate::process::fetch;
 use crate::row::{Context, Row, rotated};
@@ -38,11 +38,11 @@ const FILLER: &str = "..........................................................
 
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
-    name: "calls of 200 bytes over UDP, 64 under way",
+    name: "calls of 200 bytes over UDP, 64 in flight",
     run,
     goals: &[
-        Goal::at_least(NUMBER, CALLS.0, 0.5, "echo").when_quiet(),
-        Goal::at_least(NUMBER, CALLS.0, 0.4, "echo")
+        Goal::at_least(NUMBER, CALLS.0, 0.7, "echo").when_quiet(),
+        Goal::at_least(NUMBER, CALLS.0, 0.6, "echo")
             .for_system("roundel, MAC")
             .when_quiet(),
     ],
@@ -80,7 +80,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn measure_roundel(context: &Context, signed: bool) -> Result<crate::measure::Measurement, Fault> {
-    let mut ring = Ring::start(context, Access::Keyed, &crate::process::free_ports::<1>()?)?;
+    let mut ring = Ring::start(context, &crate::process::free_ports::<1>()?)?;
     ring.settle()?;
     let address = ring.addresses[0];
     let session = || match signed {

@@ -20,8 +20,8 @@ const GAP: (&str, &str) = ("longest gap between acknowledged puts", "ms");
 const FAILED: (&str, &str) = ("failed puts", "");
 /// Duration of the load before and after the kill. The other boards detect the failure within
 /// `AFTER`.
-const BEFORE: Duration = Duration::from_secs(2);
-const AFTER: Duration = Duration::from_secs(8);
+const BEFORE: Duration = Duration::from_secs(1);
+const AFTER: Duration = Duration::from_secs(5);
 
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
@@ -29,14 +29,17 @@ pub const ROW: Row = Row {
     run,
     goals: &[
         Goal::within(NUMBER, FAILED.0, 0.0),
-        Goal::within(NUMBER, GAP.0, 200.0).when_quiet(),
+        Goal::within(NUMBER, GAP.0, 100.0).when_quiet(),
     ],
 };
 
-/// Each repetition kills every board of the ring once.
+/// Each repetition kills every board of the ring once, and yields the longest gap. Failed puts are
+/// summed over the whole row, because a median would hide them.
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
+    let mut failed = 0;
     for _ in context.repetitions() {
+        let mut gap_max = Duration::ZERO;
         catch_panic(|| {
             let lab = keyed_lab(context, "gap", BOARDS, Storage::Disk);
             let mut nodes = form_ring(&lab, BOARDS);
@@ -48,15 +51,16 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
                 nodes[victim].kill();
                 thread::sleep(AFTER);
                 let outcome = load.stop();
-                let failed: usize = outcome.refused.values().sum();
-                figures.add(NUMBER, "roundel", FAILED, failed as f64);
-                figures.add(NUMBER, "roundel", GAP, outcome.gap_max.as_secs_f64() * 1e3);
+                failed += outcome.refused.values().sum::<usize>();
+                gap_max = gap_max.max(outcome.gap_max);
                 nodes[victim] = Node::start(&lab, victim);
                 ring::wait_for_ring(&nodes, FORM_TIME_MAX);
                 ring::wait_until_settled(&nodes);
             }
             Ok(())
         })?;
+        figures.add(NUMBER, "roundel", GAP, gap_max.as_secs_f64() * 1e3);
     }
+    figures.add(NUMBER, "roundel", FAILED, failed as f64);
     Ok(figures.into_vec())
 }

@@ -11,7 +11,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{Measurement, clients, fill, measure_load};
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::process::Process;
 use crate::row::{Context, Row, rotated};
 
@@ -24,18 +24,20 @@ const CLIENTS: usize = 64;
 
 pub const ROW: Row = Row {
     numbers: &[5, 6],
-    name: "gets at the copy and by quorum, 64 clients",
+    name: "gets from the local replica (5) and by quorum (6), 64 clients",
     run,
     goals: &[
         Goal::at_least(5, GETS.0, 0.7, "hello").when_quiet(),
-        Goal::at_least(6, GETS.0, 2.0, "etcd").when_quiet(),
+        Goal::compare(5, CPU.0, "hello"),
+        Goal::at_least(6, GETS.0, 4.0, "etcd").when_quiet(),
+        Goal::compare(6, CPU.0, "etcd"),
     ],
 };
 
 type Measure = fn(&Context, &mut Figures) -> Result<(), Fault>;
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [Measure; 4] = [measure_roundel, hello, ceiling, etcd];
+    let systems: [Measure; 3] = [measure_roundel, hello, etcd];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for measure in rotated(&systems, rep) {
@@ -68,7 +70,7 @@ fn gets(
 }
 
 fn measure_roundel(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let ring = Ring::of_three(context, Access::Keyed)?;
+    let ring = Ring::of_three(context)?;
     let measured = |fault: Fault| fault.context("roundel");
     store(&ring.addresses).map_err(measured)?;
     for (row, consistency) in [(5, Consistency::One), (6, Consistency::Quorum)] {
@@ -88,15 +90,6 @@ fn hello(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
         "hello",
         &measurement.map_err(|it| it.context("hello"))?,
     );
-    Ok(())
-}
-
-fn ceiling(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let bare = Bare::ceiling(context)?;
-    let named = |fault: Fault| fault.context("ceiling");
-    store(&bare.addresses).map_err(named)?;
-    let measurement = gets(context, &bare.addresses, &bare.processes, None);
-    add(figures, 5, "ceiling", &measurement.map_err(named)?);
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{fill, measure_load};
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::process::{Process, usage_of_all};
 use crate::row::strong::roundel_leader;
 use crate::row::{Context, Row, rotated};
@@ -29,6 +29,7 @@ const GET_CPU: (&str, &str) = ("CPU of 1,000 gRPC gets", "s");
 const EVENT_P50: (&str, &str) = ("put to event p50", "ms");
 const EVENT_P99: (&str, &str) = ("put to event p99", "ms");
 const MEMORY: (&str, &str) = ("memory with 1,000 watches", "MB");
+const ANONYMOUS: (&str, &str) = ("anonymous memory with 1,000 watches", "MB");
 const MEMORY_BEFORE: (&str, &str) = ("memory before the watches", "MB");
 
 /// Number of clients in `MANY_CLIENTS`.
@@ -58,7 +59,10 @@ pub const WATCHES: Row = Row {
     numbers: &[47],
     name: "etcd's API: memory of a server, with 1,000 watches on three",
     run: |context| compare(context, watches),
-    goals: &[Goal::at_most(47, MEMORY.0, 0.25, ETCD)],
+    goals: &[
+        Goal::at_most(47, MEMORY.0, 0.25, ETCD),
+        Goal::compare(47, ANONYMOUS.0, ETCD),
+    ],
 };
 
 /// Three running servers of one system, all of which vote.
@@ -89,7 +93,7 @@ fn start_and_measure(
 ) -> Result<(), Fault> {
     let (ring, etcd);
     let (addresses, processes) = if system == ROUNDEL {
-        ring = Ring::of_three(context, Access::Keyed)?;
+        ring = Ring::of_three(context)?;
         roundel_leader(&ring.addresses)?;
         (&ring.addresses, &ring.processes)
     } else {
@@ -176,10 +180,7 @@ fn event(context: &Context, servers: &Servers, figures: &mut Figures) -> Result<
 
 /// Reads the memory while all watches are open, after each has delivered an event.
 fn watches(_: &Context, servers: &Servers, figures: &mut Figures) -> Result<(), Fault> {
-    let rss_mb = || -> Result<f64, Fault> {
-        let all = usage_of_all(servers.processes)?;
-        Ok(all.rss_bytes / 1e6 / servers.processes.len() as f64)
-    };
+    let each_mb = |bytes: f64| bytes / 1e6 / servers.processes.len() as f64;
     let keys_of = |stream: usize| stream * WATCHES_PER_STREAM..(stream + 1) * WATCHES_PER_STREAM;
     event_loop(async {
         let mut clients = grpc_clients(servers.addresses, STREAMS, Call::Put).await?;
@@ -188,7 +189,8 @@ fn watches(_: &Context, servers: &Servers, figures: &mut Figures) -> Result<(), 
                 client.put(number).await?;
             }
         }
-        figures.add(47, servers.system, MEMORY_BEFORE, rss_mb()?);
+        let before = usage_of_all(servers.processes)?;
+        figures.add(47, servers.system, MEMORY_BEFORE, each_mb(before.rss_bytes));
         let mut streams = Vec::new();
         for (stream, client) in clients.iter_mut().enumerate() {
             // A linearizable read first: at a member that lags, a watch would send the puts above.
@@ -201,7 +203,9 @@ fn watches(_: &Context, servers: &Servers, figures: &mut Figures) -> Result<(), 
                 watches.expect_event(number).await?;
             }
         }
-        figures.add(47, servers.system, MEMORY, rss_mb()?);
+        let after = usage_of_all(servers.processes)?;
+        figures.add(47, servers.system, MEMORY, each_mb(after.rss_bytes));
+        figures.add(47, servers.system, ANONYMOUS, each_mb(after.anon_bytes));
         Ok(())
     })
 }

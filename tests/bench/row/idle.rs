@@ -28,6 +28,8 @@ const POLL: Duration = Duration::from_millis(200);
 
 const RSS_ALONE: (&str, &str) = ("memory alone", "MB");
 const RSS_RING: (&str, &str) = ("memory in a ring of 30, most", "MB");
+const ANON_ALONE: (&str, &str) = ("anonymous memory alone", "MB");
+const ANON_RING: (&str, &str) = ("anonymous memory in a ring of 30, most", "MB");
 const CPU_ALONE: (&str, &str) = ("processor alone", "%");
 const CPU_RING: (&str, &str) = ("processor in a ring of 30, mean", "%");
 const WRITTEN_ALONE: (&str, &str) = ("written alone", "B");
@@ -35,12 +37,12 @@ const WRITTEN_RING: (&str, &str) = ("written in a ring of 30, most", "B");
 
 pub const ROW: Row = Row {
     numbers: &[MEMORY, PROCESSOR, FLASH],
-    name: "idle: memory, processor time and flash writes, alone and in a ring of 30",
+    name: "an idle board, alone and in a ring of 30",
     run,
     goals: &[
-        Goal::within(MEMORY, RSS_ALONE.0, 8.0),
-        Goal::within(MEMORY, RSS_RING.0, 10.0),
-        Goal::within(PROCESSOR, CPU_RING.0, 0.15),
+        Goal::at_most(MEMORY, RSS_RING.0, 0.6, "serf"),
+        Goal::compare(MEMORY, ANON_RING.0, "serf"),
+        Goal::at_most(PROCESSOR, CPU_RING.0, 0.5, "serf"),
         Goal::within(FLASH, WRITTEN_ALONE.0, 0.0),
         Goal::within(FLASH, WRITTEN_RING.0, 0.0),
     ],
@@ -55,13 +57,11 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
             [1, BOARDS].map(|boards| keyed_lab(context, "idle", boards, Storage::Disk));
         let [alone, ring] =
             [(&alone, 1), (&ring, BOARDS)].map(|(lab, boards)| form_ring(lab, boards));
-        let [one, all] = [1, BOARDS].map(|boards| Lab::in_memory(ROUNDEL, "idle-serf", boards));
-        let [one, all] = [(&one, 1), (&all, BOARDS)].map(|(lab, boards)| agents(lab, boards));
-        let (one, all) = (one?, all?);
-        let systems: [(&str, &dyn Fn() -> Usages); 4] = [
+        let serf_lab = Lab::in_memory(ROUNDEL, "idle-serf", BOARDS);
+        let all = agents(&serf_lab, BOARDS)?;
+        let systems: [(&str, &dyn Fn() -> Usages); 3] = [
             ("roundel", &|| alone.iter().map(node_usage).collect()),
             ("roundel", &|| ring.iter().map(node_usage).collect()),
-            ("serf", &|| one.iter().map(Serf::usage).collect()),
             ("serf", &|| all.iter().map(Serf::usage).collect()),
         ];
         let sample = || systems.iter().map(|(_, usages)| usages()).collect();
@@ -89,6 +89,7 @@ fn agents(lab: &Lab, boards: usize) -> Result<Vec<Serf>, Fault> {
 struct Idle {
     boards: usize,
     rss_mb_max: f64,
+    anon_mb_max: f64,
     cpu_percent_mean: f64,
     written_bytes_max: f64,
 }
@@ -107,17 +108,19 @@ impl Idle {
         Idle {
             boards: after.len(),
             rss_mb_max: most(&|_, after| after.rss_bytes / 1e6),
+            anon_mb_max: most(&|_, after| after.anon_bytes / 1e6),
             cpu_percent_mean: used / after.len() as f64 / seconds * 100.0,
             written_bytes_max: most(&|before, after| after.written_bytes - before.written_bytes),
         }
     }
 
     fn add_to(&self, figures: &mut Figures, system: &str) {
-        let (rss, cpu, written) = match self.boards {
-            1 => (RSS_ALONE, CPU_ALONE, WRITTEN_ALONE),
-            _ => (RSS_RING, CPU_RING, WRITTEN_RING),
+        let (rss, anon, cpu, written) = match self.boards {
+            1 => (RSS_ALONE, ANON_ALONE, CPU_ALONE, WRITTEN_ALONE),
+            _ => (RSS_RING, ANON_RING, CPU_RING, WRITTEN_RING),
         };
         figures.add(MEMORY, system, rss, self.rss_mb_max);
+        figures.add(MEMORY, system, anon, self.anon_mb_max);
         figures.add(PROCESSOR, system, cpu, self.cpu_percent_mean);
         figures.add(FLASH, system, written, self.written_bytes_max);
     }

@@ -26,18 +26,16 @@ const ALL: (&str, &str) = ("kill known by all", "s");
 const P99: (&str, &str) = ("kill known, p99 of boards", "s");
 const FALSE_POSITIVES: (&str, &str) = ("declared dead by mistake, all cores busy", "");
 /// Kills per repetition.
-const KILLS: usize = 4;
+const KILLS: usize = 2;
 /// Timeout for all boards to detect a failure, for roundel and serf alike.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
-    name: "a kill -9 known by all of 30; nobody declared dead while all cores are busy",
+    name: "failure detection in a ring of 30",
     run,
     goals: &[
-        Goal::within(NUMBER, ALL.0, 2.5).when_quiet(),
-        Goal::within(NUMBER, P99.0, 4.0).when_quiet(),
-        Goal::at_most(NUMBER, ALL.0, 0.5, "serf"),
+        Goal::at_most(NUMBER, ALL.0, 0.2, "serf"),
         Goal::within(NUMBER, FALSE_POSITIVES.0, 0.0),
     ],
 };

@@ -12,7 +12,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{KEYS, fill, key, measure_load, value};
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::row::{Context, Row, rotated};
 
 const NUMBER: u32 = 30;
@@ -93,7 +93,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for system in rotated(&[KV, RPC], rep) {
-            let ring = Ring::of_three(context, Access::Keyed)?;
+            let ring = Ring::of_three(context)?;
             event_loop(async {
                 fill(connect(&ring.addresses, system, Kind::Write).await?).await?;
                 for (measure, kind) in [(GETS, Kind::Read), (PUTS, Kind::Write)] {

@@ -29,7 +29,7 @@ pub const ROW: Row = Row {
     name: "lookups among 10,000 boards, and after half of them have failed",
     run,
     goals: &[
-        Goal::within(HOPS, MEAN.0, 6.0),
+        Goal::within(HOPS, MEAN.0, 5.5),
         Goal::within(HOPS, P99.0, 10.0),
         Goal::within(HOPS, BAD.0, 0.0),
         Goal::within(HOPS, MOST.0, 1.0).for_system(FULL),

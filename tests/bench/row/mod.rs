@@ -17,6 +17,7 @@ mod file;
 mod forming;
 mod gap;
 mod get;
+mod growth;
 mod grpc;
 mod idle;
 mod kill;
@@ -82,12 +83,15 @@ pub const ROWS: &[Row] = &[
     strong::AGAINST_PREVIOUS,
     count::MANY_KEYS,
     count::ONE_KEY,
+    growth::ROW,
 ];
 
 /// Settings and working directory shared by all rows.
 pub struct Context {
     /// Number of times that each system is measured.
     pub reps: u32,
+    /// The same for the rows on growth.
+    pub growth_reps: u32,
     /// Duration of each load.
     pub time: Duration,
     /// How long idle nodes are observed.
@@ -113,6 +117,7 @@ impl Context {
             .tempdir_in(&args.out)?;
         Ok(Context {
             reps: args.reps,
+            growth_reps: args.growth_reps.unwrap_or(args.reps),
             time: Duration::from_secs(args.seconds),
             idle: Duration::from_secs(args.idle_seconds),
             // The path must be absolute, because servers run in their own directories.
@@ -138,11 +143,15 @@ impl Context {
         created.map_err(Fault::from)
     }
 
-    /// Iterates over the repetitions and prints each number to standard error as it begins.
+    /// Iterates over the repetitions of a row.
     pub fn repetitions(&self) -> impl Iterator<Item = usize> {
-        let reps = self.reps as usize;
-        (0..reps).inspect(move |rep| eprintln!("  repetition {} of {reps}", rep + 1))
+        announced(self.reps)
     }
+}
+
+/// Iterates over `reps` repetitions and prints each number to standard error as it begins.
+fn announced(reps: u32) -> impl Iterator<Item = usize> {
+    (0..reps as usize).inspect(move |rep| eprintln!("  repetition {} of {reps}", rep + 1))
 }
 
 /// Rotates the order of the systems for each repetition, so that each goes first equally often.
@@ -159,18 +168,19 @@ impl Row {
     }
 }
 
-/// Returns the rows with these numbers, or all rows if `numbers` is empty.
+/// Returns the rows with these numbers, or all rows if `numbers` is empty, except the `skipped`.
 ///
 /// # Errors
 /// A number matches no row.
-pub fn select(numbers: &[u32]) -> Result<Vec<&'static Row>, Fault> {
+pub fn select(numbers: &[u32], skipped: &[u32]) -> Result<Vec<&'static Row>, Fault> {
     let known = |number: &&u32| ROWS.iter().any(|row| row.numbers.contains(number));
-    if let Some(unknown) = numbers.iter().find(|number| !known(number)) {
+    if let Some(unknown) = numbers.iter().chain(skipped).find(|number| !known(number)) {
         return Err(Fault::new(format!(
             "there is no row {unknown}; --list shows them"
         )));
     }
+    let is_among = |row: &Row, list: &[u32]| row.numbers.iter().any(|it| list.contains(it));
     let wanted =
-        |row: &&Row| numbers.is_empty() || row.numbers.iter().any(|it| numbers.contains(it));
+        |row: &&Row| (numbers.is_empty() || is_among(row, numbers)) && !is_among(row, skipped);
     Ok(ROWS.iter().filter(wanted).collect())
 }

@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{Measurement, clients, measure_load};
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::process::Process;
 use crate::row::{Context, Row, rotated};
 use crate::slow_storage;
@@ -44,6 +44,7 @@ pub const MANY_CLIENTS: Row = Row {
         Goal::at_most(1, P99.0, 0.5, "etcd").when_quiet(),
         Goal::at_most(2, CPU.0, 0.4, "etcd"),
         Goal::at_most(8, MEMORY.0, 0.15, "etcd"),
+        Goal::compare(8, ANONYMOUS.0, "etcd"),
         Goal::at_most(12, DISK.0, 0.5, "etcd"),
     ],
 };
@@ -66,6 +67,7 @@ pub const SLOW_MANY_CLIENTS: Row = Row {
         Goal::at_least(SLOW_MANY, PUTS.0, 3.0, "etcd").when_quiet(),
         Goal::at_least(SLOW_MANY, PUTS.0, 0.7, SYNC_BOUND).when_quiet(),
         Goal::at_most(SLOW_MANY, P99.0, 0.5, "etcd").when_quiet(),
+        Goal::compare(SLOW_MANY, PUTS_PER_SYNC.0, "etcd"),
     ],
 };
 
@@ -73,7 +75,10 @@ pub const SLOW_ONE_CLIENT: Row = Row {
     numbers: &[SLOW_ONE],
     name: "durable quorum puts on slow storage, 1 client",
     run: |context| on_slow_storage(context, SLOW_ONE, 1),
-    goals: &[],
+    goals: &[
+        Goal::compare(SLOW_ONE, P50.0, "etcd"),
+        Goal::compare(SLOW_ONE, DISK.0, "etcd"),
+    ],
 };
 
 /// A system under test.
@@ -97,7 +102,7 @@ impl System {
     fn measure(self, context: &Context, count: usize) -> Result<Measurement, Fault> {
         let measured = match self {
             System::Roundel => {
-                let ring = Ring::of_three(context, Access::Keyed)?;
+                let ring = Ring::of_three(context)?;
                 json_rpc(context, &ring.addresses, count, &ring.processes)
             }
             System::Ceiling => {

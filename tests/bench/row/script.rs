@@ -23,7 +23,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{Measurement, clients, fill, measure_load};
-use crate::ours::{Access, Ring, call_method};
+use crate::ours::{Ring, call_method};
 use crate::process::free_ports;
 use crate::redis::Redis;
 use crate::row::{Context, Row, rotated};
@@ -44,10 +44,10 @@ const PUTS: usize = 40;
 /// Calls of a method that adds three numbers.
 pub const FUNCTION: Row = Row {
     numbers: &[27],
-    name: "a function of the owner's, 64 clients",
+    name: "calls of a script, 64 clients",
     run: function,
     goals: &[
-        Goal::at_least(27, CALLS.0, 0.35, "redis").when_quiet(),
+        Goal::at_least(27, CALLS.0, 0.7, "redis").when_quiet(),
         Goal::at_most(27, CPU.0, 3.0, "redis"),
     ],
 };
@@ -55,7 +55,7 @@ pub const FUNCTION: Row = Row {
 /// Gets while a script loops forever.
 pub const ENDLESS: Row = Row {
     numbers: &[28],
-    name: "gets beside a script without an end",
+    name: "gets beside a script in an endless loop",
     run: endless,
     goals: &[Goal::at_least(28, GETS.0, 0.8, "no script").when_quiet()],
 };
@@ -63,7 +63,7 @@ pub const ENDLESS: Row = Row {
 /// Latency from a put to the run that it triggers.
 pub const TRIGGERED: Row = Row {
     numbers: &[29],
-    name: "a put sets off its trigger",
+    name: "a put fires its trigger",
     run: triggered,
     goals: &[Goal::within(29, TRIGGER.0, 5.0).when_quiet()],
 };
@@ -89,7 +89,7 @@ impl Operation for Caller {
 }
 
 fn measure_roundel(context: &Context) -> Result<Measurement, Fault> {
-    let mut ring = Ring::start(context, Access::Keyed, &free_ports::<1>()?)?;
+    let mut ring = Ring::start(context, &free_ports::<1>()?)?;
     ring.settle()?;
     let address = ring.addresses[0];
     define(
@@ -194,7 +194,7 @@ fn endless(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn gets(context: &Context, spins: bool) -> Result<Measurement, Fault> {
-    let ring = Ring::of_three(context, Access::Keyed)?;
+    let ring = Ring::of_three(context)?;
     let address = ring.addresses[0];
     for spinner in 0..SPINNERS {
         let name = format!("spin{spinner}");
@@ -239,7 +239,7 @@ fn triggered(context: &Context) -> Result<Vec<Figure>, Fault> {
 /// Returns the milliseconds from the start of each put until the trigger's request reaches the
 /// device.
 fn times_to_trigger(context: &Context) -> Result<Vec<f64>, Fault> {
-    let ring = Ring::of_three(context, Access::Keyed)?;
+    let ring = Ring::of_three(context)?;
     let device = TcpListener::bind(("127.0.0.1", 0))?;
     let address = ring.addresses[0];
     let url = format!("http://{}/", device.local_addr()?);

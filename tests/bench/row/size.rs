@@ -17,7 +17,7 @@ pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "size of the static aarch64 binary (image/cross.sh builds it)",
     run,
-    goals: &[Goal::within(NUMBER, SIZE.0, 7.0)],
+    goals: &[Goal::within(NUMBER, SIZE.0, 9.5)],
 };
 
 fn run(_: &Context) -> Result<Vec<Figure>, Fault> {

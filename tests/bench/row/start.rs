@@ -5,9 +5,8 @@ use crate::etcd::Etcd;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::ours::{self, Access, Ring, call_method};
+use crate::ours::{self, Ring, call_method};
 use crate::process::free_ports;
-use crate::redis::Redis;
 use crate::row::{Context, Row, rotated};
 
 const NUMBER: u32 = 20;
@@ -16,7 +15,7 @@ const PUT: (&str, &str) = ("first durable put", "ms");
 
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
-    name: "exec to the first answer; three execs to the first durable put",
+    name: "start of one board until it answers, and of three until a durable put",
     run,
     goals: &[
         Goal::within(NUMBER, ANSWER.0, 50.0).when_quiet(),
@@ -27,7 +26,7 @@ pub const ROW: Row = Row {
 type Measure = fn(&Context, &mut Figures) -> Result<(), Fault>;
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [Measure; 4] = [alone, three, redis, etcd];
+    let systems: [Measure; 3] = [alone, three, etcd];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for measure in rotated(&systems, rep) {
@@ -38,7 +37,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
 }
 
 fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let mut ring = Ring::start(context, Access::Keyed, &free_ports::<1>()?)?;
+    let mut ring = Ring::start(context, &free_ports::<1>()?)?;
     let (process, address) = (&mut ring.processes[0], ring.addresses[0]);
     process.wait_for("it answers", |_| {
         call_method(address, "get_node_state", &serde_json::json!({})).ok()
@@ -49,18 +48,10 @@ fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 }
 
 fn three(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let ring = Ring::start(context, Access::Keyed, &free_ports::<3>()?)?;
+    let ring = Ring::start(context, &free_ports::<3>()?)?;
     ours::wait_for_durable_put(ring.addresses[0])?;
     let ms = ring.processes[0].age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "roundel", PUT, ms);
-    Ok(())
-}
-
-fn redis(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let mut redis = Redis::start(context)?;
-    redis.wait_until_ready()?;
-    let ms = redis.process.age().as_secs_f64() * 1e3;
-    figures.add(NUMBER, "redis", ANSWER, ms);
     Ok(())
 }
 

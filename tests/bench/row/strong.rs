@@ -17,7 +17,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::{Measurement, fill, measure_load, strong_clients};
-use crate::ours::{Access, Ring, call_method};
+use crate::ours::{Ring, call_method};
 use crate::process::{Process, START_TIME_MAX, free_ports};
 use crate::row::{Context, Row, rotated};
 
@@ -43,10 +43,10 @@ pub const MANY_CLIENTS: Row = Row {
     name: "strong puts and gets, 64 clients",
     run: many_clients,
     goals: &[
-        Goal::at_least(23, PUTS.0, 1.2, "etcd").when_quiet(),
+        Goal::at_least(23, PUTS.0, 2.5, "etcd").when_quiet(),
         Goal::at_most(23, CPU.0, 0.6, "etcd"),
         Goal::at_most(23, DISK.0, 0.8, "etcd"),
-        Goal::at_least(24, GETS.0, 1.5, "etcd").when_quiet(),
+        Goal::at_least(24, GETS.0, 4.0, "etcd").when_quiet(),
     ],
 };
 
@@ -76,12 +76,12 @@ pub const AGAINST_PREVIOUS: Row = Row {
 /// Measurements of the puts and of the subsequent gets.
 type PutsAndGets = (Measurement, Measurement);
 
-fn measure_roundel(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
-    measure_program(context, &context.binary, count)
+fn measure_roundel(context: &Context) -> Result<PutsAndGets, Fault> {
+    measure_program(context, &context.binary)
 }
 
-fn measure_program(context: &Context, program: &Path, count: usize) -> Result<PutsAndGets, Fault> {
-    let mut ring = Ring::start_program(context, program, Access::Keyed, &free_ports::<3>()?, "")?;
+fn measure_program(context: &Context, program: &Path) -> Result<PutsAndGets, Fault> {
+    let mut ring = Ring::start_program(context, program, &free_ports::<3>()?, "")?;
     ring.settle()?;
     let Ring {
         addresses,
@@ -89,7 +89,7 @@ fn measure_program(context: &Context, program: &Path, count: usize) -> Result<Pu
         ..
     } = &ring;
     roundel_leader(addresses)?;
-    let clients = strong_clients(addresses, count, Task::Fill);
+    let clients = strong_clients(addresses, MANY, Task::Fill);
     event_loop(async {
         let clients = fill(clients).await?;
         let of_task = |clients: Vec<_>, mix| -> Vec<_> {
@@ -103,10 +103,10 @@ fn measure_program(context: &Context, program: &Path, count: usize) -> Result<Pu
     })
 }
 
-fn measure_etcd(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
+fn measure_etcd(context: &Context) -> Result<PutsAndGets, Fault> {
     let etcd = Etcd::start_and_wait(context)?;
     event_loop(async {
-        let clients = fill(etcd.clients(count, Call::Fill).await?).await?;
+        let clients = fill(etcd.clients(MANY, Call::Fill).await?).await?;
         let clients = clients.into_iter().map(|it| it.for_call(Call::Put));
         let (clients, puts) = measure_load(context, clients.collect(), &etcd.processes).await?;
         let clients = clients.into_iter().map(|it| it.for_call(Call::Get));
@@ -115,14 +115,14 @@ fn measure_etcd(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
     })
 }
 
-type Measure = fn(&Context, usize) -> Result<PutsAndGets, Fault>;
+type Measure = fn(&Context) -> Result<PutsAndGets, Fault>;
 const SYSTEMS: [(&str, Measure); 2] = [("roundel", measure_roundel), ("etcd", measure_etcd)];
 
 fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         for (system, measure) in rotated(&SYSTEMS, rep) {
-            let (puts, gets) = measure(context, MANY).map_err(|fault| fault.context(system))?;
+            let (puts, gets) = measure(context).map_err(|fault| fault.context(system))?;
             figures.add(23, system, PUTS, puts.per_second);
             figures.add(23, system, P50, puts.p50_ms);
             figures.add(23, system, P99, puts.p99_ms);
@@ -134,11 +134,29 @@ fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
     Ok(figures.into_vec())
 }
 
+fn one_roundel_client(context: &Context) -> Result<Measurement, Fault> {
+    let ring = Ring::of_three(context)?;
+    roundel_leader(&ring.addresses)?;
+    let clients = strong_clients(&ring.addresses, 1, Task::Random(Mix::Put));
+    event_loop(async { Ok(measure_load(context, clients, &ring.processes).await?.1) })
+}
+
+fn one_etcd_client(context: &Context) -> Result<Measurement, Fault> {
+    let etcd = Etcd::start_and_wait(context)?;
+    event_loop(async {
+        let clients = etcd.clients(1, Call::Put).await?;
+        Ok(measure_load(context, clients, &etcd.processes).await?.1)
+    })
+}
+
 fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
+    type MeasurePuts = fn(&Context) -> Result<Measurement, Fault>;
+    let systems: [(&str, MeasurePuts); 2] =
+        [("roundel", one_roundel_client), ("etcd", one_etcd_client)];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in rotated(&SYSTEMS, rep) {
-            let (puts, _) = measure(context, 1).map_err(|fault| fault.context(system))?;
+        for (system, measure) in rotated(&systems, rep) {
+            let puts = measure(context).map_err(|fault| fault.context(system))?;
             figures.add(25, system, P50, puts.p50_ms);
             figures.add(25, system, DISK, puts.written_bytes_per_op);
         }
@@ -155,7 +173,7 @@ fn against_previous(context: &Context) -> Result<Vec<Figure>, Fault> {
     for rep in context.repetitions() {
         for (system, program) in rotated(&programs, rep) {
             let (puts, gets) =
-                measure_program(context, program, MANY).map_err(|it| it.context(system))?;
+                measure_program(context, program).map_err(|it| it.context(system))?;
             figures.add(48, system, PUTS, puts.per_second);
             figures.add(48, system, CPU, puts.cpu_s_per_1000);
             figures.add(48, system, GETS, gets.per_second);
@@ -244,7 +262,7 @@ fn leader(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for _ in context.repetitions() {
         for _ in 0..KILLS {
-            let mut ring = Ring::of_three(context, Access::Keyed)?;
+            let mut ring = Ring::of_three(context)?;
             let group = Group {
                 addresses: ring.addresses.clone(),
                 leader: roundel_leader,

@@ -8,7 +8,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::file::{ROUNDEL, status_field};
 use crate::goal::Goal;
-use crate::ours::{Access, Ring, wait_for_durable_put};
+use crate::ours::{Ring, wait_for_durable_put};
 use crate::process::{Process, free_ports, usage_of_all};
 use crate::row::idle::wait_until_quiet;
 use crate::row::{Context, Row};
@@ -63,8 +63,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     }
     let mut rings = Vec::new();
     for (_, program) in &programs {
-        let mut ring =
-            Ring::start_program(context, program, Access::Keyed, &free_ports::<3>()?, "")?;
+        let mut ring = Ring::start_program(context, program, &free_ports::<3>()?, "")?;
         ring.settle()?;
         wait_for_durable_put(ring.addresses[0])?;
         rings.push(ring);

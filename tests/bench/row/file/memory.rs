@@ -6,7 +6,7 @@ use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::file::{Cluster, GARAGE, MB, MemoryLimit, REPLICAS, ROUNDEL, S3Client, require_room};
 use crate::goal::Goal;
-use crate::ours::{Access, Ring};
+use crate::ours::Ring;
 use crate::process::free_ports;
 use crate::row::{Context, Row};
 
@@ -91,7 +91,7 @@ fn with_limit(
 ) -> Result<(), Fault> {
     // Declared before the ring, so that the groups are removed after the boards have ended.
     let mut limits = Vec::new();
-    let ring = Ring::start(context, Access::Keyed, &free_ports::<3>()?)?;
+    let ring = Ring::start(context, &free_ports::<3>()?)?;
     for process in &ring.processes {
         match MemoryLimit::apply(process.pid(), LIMIT_MB * MB) {
             Ok(limit) => limits.push(limit),
