@@ -59,6 +59,8 @@ impl FakeBoard {
 }
 
 fn serve(mut stream: TcpStream, headers: &str, handler: &Handler, received: &Mutex<Vec<String>>) {
+    // The head and the body are written separately.
+    let _ = stream.set_nodelay(true);
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     loop {
         let mut length = 0;

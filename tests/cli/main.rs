@@ -8,6 +8,7 @@ mod bench;
 mod export;
 mod fake;
 mod help;
+mod import;
 mod key;
 mod merge;
 mod remove;

@@ -36,6 +36,12 @@ impl TypedItem {
         Kind::from_name(self.kind.as_ref()?.as_str()?)
     }
 
+    /// Returns the bytes of the key and the value, as they are written in JSON.
+    pub(crate) fn bytes(&self) -> usize {
+        let json = self.value.as_ref().map_or(0, |value| value.get().len());
+        self.key.len() + json + self.value_base64.as_ref().map_or(0, String::len)
+    }
+
     /// Serializes the item on one line. JSON only has line breaks between tokens, where a space is
     /// equivalent.
     pub(crate) fn to_line(&self) -> String {

@@ -22,14 +22,18 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
+use roundel_base::limit;
 
 mod lines;
+mod pool;
 mod program;
 
 use lines::Content;
+use pool::Pool;
 
-/// The number of concurrent puts; enough for several to share each fsync of an SD card.
-const PUTS_MAX: usize = 16;
+/// The maximum bytes of the items in flight. It is below the bytes of requests that a board
+/// accepts from one source at a time.
+const IN_FLIGHT_BYTES_MAX: usize = limit::UNAUTHENTICATED_BODIES_BYTES_MAX / 2;
 /// The number of skipped lines that are reported individually; the rest are only counted.
 const REPORTED_MAX: u64 = 20;
 /// The number of file bytes in one unit of progress.
@@ -100,10 +104,12 @@ impl Counts {
 /// would affect every item aborts the import, and names the first line that it hit.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let (input, size) = open(args.file.as_deref())?;
+    let client = target::connect(&args.client).await?;
     let mut import = Import {
-        client: target::connect(&args.client).await?,
-        idle: Vec::new(),
+        pool: Pool::new(&client),
+        client,
         in_flight: JoinSet::new(),
+        in_flight_bytes: 0,
         keys: BTreeSet::new(),
         consistency: args.consistency,
         count: Counts::default(),
@@ -194,17 +200,18 @@ struct Put<'a> {
 /// A completed put.
 struct CompletedPut {
     client: Client,
-    key: String,
+    item: TypedItem,
     number: u64,
     result: Result<(), RpcError>,
 }
 
-/// The state of an import: the puts in flight and the idle connections.
+/// The state of an import: the puts in flight and their connections.
 struct Import {
-    /// The template from which further clients are made.
+    /// The client that restores the program of a backup.
     client: Client,
-    idle: Vec<Client>,
+    pool: Pool,
     in_flight: JoinSet<CompletedPut>,
+    in_flight_bytes: usize,
     /// The keys of the puts in flight.
     keys: BTreeSet<String>,
     consistency: Option<Consistency>,
@@ -275,14 +282,27 @@ impl Import {
         read
     }
 
-    /// Starts a put once a slot is free and no put for the same key is in flight.
-    async fn start_put(&mut self, number: u64, item: TypedItem) {
-        while self.in_flight.len() >= PUTS_MAX || self.keys.contains(&item.key) {
+    /// Returns a client once the item fits among those in flight, and none of them has its key.
+    /// Returns `None` after a fatal error.
+    async fn wait_for_client(&mut self, item: &TypedItem) -> Option<Client> {
+        while self.fatal.is_none() {
+            let fits = self.in_flight_bytes + item.bytes() <= IN_FLIGHT_BYTES_MAX;
+            if (fits || self.in_flight.is_empty())
+                && !self.keys.contains(&item.key)
+                && let Some(client) = self.pool.take()
+            {
+                return Some(client);
+            }
             self.finish_put().await;
         }
-        if self.fatal.is_some() {
+        None
+    }
+
+    /// Starts a put as soon as a client is available for it.
+    async fn start_put(&mut self, number: u64, item: TypedItem) {
+        let Some(mut client) = self.wait_for_client(&item).await else {
             return;
-        }
+        };
         let kind = item.merged_type().map(|kind| kind.as_str());
         if kind.is_none() && item.kind.is_some() && !self.has_noted_unknown_type {
             self.has_noted_unknown_type = true;
@@ -291,10 +311,10 @@ impl Import {
                  as plain values"
             ));
         }
-        let mut client = self.idle.pop().unwrap_or_else(|| self.client.another());
         let consistency = self.consistency;
         let triggers = self.skips_triggers.then_some(false);
         self.keys.insert(item.key.clone());
+        self.in_flight_bytes += item.bytes();
         self.in_flight.spawn(async move {
             let params = Params {
                 key: &item.key,
@@ -315,7 +335,7 @@ impl Import {
             let result = client.call("put", &put).await.map(drop);
             CompletedPut {
                 client,
-                key: item.key,
+                item,
                 number,
                 result,
             }
@@ -327,8 +347,9 @@ impl Import {
         let Some(Ok(done)) = self.in_flight.join_next().await else {
             return;
         };
-        self.keys.remove(&done.key);
-        self.idle.push(done.client);
+        self.keys.remove(&done.item.key);
+        self.in_flight_bytes -= done.item.bytes();
+        self.pool.release(done.client);
         let error = match done.result {
             Ok(()) => {
                 self.count.stored += 1;

@@ -197,6 +197,11 @@ impl Client {
         self.tls
     }
 
+    /// Returns whether the client authenticates, with the cluster key or a token.
+    pub(crate) fn has_credential(&self) -> bool {
+        !matches!(self.credential, Credential::None)
+    }
+
     /// Returns the board's address.
     pub fn address(&self) -> SocketAddr {
         self.address
