@@ -14,7 +14,7 @@ use roundel_base::{limit, text};
 
 /// The maximum size of a line, with room for a request and a version.
 const LINE_BYTES_MAX: u64 = 2 * limit::MESSAGE_BYTES_MAX as u64;
-/// The maximum number of parsed lines that wait for the importer.
+/// The maximum number of parsed lines in the channel to the importer.
 const READ_AHEAD_MAX: usize = 16;
 /// Compressed formats: magic bytes, name, and the command that decompresses them.
 const COMPRESSED: [(&[u8], &str, &str); 5] = [
@@ -44,8 +44,29 @@ pub enum Content {
     Trailer(Trailer),
 }
 
-/// Reads lines until the input ends or the receiver is dropped. An error is the last message.
-pub fn read_ahead(input: Box<dyn Read + Send>) -> mpsc::Receiver<Result<Line, Failure>> {
+/// The lines that the reading thread has parsed.
+pub struct Lines {
+    receiver: mpsc::Receiver<Result<Line, Failure>>,
+    /// Lines taken from the channel, the next one last.
+    received: Vec<Result<Line, Failure>>,
+}
+
+impl Lines {
+    /// Returns the next line, or `None` at the end of the input. An error is the last item.
+    pub async fn next(&mut self) -> Option<Result<Line, Failure>> {
+        if self.received.is_empty() {
+            // Emptying the channel at once wakes the thread once, and not for every line.
+            self.receiver
+                .recv_many(&mut self.received, READ_AHEAD_MAX)
+                .await;
+            self.received.reverse();
+        }
+        self.received.pop()
+    }
+}
+
+/// Reads lines until the input ends or the result is dropped.
+pub fn read_ahead(input: Box<dyn Read + Send>) -> Lines {
     let (lines, receiver) = mpsc::channel(READ_AHEAD_MAX);
     std::thread::spawn(move || {
         if let Err(failure) = read(BufReader::new(input), &lines) {
@@ -53,7 +74,10 @@ pub fn read_ahead(input: Box<dyn Read + Send>) -> mpsc::Receiver<Result<Line, Fa
             let _ = lines.blocking_send(Err(failure));
         }
     });
-    receiver
+    Lines {
+        receiver,
+        received: Vec::new(),
+    }
 }
 
 fn read(

@@ -248,7 +248,7 @@ impl Import {
         let mut steps = 0;
         let mut read = Ok(());
         while self.fatal.is_none()
-            && let Some(line) = lines.recv().await
+            && let Some(line) = lines.next().await
         {
             let line = match line {
                 Ok(line) => line,
