@@ -45,9 +45,12 @@ impl TypedItem {
     /// Serializes the item on one line. JSON only has line breaks between tokens, where a space is
     /// equivalent.
     pub(crate) fn to_line(&self) -> String {
-        serde_json::to_string(self)
-            .expect("an item is JSON")
-            .replace(['\n', '\r'], " ")
+        let line = serde_json::to_string(self).expect("an item is JSON");
+        // Searching for one character is far faster than `replace`, and line breaks are rare.
+        match line.contains('\n') || line.contains('\r') {
+            true => line.replace(['\n', '\r'], " "),
+            false => line,
+        }
     }
 }
 
@@ -60,6 +63,20 @@ impl From<TypedItem> for Item {
             version: item.version,
             ttl_s: item.ttl_s,
             locked: item.locked,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_breaks_between_tokens_become_spaces() {
+        for space in [" ", "\n", "\r"] {
+            let json = format!(r#"{{"key":"a\nb","value":[1,{space}2]}}"#);
+            let item: TypedItem = serde_json::from_str(&json).unwrap();
+            assert_eq!(item.to_line(), r#"{"key":"a\nb","value":[1, 2]}"#);
         }
     }
 }
