@@ -36,14 +36,12 @@ pub(super) struct Listings {
 
 /// Returns the short digest that identifies an item's key and version in a scan.
 pub(super) fn short_digest(item: &Item) -> [u8; 8] {
-    short_digest_of(&item.key, item.record.version)
+    short_digest_of(&item.key, item.record.version).to_be_bytes()
 }
 
-fn short_digest_of(key: &Key, version: Version) -> [u8; 8] {
-    let digest = item_digest(key, version).to_be_bytes();
-    digest[..8]
-        .try_into()
-        .expect("the slice is eight bytes long")
+/// Returns the first eight bytes of the item's digest as an integer, which is faster to compare.
+fn short_digest_of(key: &Key, version: Version) -> u64 {
+    (item_digest(key, version) >> 64) as u64
 }
 
 impl Bucket {
@@ -133,7 +131,8 @@ impl Bucket {
             }
             Err(error) => return refuse(cx, &from, call, &error.to_string()),
         };
-        let digests: BTreeSet<[u8; 8]> = peer_page.digests.into_iter().collect();
+        let digests = peer_page.digests.into_iter().map(u64::from_be_bytes);
+        let digests: BTreeSet<u64> = digests.collect();
         let task = cx.out.next_id();
         let mut items = BTreeMap::new();
         let (mut bytes, mut waiting, mut last) = (0, 0, None);

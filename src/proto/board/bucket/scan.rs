@@ -7,6 +7,7 @@
 //! boards are offline. A page of own keys is `degraded` only if it could miss an acknowledged
 //! write.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
@@ -238,24 +239,18 @@ impl Bucket {
             return;
         }
         match page {
-            Some((items, next)) => {
+            Some((mut items, next)) => {
                 if let Some(last) = next {
                     scan.horizon = Some(match scan.horizon.take() {
                         Some(horizon) => horizon.min(last),
                         None => last,
                     });
                 }
-                for item in items {
-                    let is_old = scan.has_strong && from != VOTERS && is_strong(&item.key);
-                    let merged = match is_old {
-                        true => &mut scan.old,
-                        false => &mut scan.newest,
-                    };
-                    match merged.get_mut(&item.key) {
-                        Some(known) => known.record = merge::join(&known.record, &item.record),
-                        None => drop(merged.insert(item.key.clone(), item)),
-                    }
+                if scan.has_strong && from != VOTERS {
+                    let old = items.extract_if(.., |item| is_strong(&item.key));
+                    merge_items(&mut scan.old, old.collect());
                 }
+                merge_items(&mut scan.newest, items);
             }
             None => scan.spare = scan.spare.and_then(|spare| spare.checked_sub(1)),
         }
@@ -289,6 +284,29 @@ impl Scan {
     }
 }
 
+/// Adds the items of one board, whose keys are distinct, to those of the boards before it.
+fn merge_items(merged: &mut BTreeMap<Key, Item>, items: Vec<Item>) {
+    // The first page is most of the result. A map is built from sorted items without a search.
+    if merged.is_empty() {
+        *merged = items
+            .into_iter()
+            .map(|item| (item.key.clone(), item))
+            .collect();
+        return;
+    }
+    for item in items {
+        match merged.entry(item.key.clone()) {
+            Entry::Occupied(known) => {
+                let known = known.into_mut();
+                known.record = merge::join(&known.record, &item.record);
+            }
+            Entry::Vacant(entry) => {
+                entry.insert(item);
+            }
+        }
+    }
+}
+
 /// Converts sorted records to a page of at most `limit` items. Returns it with the key to continue
 /// after, which is `next` if all fit.
 fn to_page(
@@ -297,7 +315,7 @@ fn to_page(
     limit: usize,
     form: Form,
 ) -> (Vec<Item>, Option<Key>) {
-    let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
+    let (mut items, mut bytes, mut last) = (Vec::with_capacity(records.len().min(limit)), 0, None);
     for mut item in records {
         let Record { version, value } = &mut item.record;
         let is_listed = match form {
