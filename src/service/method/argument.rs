@@ -169,6 +169,14 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// Returns a required string argument.
+    ///
+    /// # Errors
+    /// As [`Args::text_of`]; -32602 when it is null.
+    pub(crate) fn text_required(&self, name: &str) -> Result<Cow<'a, str>, Failure> {
+        self.text_of(name)?.ok_or_else(|| null_argument(name))
+    }
+
     /// Returns a key argument.
     ///
     /// # Errors
@@ -244,7 +252,7 @@ impl<'a> Args<'a> {
     /// # Errors
     /// -32602 when it is something else.
     pub fn join_code(&self, name: &str) -> Result<JoinCode, Failure> {
-        let text = self.text_of(name)?.ok_or_else(|| null_argument(name))?;
+        let text = self.text_required(name)?;
         let code = text.parse::<JoinCode>();
         code.map_err(|error| Failure::params(format!("parameter '{name}': {error}")))
     }
@@ -254,7 +262,7 @@ impl<'a> Args<'a> {
     /// # Errors
     /// -32602 when it is something else.
     pub fn address(&self, name: &str) -> Result<SocketAddr, Failure> {
-        let text = self.text_of(name)?.ok_or_else(|| null_argument(name))?;
+        let text = self.text_required(name)?;
         Address::parse(&text)
             .map(|address| address.endpoint)
             .ok_or_else(|| {

@@ -179,8 +179,8 @@ fn page_request(args: &Args<'_>) -> Result<PageRequest, Failure> {
 }
 
 #[derive(Serialize)]
-struct WriteResult {
-    key: Key,
+struct WriteResult<'a> {
+    key: &'a str,
     node: Id,
     #[serde(skip_serializing_if = "Option::is_none")]
     removed: Option<bool>,
@@ -203,7 +203,7 @@ fn write_result(env: &Environment, args: &Args<'_>, reply: Reply, remove: bool) 
         _ => return Err(unexpected_reply()),
     };
     json(&WriteResult {
-        key: args.key_required("key")?,
+        key: &args.text_required("key")?,
         node,
         removed: remove.then_some(existed),
         version,
@@ -213,7 +213,7 @@ fn write_result(env: &Environment, args: &Args<'_>, reply: Reply, remove: bool) 
 
 #[derive(Serialize)]
 struct GetResult<'a> {
-    key: Key,
+    key: &'a str,
     #[serde(flatten)]
     content: Content<'a>,
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
@@ -233,7 +233,7 @@ fn get_result(_: &Environment, args: &Args<'_>, reply: Reply) -> Outcome {
         return Err(unexpected_reply());
     };
     json(&GetResult {
-        key: args.key_required("key")?,
+        key: &args.text_required("key")?,
         content: Content::of(&value)?,
         kind: type_name(&version),
         version,
