@@ -196,7 +196,8 @@ pub struct Environment {
 /// Handles client requests for one board.
 #[derive(Clone)]
 pub struct Service<B> {
-    board: B,
+    /// Shared, because each request clones the service and a backend may hold many channels.
+    board: Arc<B>,
     shared: Arc<Shared>,
     /// The ticket of the request that this clone serves; `None` for the board's own work.
     ticket: Option<Arc<quota::Ticket>>,
@@ -235,7 +236,7 @@ impl<B: Backend> Service<B> {
         let vector = Vector::new(env.id, env.boot, BOARDS_MAX);
         let vector = env.has_vector_clock.then(|| Mutex::new(vector));
         Service {
-            board,
+            board: Arc::new(board),
             shared: Arc::new(Shared {
                 rng: Mutex::new(seeded(env.seed, 0)),
                 admission: Mutex::new(http::caller::admission(&env)),

@@ -74,11 +74,11 @@ static KEEP_ALIVE_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
 async fn open_feed<B: Backend>(
     connections: &Connections<B>,
     source: IpAddr,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: &watch::Receiver<bool>,
 ) -> Option<Outbound> {
     let subscription = connections.service.listen(source).await?;
     if subscription.first {
-        let service = connections.service.clone();
+        let (service, mut shutdown) = (connections.service.clone(), shutdown.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = service.feed() => {}
@@ -185,7 +185,7 @@ async fn serve_http<B: Backend>(
     let (mode, stop) = (Arc::new(Mode::default()), shutdown.clone());
     let exchange = service_fn(|request: hyper::Request<Incoming>| {
         let (connections, slot, mode) = (&*connections, &slot, &mode);
-        let (posts, stop) = (posts.clone(), stop.clone());
+        let (posts, stop) = (posts.as_ref(), &stop);
         async move {
             let _busy = slot.busy();
             mode.may_pause.store(false, Ordering::Relaxed);
@@ -244,7 +244,7 @@ async fn exchange_streamed<B: Backend>(
     info: ConnectionInfo,
     (slot, mode): (&Arc<Slot>, &Arc<Mode>),
     connections: &Connections<B>,
-    shutdown: watch::Receiver<bool>,
+    shutdown: &watch::Receiver<bool>,
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
     let (request, fields) = (request_of(&head, info), head.headers);
@@ -282,7 +282,7 @@ async fn exchange<B: Backend>(
     info: ConnectionInfo,
     slot: &Arc<Slot>,
     connections: &Connections<B>,
-    posts: Option<mpsc::Sender<Post>>,
+    posts: Option<&mpsc::Sender<Post>>,
 ) -> (Answer, bool) {
     let (head, incoming) = request.into_parts();
     let is_head = head.method == hyper::Method::HEAD;
@@ -328,10 +328,10 @@ async fn exchange<B: Backend>(
         connections.service.sleep(answer.delay).await;
     }
     if let Some(post) = answer.post.clone() {
-        post::deliver(post, posts.clone());
+        post::deliver(post, posts.cloned());
     }
     if let Some(work) = answer.later.clone() {
-        post::finish(work, posts);
+        post::finish(work, posts.cloned());
     }
     let answer = match answer.feed {
         true => answer,

@@ -27,14 +27,14 @@ pub(super) fn body(
     pieces: Box<dyn Pieces>,
     quota: &Quota,
     (slot, from): (&Arc<Slot>, SocketAddr),
-    shutdown: watch::Receiver<bool>,
+    shutdown: &watch::Receiver<bool>,
 ) -> Result<Outbound, StreamRefusal> {
     let memory = quota.open_stream(slot.source(from), 0)?;
     let busy = slot.busy_waiting().ok_or(StreamRefusal::OpenStreams)?;
     let body = OpenEnded {
         pieces,
         unsent: Unsent::default(),
-        shutdown,
+        shutdown: shutdown.clone(),
         _memory: memory,
     };
     Ok(Outbound::pieces(Box::new(body), busy))
