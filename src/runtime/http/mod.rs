@@ -199,7 +199,7 @@ async fn serve_http<B: Backend>(
                 let (answer, fully_read) = exchange(request, info, slot, connections, posts).await;
                 let (answer, body) = match answer.feed {
                     false => (answer, None),
-                    true => match open_feed(connections, info.from.ip(), stop).await {
+                    true => match Box::pin(open_feed(connections, info.from.ip(), stop)).await {
                         Some(body) => (answer, Some(body)),
                         None => (connections.service.refuse_with(503, FEED_IS_FULL), None),
                     },

@@ -202,7 +202,7 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<Reply, ExecuteError> {
         if matches!(call, Call::Overview) {
-            return Ok(Reply::Overview(self.overview().await?));
+            return Ok(Reply::Overview(Box::pin(self.overview()).await?));
         }
         let has_triggers = method.scope == Scope::Write && self.has_triggers();
         if has_triggers
@@ -211,14 +211,14 @@ impl<B: Backend> Service<B> {
         {
             return Err(Denial::SkipsTriggers.into());
         }
-        let write = (has_triggers && !options.skips_triggers).then(|| call.clone());
+        let write = (has_triggers && !options.skips_triggers).then(|| Box::new(call.clone()));
         let reply = match wait::may_wait(&call) {
             // Boxed, so that the future of every other call stays small.
             true => Box::pin(self.call_waiting(call, options.watches_one_key)).await?,
             false => self.board.call(call).await?,
         };
         if let Some(write) = &write {
-            self.notify_triggers(write, &reply, context.hops).await;
+            Box::pin(self.notify_triggers(write, &reply, context.hops)).await;
         }
         Ok(reply)
     }

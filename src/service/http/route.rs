@@ -96,6 +96,8 @@ impl<B: Backend> Service<B> {
         Ok(answer)
     }
 
+    /// Calls the handler of the request's path. All but those of JSON-RPC are boxed, because this
+    /// future is as large as its largest branch, and is copied for every request.
     async fn route_by_path(
         &self,
         request: &Request,
@@ -106,7 +108,7 @@ impl<B: Backend> Service<B> {
             Err(error) => return refuse(400, error.to_string()),
         };
         if request.transport == Transport::Zmq {
-            return Ok(self.handle_zmq(request, principal).await);
+            return Ok(Box::pin(self.handle_zmq(request, principal)).await);
         }
         let caller = principal.caller;
         let (path, query) = match request.target.split_once('?') {
@@ -123,15 +125,13 @@ impl<B: Backend> Service<B> {
             return Ok(answer);
         }
         if let Some(key) = kv_key(path) {
-            return self.handle_kv(request, fields, key, principal).await;
+            return Box::pin(self.handle_kv(request, fields, key, principal)).await;
         }
         if let Some(location) = &fields.async_location
             && matches!(path, RPC | CHORD)
         {
-            return Ok(match self.answer_later(request, principal, location) {
-                Ok(answer) => answer,
-                Err(failure) => self.fail(failure),
-            });
+            let answer = self.answer_later(request, principal, location);
+            return Ok(answer.unwrap_or_else(|failure| self.fail(failure)));
         }
         match path {
             RPC => {
@@ -141,13 +141,13 @@ impl<B: Backend> Service<B> {
             JSON_RPC => self.handle_strict_rpc(request, fields, principal).await,
             CHORD if matches!(method, "POST" | "PUT") => {
                 check_json(fields)?;
-                Ok(self.handle_ring_message(request, caller).await)
+                Ok(Box::pin(self.handle_ring_message(request, caller)).await)
             }
             CHORD => Ok(self.not_allowed("POST, PUT")),
             DELTAS => Box::pin(self.handle_deltas(request, fields, query, principal)).await,
             CHALLENGE if reads => Ok(self.challenge(request)),
-            "/healthz" if reads => Ok(self.handle_health().await),
-            "/metrics" if reads => Ok(self.handle_metrics().await),
+            "/healthz" if reads => Ok(Box::pin(self.handle_health()).await),
+            "/metrics" if reads => Ok(Box::pin(self.handle_metrics()).await),
             "/description.xml" if reads => {
                 let document = (self.env().description_xml)(request.local);
                 Ok(Answer::new(200, XML, document))
@@ -159,9 +159,11 @@ impl<B: Backend> Service<B> {
                 400,
                 "files and chunks are streamed, which needs a connection; use HTTP over TCP",
             ),
-            _ if is_page(path) => Ok(self.handle_page(request, path, fields, caller).await),
+            _ if is_page(path) => {
+                Ok(Box::pin(self.handle_page(request, path, fields, caller)).await)
+            }
             _ => {
-                let answer = self.handle_upnp(request, fields, path, caller).await;
+                let answer = Box::pin(self.handle_upnp(request, fields, path, caller)).await;
                 answer.unwrap_or_else(|| refuse(404, UNKNOWN_PATH))
             }
         }
@@ -178,9 +180,9 @@ impl<B: Backend> Service<B> {
     ) -> Result<Answer, Refusal> {
         Notation::of_answer(fields)?;
         match method {
-            "GET" | "HEAD" => Ok(self
-                .handle_rpc_get(query.unwrap_or_default(), principal)
-                .await),
+            "GET" | "HEAD" => {
+                Ok(Box::pin(self.handle_rpc_get(query.unwrap_or_default(), principal)).await)
+            }
             "POST" | "PUT" => {
                 let body = match check_document(fields)?.to_json(&request.body) {
                     Ok(body) => body,

@@ -10,6 +10,7 @@ use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::{Json, Request};
 
 use super::alias::merge;
+use super::catalog::Alias;
 use super::route::params_of;
 use super::{Callee, Target};
 use crate::context::CallContext;
@@ -24,9 +25,19 @@ impl<B: Backend> Service<B> {
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
-        let Some(alias) = &callee.alias else {
-            return self.call_target(callee, request, context).await;
-        };
+        match &callee.alias {
+            Some(alias) => Box::pin(self.call_alias(alias, callee, request, context)).await,
+            None => self.call_target(callee, request, context).await,
+        }
+    }
+
+    async fn call_alias(
+        &self,
+        alias: &Alias,
+        callee: &Callee,
+        request: &Request<'_>,
+        context: &CallContext,
+    ) -> Outcome {
         let text = merge(request.params_text, alias.defaults.as_deref());
         let params = text
             .as_deref()

@@ -366,8 +366,7 @@ impl<B: Backend> Service<B> {
     pub(crate) async fn raise_request_event(&self, event: &str, client: &CallContext) {
         if self.has_subscribers(event) {
             let payload = json!({"cause": event, "node": null});
-            self.raise(event, None, 0, payload, Some(client.source))
-                .await;
+            Box::pin(self.raise(event, None, 0, payload, Some(client.source))).await;
         }
     }
 

@@ -108,13 +108,14 @@ impl<B: Backend> Service<B> {
         match &request.dest {
             Dest::Here => self.run_here(request, context).await,
             Dest::Node(id) if *id == self.env().id => self.run_here(request, context).await,
-            Dest::Node(id) => self.forward_or_redirect(*id, request, context).await,
-            Dest::Random => self.run_on_random(request, context).await,
+            // Boxed, so that the future of a request for this board stays small.
+            Dest::Node(id) => Box::pin(self.forward_or_redirect(*id, request, context)).await,
+            Dest::Random => Box::pin(self.run_on_random(request, context)).await,
             Dest::Key(key) => {
-                let id = self.first_online_replica(key).await?;
-                self.run_at(id, request, context).await
+                let id = Box::pin(self.first_online_replica(key)).await?;
+                Box::pin(self.run_at(id, request, context)).await
             }
-            Dest::All => self.run_on_all(request, context).await,
+            Dest::All => Box::pin(self.run_on_all(request, context)).await,
         }
     }
 

@@ -28,7 +28,7 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
-use roundel_security::rnd1::body_digest;
+use roundel_security::rnd1::{Party, body_digest};
 use roundel_wire::jsonrpc::{
     Code, Dest, Invalid, Json, Message, Params, Request, Response, Stamps,
 };
@@ -143,10 +143,24 @@ impl<B: Backend> Service<B> {
             return self.refuse_message(&message, &failure, dialect);
         }
         self.retain_bytes(requests(&message).iter().flatten().map(parsed_bytes).sum());
-        let session = principal.seal.as_ref().map(|seal| seal.session());
-        let Some(key) = session.zip(self.write_ids(&message)) else {
-            return self.run_message(message, &principal.into(), dialect).await;
-        };
+        let client = &principal.into();
+        let seal = principal.seal.as_ref();
+        match seal.and_then(|seal| Some((seal.session(), self.write_ids(&message)?))) {
+            Some(key) => Box::pin(self.run_once(key, body, message, client, dialect)).await,
+            None => self.run_message(message, client, dialect).await,
+        }
+    }
+
+    /// Runs a signed document that modifies something, or returns the response to its first
+    /// attempt. `key` holds its session and the ids of its modifying requests.
+    async fn run_once(
+        &self,
+        key: (Party, String),
+        body: &[u8],
+        message: Message<'_>,
+        client: &CallContext,
+        dialect: Dialect,
+    ) -> RpcResponse {
         let pending = {
             let now = (self.env().entrance.now)().time;
             let mut retries = lock(&self.shared.retries);
@@ -158,7 +172,7 @@ impl<B: Backend> Service<B> {
             {
                 return self.refuse_message(&message, &failure, dialect);
             }
-            self.run_message(message, &principal.into(), dialect).await
+            self.run_message(message, client, dialect).await
         };
         let response = pending.response.get_or_init(run).await.clone();
         let bytes = response.text.as_ref().map_or(0, String::len);
@@ -269,7 +283,7 @@ impl<B: Backend> Service<B> {
                 }
             }
             Message::Batch(requests) => {
-                let text = self.run_batch(requests, client, dialect).await;
+                let text = Box::pin(self.run_batch(requests, client, dialect)).await;
                 RpcResponse {
                     status: if text.is_some() { 200 } else { 204 },
                     text,
@@ -402,7 +416,7 @@ impl<B: Backend> Service<B> {
             let params = request.params_text;
             let generation = self.generation();
             let met = self.check_condition(condition, params, previous_result, context);
-            met.await?;
+            Box::pin(met).await?;
             self.check_generation(generation)?;
         }
         self.run_on_boards(request, context).await
