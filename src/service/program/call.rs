@@ -1,6 +1,5 @@
 //! Calls a resolved name on this board: runs its target, and then its routes.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::value::RawValue;
@@ -95,25 +94,28 @@ impl<B: Backend> Service<B> {
         if let Some(attempt) = &context.attempt {
             attempt.has_run.store(true, Ordering::Relaxed);
         }
-        self.run_callee_routes(callee, request, result, context)
-            .await
+        let name: &str = match &callee.target {
+            Target::Script(script) => &script.name,
+            Target::BuiltIn(method) => method.name,
+        };
+        let catalog = self.catalog();
+        match catalog.is_some_and(|catalog| catalog.routes.contains_key(name)) {
+            true => {
+                self.follow_routes_boxed(name, request, result, context)
+                    .await
+            }
+            false => Ok(result),
+        }
     }
 
-    /// Runs the callee's routes. Boxed, since a route may recurse into this function.
-    fn run_callee_routes<'a>(
+    /// Runs the routes of `name`. Boxed, since a route may recurse into this function.
+    fn follow_routes_boxed<'a>(
         &'a self,
-        callee: &'a Callee,
+        name: &'a str,
         request: &'a Request<'_>,
         result: Box<RawValue>,
         context: &'a CallContext,
     ) -> BoxFuture<'a, Outcome> {
-        let name: Arc<str> = match &callee.target {
-            Target::Script(script) => script.name.clone(),
-            Target::BuiltIn(method) => method.name.into(),
-        };
-        Box::pin(async move {
-            self.follow_routes(&name, request.params_text, result, context)
-                .await
-        })
+        Box::pin(self.follow_routes(name, request.params_text, result, context))
     }
 }
