@@ -75,7 +75,8 @@ impl Node {
         // From here on the datagram is charged to its source.
         drop(share);
         let (service, udp) = (self.service.clone(), self.udp.clone());
-        tokio::spawn(async move {
+        // Boxed, because the scheduler moves a task's future many times.
+        tokio::spawn(Box::pin(async move {
             let mut outgoing = http::answer_datagram(&service, request).await;
             let later = outgoing.later.take();
             send_outgoing(&udp, outgoing, from, to);
@@ -85,7 +86,7 @@ impl Node {
             {
                 udp.send(&bytes, post.to);
             }
-        });
+        }));
     }
 
     pub(super) fn handle_notice(&mut self, notice: Notice) {

@@ -156,9 +156,9 @@ impl<B: Backend> Connections<B> {
             return Box::pin(self.service.attend_charged(&request, entry, arrival)).await;
         }
         let service = self.service.clone();
-        let task =
-            tokio::spawn(async move { service.attend_charged(&request, entry, arrival).await });
-        task.await.unwrap_or_else(|_| {
+        // Boxed, because the scheduler moves a task's future many times.
+        let task = Box::pin(async move { service.attend_charged(&request, entry, arrival).await });
+        tokio::spawn(task).await.unwrap_or_else(|_| {
             let reason = "the request was interrupted; send it again with the same id";
             self.service.refuse_with(500, reason)
         })
