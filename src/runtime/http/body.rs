@@ -1,5 +1,9 @@
 //! Reads a request body, enforcing a maximum size, a minimum rate and a memory budget.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
@@ -37,17 +41,23 @@ pub(super) async fn read(
     if body.size_hint().lower() > limit::MESSAGE_BYTES_MAX as u64 {
         return Err(BodyError::TooLarge);
     }
-    let start = Instant::now();
+    let mut first_wait = None;
     let mut bytes = BytesMut::new();
     loop {
-        let deadline = start + pace.time_for(bytes.len());
-        let frame = match timeout_at(deadline, body.frame()).await {
-            Err(_) => return Err(BodyError::TooSlow),
-            Ok(None) => return Ok(bytes.freeze()),
-            Ok(Some(Err(_))) => return Err(BodyError::Broken),
-            Ok(Some(Ok(frame))) => frame,
+        // A frame that has already arrived needs neither the clock nor a timer.
+        let arrived = poll_fn(|context| Poll::Ready(Pin::new(&mut body).poll_frame(context))).await;
+        let frame = match arrived {
+            Poll::Ready(frame) => frame,
+            Poll::Pending => {
+                let start = *first_wait.get_or_insert_with(Instant::now);
+                let frame = timeout_at(start + pace.time_for(bytes.len()), body.frame());
+                frame.await.map_err(|_| BodyError::TooSlow)?
+            }
         };
-        let Ok(data) = frame.into_data() else {
+        let Some(frame) = frame else {
+            return Ok(bytes.freeze());
+        };
+        let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() else {
             continue;
         };
         let length = bytes.len() + data.len();

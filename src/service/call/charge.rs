@@ -64,8 +64,9 @@ impl<B: Backend> Service<B> {
             return Ok(());
         };
         ticket.need_permit(is_heavy);
-        let resumed = race(ticket.resume(), self.sleep(limit::OPERATION_TIME_MAX)).await;
-        resumed.ok_or(Overload::Work)
+        // In a block, so that the timer is created only if no permit is free.
+        let timeout = async { self.sleep(limit::OPERATION_TIME_MAX).await };
+        race(ticket.resume(), timeout).await.ok_or(Overload::Work)
     }
 
     /// Waits for the work permit of a typed call.
