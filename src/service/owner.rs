@@ -348,8 +348,8 @@ impl<B: Backend> Service<B> {
         if !is_confidential(request) {
             return None;
         }
-        let name = self.cookie_name();
         let mut pairs = fields.cookie.as_deref()?.split(';').map(str::trim);
+        let name = self.cookie_name();
         let value = pairs.find_map(|pair| pair.strip_prefix(&name)?.strip_prefix('='))?;
         URL_SAFE_NO_PAD.decode(value).ok()?.try_into().ok()
     }

@@ -23,10 +23,15 @@ pub(super) fn request_of(head: &hyper::http::request::Parts, info: ConnectionInf
     if let (Ok(fields), Some(authority)) = (&mut fields, head.uri.authority()) {
         fields.host = Some(authority.as_str().to_owned());
     }
-    let target = head.uri.path_and_query();
+    let target = match head.uri.path_and_query() {
+        Some(target) if target.as_str().starts_with('/') => target.as_str().to_owned(),
+        // `Display` adds the slash that the absolute form may omit.
+        Some(target) => target.to_string(),
+        None => head.uri.path().to_owned(),
+    };
     Request {
         method: head.method.as_str().to_owned(),
-        target: target.map_or_else(|| head.uri.path().to_owned(), ToString::to_string),
+        target,
         minor: u8::from(head.version != hyper::Version::HTTP_10),
         fields,
         body: Bytes::new(),

@@ -103,6 +103,9 @@ pub(crate) fn check_json(fields: &Fields) -> Result<(), Refusal> {
     let Some(content_type) = &fields.content_type else {
         return refuse(415, format!("the body has no content type; {USE_JSON}"));
     };
+    if content_type == "application/json" {
+        return check_uncompressed(fields);
+    }
     let mut parts = content_type.split(';').map(str::trim);
     let kind = parts.next().unwrap_or_default().to_ascii_lowercase();
     if !matches!(kind.as_str(), "application/json" | "application/json-rpc") {

@@ -37,8 +37,10 @@ impl Notation {
     /// Returns the notation of a request's body. Any other content type counts as JSON here, and is
     /// refused by the JSON check.
     pub(super) fn of_body(fields: &Fields) -> Self {
-        match fields.content_type.as_deref().map(media_type) {
-            Some(kind) if kind.eq_ignore_ascii_case(BSON) => Notation::Bson,
+        match fields.content_type.as_deref() {
+            // The usual value needs no parsing.
+            Some("application/json") => Notation::Json,
+            Some(text) if media_type(text).eq_ignore_ascii_case(BSON) => Notation::Bson,
             _ => Notation::Json,
         }
     }
@@ -50,8 +52,10 @@ impl Notation {
     /// 406 if the client accepts neither notation.
     pub(super) fn of_answer(fields: &Fields) -> Result<Self, Refusal> {
         let accept = fields.accept.as_deref().unwrap_or_default().trim();
-        if accept.is_empty() {
-            return Ok(Notation::of_body(fields));
+        match accept {
+            "" | "*/*" => return Ok(Notation::of_body(fields)),
+            "application/json" => return Ok(Notation::Json),
+            _ => {}
         }
         let names = |known: &[&str]| {
             let mut kinds = accept.split(',').map(media_type);
