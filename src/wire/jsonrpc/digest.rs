@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use super::scan::Json;
 
-/// A document without these bytes has no such member, and need not be parsed.
-const NAME: &[u8] = b"\"digest\"";
+/// A document without this text has no such member, and need not be parsed.
+const NAME: &str = "\"digest\"";
 
 /// Returns the byte range in `body` and the text of the member `digest`, without its quotes.
 ///
@@ -16,7 +16,7 @@ const NAME: &[u8] = b"\"digest\"";
 /// request reports that error later. A value that is not a string, or has escapes, is returned
 /// verbatim and is not a valid credential.
 pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
-    if !body.windows(NAME.len()).any(|part| part == NAME) {
+    if !std::str::from_utf8(body).ok()?.contains(NAME) {
         return None;
     }
     let members = Json::parse_bytes(body).ok()?.members()?;
