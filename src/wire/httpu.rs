@@ -6,11 +6,14 @@
 //!
 //! Source: UDA 2.0 §1 (HTTPU), RFC 9112 §2 to §6.
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
 use bytes::Bytes;
 
 use roundel_base::limit;
+
+/// Bytes reserved for the head of an encoded message: enough for that of a signed response.
+const USUAL_HEAD_BYTES: usize = 256;
 
 /// An HTTP request in one datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,8 +107,11 @@ impl Request {
     /// Encodes the request and adds Content-Length. Parsing the result gives the same request plus
     /// that field, which counts towards the limit of 64 fields.
     pub fn emit(&self) -> Vec<u8> {
-        let line = format!("{} {} HTTP/1.{}", self.method, self.target, self.minor);
-        emit(&line, &self.headers, &self.body)
+        emit(
+            format_args!("{} {} HTTP/1.{}", self.method, self.target, self.minor),
+            &self.headers,
+            &self.body,
+        )
     }
 }
 
@@ -140,8 +146,11 @@ impl Response {
     /// Encodes the response. Only common statuses get a reason phrase. The added Content-Length
     /// counts towards the parser's limit of 64 fields.
     pub fn emit(&self) -> Vec<u8> {
-        let line = format!("HTTP/1.1 {} {}", self.status, reason(self.status));
-        emit(&line, &self.headers, &self.body)
+        emit(
+            format_args!("HTTP/1.1 {} {}", self.status, reason(self.status)),
+            &self.headers,
+            &self.body,
+        )
     }
 }
 
@@ -228,11 +237,12 @@ fn extract_body(datagram: &Bytes, head: usize, headers: &Headers) -> Result<Byte
     }
 }
 
-fn emit(line: &str, headers: &Headers, body: &[u8]) -> Vec<u8> {
-    let mut head = format!("{line}\r\n");
+fn emit(line: fmt::Arguments<'_>, headers: &Headers, body: &[u8]) -> Vec<u8> {
+    let mut head = String::with_capacity(USUAL_HEAD_BYTES + body.len());
+    write!(head, "{line}\r\n").expect("writing to a String cannot fail");
     for (name, value) in &headers.0 {
         if !name.eq_ignore_ascii_case("content-length") {
-            write!(head, "{name}: {value}\r\n").expect("writing to a String cannot fail");
+            head.extend([name.as_str(), ": ", value.as_str(), "\r\n"]);
         }
     }
     write!(head, "Content-Length: {}\r\n\r\n", body.len())
