@@ -48,6 +48,23 @@ fn three_boards_form_one_ring_within_a_second() {
 }
 
 #[test]
+fn hint_neither_hastens_nor_postpones_founding() {
+    let mut world = World::new(2);
+    let lower = usize::from(world.nodes[1].id < world.nodes[0].id);
+    let has_founded = |world: &World| {
+        let mut events = world.events.iter();
+        events.any(|(_, event)| matches!(event, Event::Founded(_)))
+    };
+    world.start(lower);
+    world.run_for(Duration::from_millis(270));
+    world.start(1 - lower);
+    world.run_for(Duration::from_millis(29));
+    assert!(!has_founded(&world));
+    world.run_for(Duration::from_millis(30));
+    assert!(has_founded(&world));
+}
+
+#[test]
 fn thirty_boards_started_together_form_one_ring() {
     let mut world = World::new(30);
     world.start_all();

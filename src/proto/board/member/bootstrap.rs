@@ -144,7 +144,6 @@ impl Member {
     /// Opens links to the discovered boards, and founds a ring if none with a lower id is expected
     /// to do so.
     fn probe_or_found(&mut self, cx: &mut Context, opening: usize) {
-        let has_roster = cx.roster.is_some();
         let lowest_first: Vec<(Id, DiscoveredBoard)> = self
             .membership
             .discovered
@@ -169,18 +168,24 @@ impl Member {
         let lower = lowest_first
             .iter()
             .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || is_joinable(id)));
-        let waited = cx.now.time.since(self.membership.since);
-        let delay = if has_roster {
-            LOWER_ID_TIMEOUT
-        } else {
-            FOUND_DELAY
+        if !lower && !cx.is_diskless() {
+            self.found_when_due(cx, is_opening);
+        }
+    }
+
+    /// Founds a ring if an existing one has had its time to appear.
+    fn found_when_due(&mut self, cx: &mut Context, is_opening: bool) {
+        let mut due = match cx.roster {
+            Some(_) => self.membership.since + LOWER_ID_TIMEOUT,
+            None => self.membership.since + FOUND_DELAY,
         };
-        if !lower
-            && !cx.is_diskless()
-            && waited >= delay
-            && (!is_opening || waited >= delay + OPENING_TIMEOUT)
-        {
+        if is_opening {
+            due = due + OPENING_TIMEOUT;
+        }
+        if due <= cx.now.time {
             self.found_cluster(cx);
+        } else if due < cx.now.time + BOOTSTRAP_PERIOD {
+            cx.rearm(due, Timer::Bootstrap);
         }
     }
 
