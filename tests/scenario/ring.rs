@@ -75,6 +75,19 @@ fn thirty_boards_started_together_form_one_ring() {
 }
 
 #[test]
+fn boards_that_wait_for_a_founder_do_not_call_each_other_back() {
+    let mut world = World::new(10);
+    let mut by_id = all(10);
+    by_id.sort_by_key(|index| world.nodes[*index].id);
+    for index in by_id {
+        world.start(index);
+        world.run_for(Duration::from_millis(20));
+    }
+    world.converge(&all(10), SECOND * 2);
+    assert!(world.opened < 10 * 9, "{} links", world.opened);
+}
+
+#[test]
 fn late_board_joins_and_takes_over_its_ranges() {
     let mut world = World::new(5);
     for index in 0..4 {

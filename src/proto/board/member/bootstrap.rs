@@ -2,6 +2,7 @@
 //! waits for a lower id, or founds a ring.
 
 use super::*;
+use crate::board::context::LinkedPeer;
 
 /// Prefix of a ring id that loses every merge, because the lower id survives.
 const YIELDING_ID_PREFIX: [u8; 8] = [0xff; 8];
@@ -11,6 +12,9 @@ const FOUND_DELAY: Duration = Duration::from_millis(300);
 const LOWER_ID_TIMEOUT: Duration = Duration::from_secs(3);
 /// Additional time to wait for pending links to boards that may be in a ring.
 const OPENING_TIMEOUT: Duration = Duration::from_millis(700);
+/// A board that has reached the likely founder defers call-backs to newly discovered boards for
+/// this long. The rest of `LOWER_ID_TIMEOUT` suffices for a call-back if no ring is founded.
+const CALL_BACK_DELAY: Duration = Duration::from_millis(1_500);
 /// A hint that is not renewed within this time expires.
 const HINT_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of pending links to boards known only from hints. This bounds the cost of forged
@@ -151,11 +155,14 @@ impl Member {
             .map(|(id, discovered)| (*id, discovered.clone()))
             .collect();
         let mut is_opening = opening > 0;
+        let mut has_founder = false;
         for (id, discovered) in &lowest_first {
             if !cx.is_linked(id) {
                 cx.open_link_unless_busy(discovered.endpoint, Some(*id), PROBES_MAX);
                 is_opening = true;
-            } else if !cx.has_reached(id) {
+            } else if cx.has_reached(id) {
+                has_founder |= *id < cx.me && !discovered.diskless;
+            } else if !(has_founder && can_defer_call_back(cx, id, discovered)) {
                 // The peer's own link stays up, so nothing else would trigger another call-back.
                 cx.notify(Notice::CallBackAgain(*id));
             }
@@ -228,4 +235,14 @@ impl Member {
         }
         failed
     }
+}
+
+/// Returns whether the call-back to a linked board can wait while a lower id founds a ring. The
+/// founder calls back every joiner, and a second link between all other pairs would double the
+/// handshakes. A board that connects from another address than it announces is called back at once,
+/// to find the route to it.
+fn can_defer_call_back(cx: &Context, id: &Id, discovered: &DiscoveredBoard) -> bool {
+    let is_direct = |peer: &LinkedPeer| peer.remote.ip() == peer.contact.endpoint.ip();
+    cx.now.time.since(discovered.first_seen) < CALL_BACK_DELAY
+        && cx.linked.get(id).is_some_and(is_direct)
 }
