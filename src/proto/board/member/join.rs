@@ -276,18 +276,19 @@ impl Member {
         }
     }
 
-    pub(in crate::board) fn publish_contact(&mut self, cx: &mut Context) {
+    /// Broadcasts this board's contact after admission, unless the members learn it anyway: the
+    /// sponsor broadcasts it with the new entry, and the range requests bring it to every storage
+    /// member. A diskless board sends none, and in mode `partial` the sponsor has other neighbours.
+    fn publish_contact(&mut self, cx: &mut Context) {
         let contact = cx.my_contact();
-        if let Some(roster) = cx.roster.as_mut() {
-            roster.note_contact(contact.clone());
-            self.roster_changed(
-                cx,
-                Changes {
-                    entries: vec![],
-                    contacts: vec![contact],
-                },
-                true,
-            );
+        let roster = cx.roster.as_mut();
+        let is_new = roster.is_some_and(|roster| roster.note_contact(contact.clone()));
+        if is_new || cx.is_diskless() || cx.is_partial() {
+            let changes = Changes {
+                entries: vec![],
+                contacts: vec![contact],
+            };
+            self.roster_changed(cx, changes, true);
         }
         cx.rearm(cx.now.time, Timer::RequestRanges);
     }
