@@ -49,10 +49,10 @@ impl Id {
         &self.0
     }
 
-    /// Splits the id into its first eight bytes, as a number, and the rest.
-    fn split(&self) -> (u64, &[u8]) {
-        let (first, rest) = self.0.split_first_chunk().expect("an id has 32 bytes");
-        (u64::from_be_bytes(*first), rest)
+    /// Returns the `index`-th eight bytes as a number.
+    #[inline]
+    fn word(&self, index: usize) -> u64 {
+        u64::from_be_bytes(self.0.as_chunks().0[index])
     }
 
     /// The first eight hex digits, for people and logs.
@@ -129,17 +129,22 @@ impl Id {
 }
 
 impl PartialOrd for Id {
+    #[inline]
     fn partial_cmp(&self, other: &Id) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-/// Compares the raw bytes. Points nearly always differ in their first eight bytes, which are
-/// compared as one number, because circles of thousands of points are sorted and searched.
+/// Compares the raw bytes, eight at a time. Every message causes dozens of lookups by id, and each
+/// ends with two equal ids, for which a call of `memcmp` would cost more than the search.
 impl Ord for Id {
+    #[inline]
     fn cmp(&self, other: &Id) -> Ordering {
-        let ((a, a_rest), (b, b_rest)) = (self.split(), other.split());
-        a.cmp(&b).then_with(|| a_rest.cmp(b_rest))
+        let mut index = 0;
+        while index < Id::BYTES / 8 - 1 && self.word(index) == other.word(index) {
+            index += 1;
+        }
+        self.word(index).cmp(&other.word(index))
     }
 }
 
@@ -240,6 +245,23 @@ mod tests {
         let mut bytes = [0; 32];
         bytes[31] = value;
         Id(bytes)
+    }
+
+    #[test]
+    fn ids_sort_as_their_bytes() {
+        let with_byte = |position: usize, byte: u8| {
+            let mut bytes = [7; Id::BYTES];
+            bytes[position] = byte;
+            Id(bytes)
+        };
+        let ids: Vec<Id> = (0..Id::BYTES)
+            .flat_map(|position| [0, 7, 0xff].map(|byte| with_byte(position, byte)))
+            .collect();
+        for a in &ids {
+            for b in &ids {
+                assert_eq!(a.cmp(b), a.0.cmp(&b.0), "{a} and {b}");
+            }
+        }
     }
 
     #[test]
