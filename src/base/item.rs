@@ -1,7 +1,10 @@
 //! Keys, values and the records that hold them.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,18 +16,22 @@ use super::version::Version;
 
 /// A key: UTF-8, 1 to 1,024 bytes.
 ///
-/// The key's cell is computed once, because routing, serving and replicating an operation all need
-/// it.
+/// The key's cell costs a SHA-256, which reads at a replica, scans and strong keys never need. It
+/// is computed on first use and then cached, also in later clones. The cache has no influence on
+/// comparisons.
 ///
 /// The boards keep their own records under *own keys*, which no client can name. In the store, on
 /// the wire and in hashes these begin with the byte 0xFF, which UTF-8 never has. They sort after
 /// all keys of clients.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     is_own: bool,
     text: std::sync::Arc<str>,
-    cell: Cell,
+    /// The number of the cell, or `CELL_UNKNOWN`.
+    cell: AtomicU32,
 }
+
+/// A number that no cell has.
+const CELL_UNKNOWN: u32 = u32::MAX;
 
 impl Key {
     /// The first byte of an own key.
@@ -41,7 +48,7 @@ impl Key {
         Ok(Key {
             is_own: false,
             text: text.into(),
-            cell: Cell::of(&Id::of(text.as_bytes())),
+            cell: AtomicU32::new(CELL_UNKNOWN),
         })
     }
 
@@ -56,7 +63,7 @@ impl Key {
         Ok(Key {
             is_own: true,
             text: text.into(),
-            cell: Cell::of(&Id::of(&[&[Key::OWN_MARK], text.as_bytes()].concat())),
+            cell: AtomicU32::new(CELL_UNKNOWN),
         })
     }
 
@@ -93,7 +100,49 @@ impl Key {
 
     /// Returns the cell that contains the SHA-256 of the key.
     pub fn cell(&self) -> Cell {
-        self.cell
+        if let Ok(number) = u16::try_from(self.cell.load(Relaxed)) {
+            return Cell(number);
+        }
+        let cell = Cell::of(&Id::of(&self.to_bytes()));
+        self.cell.store(cell.0.into(), Relaxed);
+        cell
+    }
+}
+
+impl Clone for Key {
+    fn clone(&self) -> Self {
+        Key {
+            is_own: self.is_own,
+            text: self.text.clone(),
+            cell: AtomicU32::new(self.cell.load(Relaxed)),
+        }
+    }
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Key) -> bool {
+        self.is_own == other.is_own && self.text == other.text
+    }
+}
+
+impl Eq for Key {}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Key) -> Ordering {
+        (self.is_own, self.as_str()).cmp(&(other.is_own, other.as_str()))
+    }
+}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.is_own, self.as_str()).hash(state);
     }
 }
 
@@ -225,5 +274,42 @@ impl Item {
     pub fn bytes(&self) -> usize {
         let value = self.record.value.as_ref();
         self.key.as_str().len() + value.map_or(0, |value| value.bytes().len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hash::DefaultHasher;
+
+    use super::*;
+
+    #[test]
+    fn cell_is_that_of_the_stored_bytes() {
+        for (key, bytes) in [(Key::new("k"), &b"k"[..]), (Key::own("k"), b"\xffk")] {
+            let (key, cell) = (key.unwrap(), Cell::of(&Id::of(bytes)));
+            let earlier_clone = key.clone();
+            assert_eq!(key.cell(), cell);
+            let later_clone = key.clone();
+            assert_eq!(
+                [key.cell(), earlier_clone.cell(), later_clone.cell()],
+                [cell; 3]
+            );
+        }
+    }
+
+    #[test]
+    fn cached_cell_does_not_affect_comparisons() {
+        let hash = |key: &Key| {
+            let mut hasher = DefaultHasher::new();
+            key.hash(&mut hasher);
+            hasher.finish()
+        };
+        let [used, fresh] = ["k", "k"].map(|text| Key::new(text).unwrap());
+        used.cell();
+        assert_eq!(used, fresh);
+        assert_eq!(used.cmp(&fresh), Ordering::Equal);
+        assert_eq!(hash(&used), hash(&fresh));
+        assert!(Key::new("z").unwrap() < Key::own("a").unwrap());
+        assert_ne!(Key::own("k").unwrap(), fresh);
     }
 }

@@ -123,6 +123,12 @@ impl View {
         self.digest
     }
 
+    /// Returns whether the view covers only a neighbourhood (mode `partial`). Otherwise
+    /// [`View::agreement`] and [`View::is_known_to`] do not depend on the key.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.ranks.is_some()
+    }
+
     /// Returns whether hash tree comparison alone can repair replicas. This requires that no board
     /// is joining or leaving, and that all boards place every cell by the same roster, which is not
     /// so in mode `partial`.

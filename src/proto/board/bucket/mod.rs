@@ -293,6 +293,8 @@ impl Bucket {
         consistency: Consistency,
     ) {
         let id = cx.out.next_id();
+        // Computed before the key is cloned, so that all steps of the operation share one hash.
+        key.cell();
         let is_block = object::key::is_block(&key);
         let bytes = match &kind {
             OperationKind::Put(value) => value.bytes().len(),

@@ -152,6 +152,11 @@ impl Context {
 
     /// Returns the placement for the current roster, computed on first use.
     pub(in crate::board) fn view(&mut self) -> Option<Arc<View>> {
+        self.current_view().cloned()
+    }
+
+    /// Like [`Context::view`], but borrows the placement.
+    pub(in crate::board) fn current_view(&mut self) -> Option<&Arc<View>> {
         let roster = self.roster.as_ref()?;
         if self
             .view
@@ -160,7 +165,7 @@ impl Context {
         {
             self.view = View::after(self.view.as_deref(), roster).map(Arc::new);
         }
-        self.view.clone()
+        self.view.as_ref()
     }
 
     /// Returns the placement digest that boards must agree on to operate on these keys together.
@@ -168,10 +173,12 @@ impl Context {
         &mut self,
         keys: impl IntoIterator<Item = &'a Key>,
     ) -> PlacementDigest {
-        let points: Vec<Id> = keys.into_iter().map(Key::point).collect();
-        match self.view() {
-            Some(view) => view.agreement(&points),
-            None => self.placement_digest(),
+        match self.current_view() {
+            Some(view) if view.is_partial() => {
+                let points: Vec<Id> = keys.into_iter().map(Key::point).collect();
+                view.agreement(&points)
+            }
+            _ => self.placement_digest(),
         }
     }
 
@@ -307,8 +314,8 @@ impl Context {
     /// whole roster.
     pub(in crate::board) fn knows_replicas(&mut self, key: &Key) -> bool {
         let me = self.me;
-        self.view()
-            .is_some_and(|view| view.is_known_to(&me, &key.point()))
+        self.current_view()
+            .is_some_and(|view| !view.is_partial() || view.is_known_to(&me, &key.point()))
     }
 
     /// Returns whether the other board of a ring of two has been offline for a while. This board
