@@ -11,7 +11,7 @@
 //!
 //! Source: DeCube's network protocol, "Binary Protocol".
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use crc::{CRC_16_IBM_3740, Crc, Table};
 
 use roundel_base::limit;
@@ -105,14 +105,27 @@ impl Frame {
 
 fn assemble(kind: u8, payload: &[&[u8]]) -> Bytes {
     let length: usize = payload.iter().map(|part| part.len()).sum();
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + length);
-    bytes.put_u8(VERSION);
-    bytes.put_u8(kind);
-    bytes.put_u32(length as u32);
-    let checksum = checksum(&bytes, payload.iter().copied());
-    bytes.put_u16(checksum);
-    payload.iter().for_each(|part| bytes.put_slice(part));
-    bytes.freeze()
+    let mut bytes = Vec::with_capacity(HEADER_BYTES + length);
+    bytes.extend_from_slice(&[0; HEADER_BYTES]);
+    for part in payload {
+        bytes.extend_from_slice(part);
+    }
+    finish(kind, bytes)
+}
+
+/// Makes a frame of a buffer in place, by overwriting its first [`HEADER_BYTES`] with the header.
+/// The rest of the buffer is the payload.
+///
+/// # Panics
+/// If the buffer is shorter than a header.
+pub fn finish(kind: u8, mut buffer: Vec<u8>) -> Bytes {
+    let (header, payload) = buffer.split_at_mut(HEADER_BYTES);
+    header[..2].copy_from_slice(&[VERSION, kind]);
+    header[2..6].copy_from_slice(&(payload.len() as u32).to_be_bytes());
+    let checksum = checksum(&header[..6], [&*payload]);
+    header[6..].copy_from_slice(&checksum.to_be_bytes());
+    // Queues are limited by the length of their frames, so a frame holds no spare capacity.
+    buffer.into_boxed_slice().into()
 }
 
 /// Returns how many bytes the first frame in a stream's buffer still lacks. Returns 0 if its length
@@ -177,6 +190,16 @@ mod tests {
     #[test]
     fn checksum_has_the_catalogued_check_value() {
         assert_eq!(checksum(b"1234", [&b"56789"[..]]), 0x29b1);
+    }
+
+    #[test]
+    fn finished_buffer_has_the_documented_header() {
+        let frame = finish(0x15, b"--------abc".to_vec());
+        let [high, low] = checksum(&[1, 0x15, 0, 0, 0, 3], [&b"abc"[..]]).to_be_bytes();
+        assert_eq!(
+            frame[..],
+            [1, 0x15, 0, 0, 0, 3, high, low, b'a', b'b', b'c']
+        );
     }
 
     #[test]

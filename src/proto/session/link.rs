@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 use super::SessionError;
 use super::tagged::Tagged;
 use roundel_base::id::Id;
-use roundel_security::cipher::{Algorithm, Cipher};
+use roundel_security::cipher::{Algorithm, Cipher, TAG_BYTES};
 use roundel_security::hkdf;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::frame::{self, Frame};
@@ -97,10 +97,12 @@ impl LinkKeys {
         match &mut self.protection {
             Protection::Tagged(tagged) => tagged.seal(frame),
             Protection::Encrypted(ciphers) => {
-                let mut bytes = frame.to_vec();
+                let mut bytes = Vec::with_capacity(frame.len() + TAG_BYTES);
+                bytes.extend_from_slice(frame);
                 let payload = &mut bytes[frame::HEADER_BYTES..];
                 let tag = ciphers.send.encrypt(&frame[..2], payload);
-                Frame::extend(&bytes, &tag)
+                bytes.extend_from_slice(&tag);
+                frame::finish(frame[1], bytes)
             }
         }
     }

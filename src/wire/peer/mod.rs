@@ -35,7 +35,7 @@ pub use ring::{
     OperationKind, OperationRequest, OperationResult, RingCall, RingReply, RosterState, Suspicion,
 };
 
-use super::frame::Frame;
+use super::frame::{self, Frame, HEADER_BYTES};
 use roundel_base::item::Key;
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
@@ -362,7 +362,7 @@ impl Message {
     /// # Errors
     /// [`EncodeError`]. [`Message::refusal`] builds the error reply for the side that is waiting.
     pub fn try_encode(&self) -> Result<Bytes, EncodeError> {
-        let (kind, payload) = match self {
+        let (kind, buffer) = match self {
             Message::SyncRequest { operation, body } => (SYNC_REQUEST, write(&(operation, body))),
             Message::SyncResponse { operation, body } => (SYNC_RESPONSE, write(&(operation, body))),
             Message::Strong(strong) => (STRONG, write(strong)),
@@ -381,11 +381,12 @@ impl Message {
                 wall_ms,
                 packet,
             } => {
-                let mut payload = vec![0];
-                payload.extend(knowledge.0.to_be_bytes());
-                payload.extend(wall_ms.to_be_bytes());
-                payload.extend_from_slice(packet);
-                (SWIM, Ok(payload))
+                let mut buffer = frame_buffer();
+                buffer.push(0);
+                buffer.extend(knowledge.0.to_be_bytes());
+                buffer.extend(wall_ms.to_be_bytes());
+                buffer.extend_from_slice(packet);
+                (SWIM, Ok(buffer))
             }
             Message::Suspect(suspicion) => (SWIM, write(&(2_u8, suspicion))),
             Message::RingCall { call, body } => (RING_CALL, write(&(call, body))),
@@ -405,10 +406,10 @@ impl Message {
             Message::RangePage(page) => (RANGE_PAGE, write(page)),
             Message::Error { kind, text } => (ERROR, write(&(kind, text))),
         };
-        let payload = Bytes::from(payload?);
-        match payload.len() {
+        let buffer = buffer?;
+        match buffer.len() - HEADER_BYTES {
             got if got > limit::MESSAGE_BYTES_MAX => Err(EncodeError::TooLarge { got }),
-            _ => Ok(Frame { kind, payload }.encode()),
+            _ => Ok(frame::finish(kind, buffer)),
         }
     }
 }
@@ -444,11 +445,19 @@ fn read<'a, T: Deserialize<'a>>(payload: &'a [u8], kind: u8) -> Result<T, Messag
     }
 }
 
-/// The initial capacity of the encoding buffer, which nearly all payloads fit.
-const PAYLOAD_BYTES_USUAL: usize = 256;
+/// The initial capacity of the encoding buffer, which nearly all frames fit.
+const FRAME_BYTES_USUAL: usize = 256;
 
+/// Returns a buffer that starts with room for the header of a frame.
+fn frame_buffer() -> Vec<u8> {
+    let mut buffer = Vec::with_capacity(FRAME_BYTES_USUAL);
+    buffer.extend_from_slice(&[0; HEADER_BYTES]);
+    buffer
+}
+
+/// Serializes a payload into a new [`frame_buffer`].
 fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let payload = Payload(Vec::with_capacity(PAYLOAD_BYTES_USUAL));
+    let payload = Payload(frame_buffer());
     postcard::serialize_with_flavor(value, payload).map_err(|_| EncodeError::Layout)
 }
 
