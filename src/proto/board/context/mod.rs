@@ -10,13 +10,14 @@ mod extent;
 mod member;
 mod notice;
 pub(in crate::board) mod pace;
+mod pending;
 mod sync_state;
 
 pub(in crate::board) use counter::Counters;
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use crate::ring::Pointers;
 use crate::ring::structure::Structure;
 use crate::roster::Roster;
 use pace::Pacer;
+use pending::Pending;
 use roundel_base::call::{CallError, CallId, Unavailability};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
@@ -353,8 +355,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) clock: Hybrid,
     /// The wall clocks that other boards have reported.
     pub(in crate::board) peer_clocks: PeerClocks,
-    pub(in crate::board) loads: BTreeMap<LoadId, LoadPurpose>,
-    pub(in crate::board) stores: BTreeMap<StoreId, StorePurpose>,
+    pub(in crate::board) loads: Pending<LoadId, LoadPurpose>,
+    pub(in crate::board) stores: Pending<StoreId, StorePurpose>,
     pub(in crate::board) pace: Pacer,
     pub(in crate::board) files: extent::FileState,
     pub(in crate::board) counters: Counters,
@@ -408,8 +410,8 @@ impl Context {
             items_waiting: 0,
             clock: Hybrid::default(),
             peer_clocks: PeerClocks::default(),
-            loads: BTreeMap::new(),
-            stores: BTreeMap::new(),
+            loads: Pending::new(),
+            stores: Pending::new(),
             pace: Pacer::default(),
             files: extent::FileState::default(),
             counters: Counters::default(),
@@ -420,14 +422,14 @@ impl Context {
     /// Queues a read from the store. `purpose` selects the handler of the result.
     pub(in crate::board) fn load(&mut self, load: Load, purpose: LoadPurpose) {
         let id = self.out.load(load);
-        self.loads.insert(id, purpose);
+        self.loads.push(id, purpose);
     }
 
     /// Queues a write to the store. `purpose` selects the handler of the result. A message can be
     /// held back until the write is durable by naming the returned id.
     pub(in crate::board) fn store(&mut self, batch: Batch, purpose: StorePurpose) -> StoreId {
         let id = self.out.store(batch);
-        self.stores.insert(id, purpose);
+        self.stores.push(id, purpose);
         id
     }
 
