@@ -417,7 +417,10 @@ impl Board {
             self.settle();
         }
         let next = self.cx.out.stores.pop_front()?;
-        self.check_invariants();
+        // One check covers all stores that are queued by now.
+        if std::mem::take(&mut self.cx.out.has_unchecked_store) {
+            self.check_invariants();
+        }
         Some(next)
     }
 

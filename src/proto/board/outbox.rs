@@ -78,6 +78,8 @@ pub struct Outbox {
     pub(super) events: VecDeque<Event>,
     pub(super) relayed: VecDeque<RelayedRequest>,
     last_id: u64,
+    /// A store was queued after the board's invariants were last checked.
+    pub(super) has_unchecked_store: bool,
 }
 
 impl Outbox {
@@ -105,6 +107,7 @@ impl Outbox {
     pub(super) fn store(&mut self, batch: Batch) -> StoreId {
         let id = StoreId(self.next_id());
         self.stores.push_back((id, batch));
+        self.has_unchecked_store = true;
         id
     }
 
