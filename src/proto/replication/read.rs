@@ -240,13 +240,11 @@ impl Read {
     /// Returns whether enough replicas of each set have replied.
     pub fn has_quorum(&self) -> bool {
         self.sets.iter().all(|set| {
-            let answers = set.iter().filter(|id| self.has_answered(id)).count();
+            let answers = self.answered_boards().filter(|id| set.contains(id)).count();
             // Every acknowledged write is on at least one replica. If all have replied, those that
             // are behind count too.
-            let all = set
-                .iter()
-                .all(|id| self.has_answered(id) || self.is_behind(id));
-            all || answers >= needed(set.len(), self.consistency)
+            answers >= needed(set.len(), self.consistency)
+                || set.iter().all(|id| self.has_reply_from(id))
         })
     }
 
@@ -304,19 +302,17 @@ impl Read {
     /// record.
     pub fn stale(&self) -> Vec<Id> {
         let newest = self.newest().map(|record| record.version);
-        self.sets
+        let is_stale = |state: &State| match state {
+            State::Answered(record) | State::Behind(record) => {
+                record.as_ref().map(|r| r.version) != newest
+            }
+            State::Corrupt => true,
+            State::Pending | State::Failed => false,
+        };
+        self.boards
             .iter()
-            .flatten()
-            .filter(|id| match self.boards.get(*id) {
-                Some(State::Answered(record) | State::Behind(record)) => {
-                    record.as_ref().map(|r| r.version) != newest
-                }
-                Some(State::Corrupt) => true,
-                _ => false,
-            })
-            .copied()
-            .collect::<BTreeSet<Id>>()
-            .into_iter()
+            .filter(|(id, state)| is_stale(state) && self.is_replica(id))
+            .map(|(id, _)| *id)
             .collect()
     }
 
@@ -372,16 +368,20 @@ impl Read {
 
     /// Returns the replicas and hints that have replied so far.
     pub fn coverage(&self) -> Coverage {
-        let copies: BTreeSet<&Id> = self.sets.iter().flatten().collect();
-        let failed = |id: &&Id| self.offline.contains(*id) || self.has_failed(id);
+        let is_offline = |id: &Id| self.offline.contains(id);
+        let has_failed = |(id, state): (&Id, &State)| state.is_failure() && self.is_replica(id);
         Coverage {
-            acks: copies.iter().filter(|id| self.has_answered(id)).count(),
+            acks: self
+                .answered_boards()
+                .filter(|id| self.is_replica(id))
+                .count(),
             hinted: self
                 .boards
                 .iter()
-                .filter(|(id, s)| matches!(s, State::Answered(Some(_))) && !copies.contains(id))
+                .filter(|(id, s)| matches!(s, State::Answered(Some(_))) && !self.is_replica(id))
                 .count(),
-            degraded: copies.iter().any(failed),
+            degraded: self.sets.iter().flatten().any(is_offline)
+                || self.boards.iter().any(has_failed),
         }
     }
 
@@ -402,6 +402,16 @@ impl Read {
             has_offline_replica
                 && self.offline.len() + failed >= needed(set.len(), Consistency::Quorum)
         })
+    }
+
+    /// Iterates over the boards that have replied and are not behind.
+    fn answered_boards(&self) -> impl Iterator<Item = &Id> {
+        let boards = self.boards.iter();
+        boards.filter_map(|(id, state)| matches!(state, State::Answered(_)).then_some(id))
+    }
+
+    fn is_replica(&self, id: &Id) -> bool {
+        self.sets.iter().any(|set| set.contains(id))
     }
 
     fn has_failed(&self, id: &Id) -> bool {

@@ -188,8 +188,9 @@ impl Write {
     pub fn verdict(&self) -> Verdict {
         let hinted = self.hints.values().filter(|s| **s == State::Stored).count();
         let stored = |set: &Vec<Id>| {
-            set.iter()
-                .filter(|id| self.replicas.get(*id) == Some(&State::Stored))
+            self.replicas
+                .iter()
+                .filter(|(id, state)| **state == State::Stored && set.contains(id))
                 .count()
         };
         let coverage = Coverage {
