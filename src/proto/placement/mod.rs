@@ -250,6 +250,13 @@ impl View {
         }
     }
 
+    /// Returns the first board of [`View::target`].
+    pub(crate) fn primary(&self, point: &Id) -> Option<Id> {
+        let circle = self.new.as_ref().unwrap_or(&self.old);
+        let board = circle.boards_from(circle.index_of(point)).next()?;
+        Some(circle.boards()[usize::from(board)])
+    }
+
     /// Returns a key's replicas after the pending membership change.
     pub fn target(&self, point: &Id) -> Vec<Id> {
         self.new

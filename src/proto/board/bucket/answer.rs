@@ -78,8 +78,10 @@ impl Bucket {
             }
         };
         more.extend(read.widen_if_missing());
-        let key = operation.key.clone();
-        self.send_reads(cx, id, &key, more);
+        if !more.is_empty() {
+            let key = operation.key.clone();
+            self.send_reads(cx, id, &key, more);
+        }
         self.advance(cx, id);
     }
 
@@ -209,11 +211,13 @@ impl Bucket {
             }
             WriteResult::Unknown => writing.write.failed(&from),
         };
-        let item = match self.operations.running.get(&id).map(|o| &o.step) {
-            Some(Step::Writing(writing)) => writing.item.clone(),
-            _ => return,
-        };
-        self.send_writes(cx, id, &item, more);
+        if !more.is_empty() {
+            let item = match self.operations.running.get(&id).map(|o| &o.step) {
+                Some(Step::Writing(writing)) => writing.item.clone(),
+                _ => return,
+            };
+            self.send_writes(cx, id, &item, more);
+        }
         self.advance(cx, id);
     }
 

@@ -333,17 +333,13 @@ impl Bucket {
             return;
         };
         let is_own = matches!(operation.kind, OperationKind::Restamp(_));
-        let (key, is_delegated) = (operation.key.clone(), self.is_delegated(operation.call));
-        if !cx.knows_replicas(&key) {
-            match is_delegated || is_own {
+        if !cx.knows_replicas(&operation.key) {
+            match self.is_delegated(operation.call) || is_own {
                 true => self.fail(cx, id, 0, 0),
                 false => self.delegate(cx, id),
             }
             return;
         }
-        let Some(operation) = self.operations.running.get(&id) else {
-            return;
-        };
         match operation.kind {
             OperationKind::Put(ref value) => {
                 let value = Some(value.clone());
@@ -364,7 +360,7 @@ impl Bucket {
         let view = cx.view()?;
         let point = key.point();
         let sets = view.copy_sets(&point);
-        let substitutes = match sets.all().iter().all(|id| cx.is_online(id)) {
+        let substitutes = match sets.sets.iter().flatten().all(|id| cx.is_online(id)) {
             true if view.new_boards().len() <= limit::COPIES_MAX => Vec::new(),
             _ => view.substitutes(&point, &sets),
         };

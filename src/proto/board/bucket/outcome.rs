@@ -218,7 +218,7 @@ impl Bucket {
         let result = match operation.kind {
             OperationKind::Remove => {
                 let existed = newest.is_some_and(|newest| operation.tombstones.contains(&newest));
-                let node = self.primary_of(cx, &operation.key.clone());
+                let node = primary_of(cx, &operation.key);
                 Ok(Reply::Written {
                     node,
                     version: newest.unwrap_or(Version {
@@ -234,11 +234,6 @@ impl Bucket {
         self.end(cx, id, result);
     }
 
-    pub(super) fn primary_of(&mut self, cx: &mut Context, key: &Key) -> Id {
-        cx.view()
-            .map_or(cx.me, |view| view.copy_sets(&key.point()).owner())
-    }
-
     /// Acknowledges a write. The operation remains until every replica has replied or has a hint.
     pub(super) fn acknowledge_write(&mut self, cx: &mut Context, id: u64, coverage: Coverage) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
@@ -252,24 +247,23 @@ impl Bucket {
             "a write is acknowledged only when a copy has it on flash"
         );
         let complete = writing.write.is_complete();
-        let (record, found) = (writing.item.record.clone(), writing.found);
-        let existed = operation.tombstones.contains(&record.version);
-        let kind = operation.kind.clone();
-        let key = operation.key.clone();
         if let Some(call) = operation.call.take() {
+            let (Item { key, record }, found) = (&writing.item, writing.found);
             operation.deadline = cx.now.time + STRAGGLER_TIME * 2;
             operation.hedged = false;
-            let result = match (found, record.value) {
+            let result = match (found, &record.value) {
                 (Some(coverage), Some(value)) => Ok(Reply::Value {
-                    value: merge::shown(value, &record.version),
+                    value: merge::shown(value.clone(), &record.version),
                     version: record.version,
                     coverage,
                 }),
-                (Some(_), None) if matches!(kind, OperationKind::Get) => Err(CallError::NotFound),
+                (Some(_), None) if matches!(operation.kind, OperationKind::Get) => {
+                    Err(CallError::NotFound)
+                }
                 (found, _) => Ok(Reply::Written {
-                    node: self.primary_of(cx, &key),
+                    node: primary_of(cx, key),
                     version: record.version,
-                    existed,
+                    existed: operation.tombstones.contains(&record.version),
                     coverage: found.unwrap_or(coverage),
                 }),
             };
@@ -292,11 +286,10 @@ impl Bucket {
         let Step::Writing(writing) = &operation.step else {
             return;
         };
-        let (key, replicas) = (operation.key.clone(), writing.write.uncovered());
-        for replica in replicas {
+        for replica in writing.write.uncovered() {
             cx.notify(Notice::ReplicaLags {
                 replica,
-                key: key.clone(),
+                key: operation.key.clone(),
             });
         }
     }
@@ -314,11 +307,10 @@ impl Bucket {
                     write::Verdict::Done(coverage) | write::Verdict::Failed(coverage) => coverage,
                     write::Verdict::Waiting => Coverage::default(),
                 };
-                let (key, replicas) = (operation.key.clone(), writing.write.uncovered());
-                for replica in replicas {
+                for replica in writing.write.uncovered() {
                     cx.notify(Notice::ReplicaLags {
                         replica,
-                        key: key.clone(),
+                        key: operation.key.clone(),
                     });
                 }
                 self.end_write(cx, id, coverage);
@@ -465,4 +457,11 @@ impl Bucket {
             cx.out.answer(call, result);
         }
     }
+}
+
+fn primary_of(cx: &mut Context, key: &Key) -> Id {
+    let primary = cx
+        .current_view()
+        .and_then(|view| view.primary(&key.point()));
+    primary.unwrap_or(cx.me)
 }

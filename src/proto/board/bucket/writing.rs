@@ -107,7 +107,6 @@ impl Bucket {
         let taken = cx.is_accepted_elsewhere(&item.record.version);
         let board_count = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
         let mut own = None;
-        let mut sent = Vec::new();
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -137,11 +136,8 @@ impl Bucket {
                     patient: target.patient,
                     item: item.clone(),
                 };
-                sent.push((target.to, Message::ReplicaWrite(write)));
+                cx.send(&target.to, &Message::ReplicaWrite(write));
             }
-        }
-        for (to, message) in sent {
-            cx.send(&to, &message);
         }
         if let Some(target) = own {
             self.write_local(cx, id, attempt, item.clone(), target);

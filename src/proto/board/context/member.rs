@@ -252,11 +252,14 @@ impl Context {
     }
 
     pub(in crate::board) fn storage_member_ids(&self) -> Vec<Id> {
+        self.storage_members().collect()
+    }
+
+    fn storage_members(&self) -> impl Iterator<Item = Id> {
         self.roster
             .iter()
             .flat_map(Roster::holders)
             .map(|entry| entry.id)
-            .collect()
     }
 
     /// Returns all other storage members that are online.
@@ -267,9 +270,9 @@ impl Context {
     }
 
     pub(in crate::board) fn offline_storage_peers(&self) -> BTreeSet<Id> {
-        let mut offline = self.offline_members();
-        offline.retain(|id| self.is_storage_member(id));
-        offline
+        self.storage_members()
+            .filter(|id| !self.is_online(id))
+            .collect()
     }
 
     /// Returns the size of a write quorum. This many offline boards may have acknowledged a write
@@ -323,13 +326,15 @@ impl Context {
     /// newer data. Until they reconnect, each write has one replica. Of two writes to a key, the
     /// later one wins.
     pub(in crate::board) fn may_write_alone(&self) -> bool {
-        let members = match self.settings.writes_alone && !self.is_partial() {
-            true => self.storage_member_ids(),
-            false => return false,
+        let mut members = self.storage_members();
+        let other = match [members.next(), members.next(), members.next()] {
+            [Some(first), Some(second), None] if first == self.me => second,
+            [Some(first), Some(second), None] if second == self.me => first,
+            _ => return false,
         };
-        let is_down =
-            |id: &Id| *id != self.me && self.counters.is_down_for(self.now.time, id, ALONE_TIME);
-        members.len() == 2 && members.contains(&self.me) && members.iter().any(is_down)
+        self.settings.writes_alone
+            && !self.is_partial()
+            && self.counters.is_down_for(self.now.time, &other, ALONE_TIME)
     }
 
     /// Returns the ring pointers over the online storage members.
