@@ -278,7 +278,7 @@ impl Bucket {
             Step::Waiting(until) => operation.retries <= 1 || cx.now.time >= until,
             _ => false,
         };
-        if waiting.is_some_and(is_due) {
+        if waiting.is_some_and(|operation| is_due(operation)) {
             self.start_operation(cx, id);
         }
     }

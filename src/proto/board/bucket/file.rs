@@ -54,9 +54,15 @@ impl Bucket {
 
     /// Starts waiting operations on blocks while slots are free.
     pub(in crate::board) fn start_blocks(&mut self, cx: &mut Context) {
-        let has_slot = |it: &&Operation| it.is_block && it.call.is_some();
+        let has_slot = |it: &Operation| it.is_block && it.call.is_some();
         while !self.operations.blocks.is_empty()
-            && self.operations.running.values().filter(has_slot).count() < limit::OBJECT_BLOCKS_MAX
+            && self
+                .operations
+                .running
+                .values()
+                .filter(|it| has_slot(it))
+                .count()
+                < limit::OBJECT_BLOCKS_MAX
             && let Some((call, kind, key, consistency)) = self.operations.blocks.pop_front()
         {
             self.launch(cx, call, kind, key, consistency);

@@ -175,7 +175,10 @@ impl Operation {
 /// Operations in progress.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
-    running: BTreeMap<u64, Operation>,
+    /// Boxed, because the tree moves its values whenever the oldest is removed.
+    running: BTreeMap<u64, Box<Operation>>,
+    /// The sum of [`Operation::bytes`] over `running`.
+    bytes: usize,
     slow: Table<Id, Time>,
     delegated: delegate::Delegated,
     background: background::Background,
@@ -211,10 +214,20 @@ impl Operations {
         self.running.len()
     }
 
+    fn insert(&mut self, id: u64, operation: Box<Operation>) {
+        self.bytes += operation.bytes;
+        self.running.insert(id, operation);
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Box<Operation>> {
+        let operation = self.running.remove(&id)?;
+        self.bytes -= operation.bytes;
+        Some(operation)
+    }
+
     /// Returns the time that replicas have to reply, scaled by the bytes of all running puts.
     fn reply_timeout(&self) -> Duration {
-        let bytes: usize = self.running.values().map(|operation| operation.bytes).sum();
-        limit::COPY_ANSWER_TIME_MAX + limit::COPY_ANSWER_TIME_PER_KIB * (bytes / 1_024) as u32
+        limit::COPY_ANSWER_TIME_MAX + limit::COPY_ANSWER_TIME_PER_KIB * (self.bytes / 1_024) as u32
     }
 }
 
@@ -319,7 +332,7 @@ impl Bucket {
             bytes,
             is_block,
         };
-        self.operations.running.insert(id, operation);
+        self.operations.insert(id, Box::new(operation));
         cx.arm(
             cx.now.time + limit::COPY_ANSWER_TIME_MAX,
             Timer::Operation(id),

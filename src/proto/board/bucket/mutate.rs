@@ -217,6 +217,7 @@ impl Bucket {
     pub(super) fn on_mutation_read(&mut self, cx: &mut Context, id: u64) {
         let Operations {
             running,
+            bytes,
             slow,
             mutations,
             ..
@@ -258,7 +259,9 @@ impl Bucket {
         let record = mutations.apply(cx, &key, writer, current.clone(), coverage.degraded);
         match record.filter(|record| is_stale || Some(record) != current.as_ref()) {
             Some(record) => {
+                *bytes -= operation.bytes;
                 operation.bytes = record.value.as_ref().map_or(0, |it| it.bytes().len());
+                *bytes += operation.bytes;
                 operation.hedged = false;
                 operation.kind = OperationKind::Mutate(Some(record));
                 self.start_write(cx, id, None, None);

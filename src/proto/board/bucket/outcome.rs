@@ -274,7 +274,7 @@ impl Bucket {
         }
         if complete {
             self.note_uncovered(cx, id);
-            self.operations.running.remove(&id);
+            self.operations.remove(id);
         }
     }
 
@@ -453,7 +453,7 @@ impl Bucket {
     }
 
     pub(super) fn end(&mut self, cx: &mut Context, id: u64, result: Result<Reply, CallError>) {
-        if let Some(call) = self.operations.running.remove(&id).and_then(|o| o.call) {
+        if let Some(call) = self.operations.remove(id).and_then(|o| o.call) {
             cx.out.answer(call, result);
         }
     }
