@@ -337,9 +337,6 @@ impl Board {
             match timer {
                 Timer::LinkOpen(link) => self.links.on_open_timeout(&mut self.cx, link),
                 Timer::LinkIdle => self.links.sweep_links(&mut self.cx),
-                Timer::Operation(operation) => {
-                    self.bucket.on_operation_timer(&mut self.cx, operation)
-                }
                 Timer::RingCall(call) => {
                     let ended = self.calls.abort(call);
                     self.on_call_finished(ended);
@@ -381,6 +378,7 @@ impl Board {
                 Timer::Sweep => {}
             }
         }
+        self.bucket.handle_timeout(&mut self.cx);
         self.settle();
     }
 
@@ -476,7 +474,11 @@ impl Board {
         let detector = self.cx.detector.poll_timeout();
         let detector = detector.filter(|_| self.cx.phase != Phase::Departed);
         let fingerprint = self.fingerprint.poll_timeout();
-        (own.into_iter().chain(detector).chain(fingerprint)).min()
+        let operations = self.bucket.poll_timeout();
+        [own, detector, fingerprint, operations]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns this board's id.

@@ -37,7 +37,7 @@ impl Bucket {
     pub(in crate::board) fn retry_lookup(&mut self, cx: &mut Context, id: u64) {
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Delegated { busy: false };
-            cx.arm(cx.now.time + LOOKUP_RETRY_TIME, Timer::Operation(id));
+            self.operations.arm(cx.now.time + LOOKUP_RETRY_TIME, id);
         }
     }
 

@@ -23,6 +23,7 @@ mod scan;
 mod stray;
 #[cfg(test)]
 mod tests;
+mod timer;
 mod writing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,7 @@ pub(super) use self::mutate::check_mutation;
 use self::replica::write_result;
 pub(super) use self::scan::Form;
 use super::context::{
-    AcceptedWrite, CallPurpose, Context, LoadPurpose, Notice, PeerPage, Phase, StorePurpose, Timer,
+    AcceptedWrite, CallPurpose, Context, LoadPurpose, Notice, PeerPage, Phase, StorePurpose,
 };
 use super::tag::{ATTEMPTS_MAX, tag, untag};
 use crate::placement::CopySets;
@@ -179,6 +180,7 @@ pub(super) struct Operations {
     running: BTreeMap<u64, Box<Operation>>,
     /// The sum of [`Operation::bytes`] over `running`.
     bytes: usize,
+    timers: timer::Timers,
     slow: Table<Id, Time>,
     delegated: delegate::Delegated,
     background: background::Background,
@@ -222,6 +224,7 @@ impl Operations {
     fn remove(&mut self, id: u64) -> Option<Box<Operation>> {
         let operation = self.running.remove(&id)?;
         self.bytes -= operation.bytes;
+        self.drop_obsolete_timers();
         Some(operation)
     }
 
@@ -333,10 +336,8 @@ impl Bucket {
             is_block,
         };
         self.operations.insert(id, Box::new(operation));
-        cx.arm(
-            cx.now.time + limit::COPY_ANSWER_TIME_MAX,
-            Timer::Operation(id),
-        );
+        self.operations
+            .arm(cx.now.time + limit::COPY_ANSWER_TIME_MAX, id);
         self.start_operation(cx, id);
     }
 
@@ -447,6 +448,6 @@ impl Bucket {
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Waiting(until);
         }
-        cx.arm(until, Timer::Operation(id));
+        self.operations.arm(until, id);
     }
 }

@@ -3,14 +3,14 @@
 use super::*;
 
 impl Bucket {
-    pub(in crate::board) fn on_operation_timer(&mut self, cx: &mut Context, id: u64) {
+    pub(super) fn on_operation_timer(&mut self, cx: &mut Context, id: u64) {
         let running = self.operations.running.get(&id);
         if running.is_none_or(|operation| cx.now.time >= operation.deadline) {
             self.end_timed_out(cx, id);
             return;
         }
         if let Some(at) = self.extended_deadline(cx.now.time, id) {
-            cx.arm(at, Timer::Operation(id));
+            self.operations.arm(at, id);
             return;
         }
         let online = cx.online_storage_peers();
@@ -69,7 +69,7 @@ impl Bucket {
         self.note_slow(cx, id);
         self.count_hints(cx, id);
         if let Some(deadline) = self.operations.running.get(&id).map(|it| it.deadline) {
-            cx.arm(deadline.min(cx.now.time + wait), Timer::Operation(id));
+            self.operations.arm(deadline.min(cx.now.time + wait), id);
         }
         self.advance(cx, id);
     }
@@ -269,7 +269,7 @@ impl Bucket {
             };
             cx.out.answer(call, result);
             if !complete {
-                cx.arm(cx.now.time + STRAGGLER_TIME, Timer::Operation(id));
+                self.operations.arm(cx.now.time + STRAGGLER_TIME, id);
             }
         }
         if complete {

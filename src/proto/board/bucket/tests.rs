@@ -115,3 +115,20 @@ fn put_backs_off_while_rosters_differ() {
     let attempts = attempt(&world, id) - first;
     assert!((10..=35).contains(&attempts), "{attempts} attempts");
 }
+
+#[test]
+fn finished_operation_leaves_no_timer() {
+    let (mut world, call, id) = start_unanswered_put();
+    let current = tag(id, attempt(&world, id));
+    answer(&mut world, 1, current, WriteResult::Stored);
+    world.run_for(Duration::from_millis(100));
+    assert!(matches!(world.reply(call), Some(Ok(Reply::Written { .. }))));
+    let bucket = &world.board(0).bucket;
+    assert!(bucket.poll_timeout().is_some(), "one replica is awaited");
+    assert_eq!(bucket.operations.bytes, 1);
+
+    answer(&mut world, 2, current, WriteResult::Stored);
+    let bucket = &world.board(0).bucket;
+    assert_eq!(bucket.poll_timeout(), None);
+    assert_eq!(bucket.operations.bytes, 0);
+}

@@ -113,7 +113,6 @@ pub(in crate::board) enum Rejoin {
 pub(in crate::board) enum Timer {
     LinkOpen(LinkId),
     LinkIdle,
-    Operation(u64),
     RingCall(u64),
     Bootstrap,
     Connect(Id),
