@@ -47,10 +47,23 @@ struct ForwardedRequest {
     received_at: Time,
 }
 
+impl ForwardedRequest {
+    fn due(&self, backoff_until: Time) -> Time {
+        match (self.to, self.is_acked) {
+            (_, true) => self.received_at + REQUEST_AGE_MAX,
+            (Some(_), _) => self.sent_at + ACK_TIMEOUT,
+            (None, _) => backoff_until,
+        }
+    }
+}
+
 /// The requests that this board has forwarded, and the backoff of its campaigns.
 #[derive(Debug, Default)]
 pub(super) struct Forwarder {
     requests: BTreeMap<RequestId, ForwardedRequest>,
+    /// No request is due before this time. It is not advanced when a request is acknowledged or
+    /// answered, because that would take a scan after every input.
+    earliest: Time,
     /// The leader at the last call of [`Forwarder::set_leader`].
     leader: Option<Id>,
     /// This board does not campaign before this time.
@@ -109,6 +122,10 @@ impl Forwarder {
             sent_at: cx.now.time,
             received_at: cx.now.time,
         };
+        let due = forwarded.due(self.backoff_until);
+        if self.requests.is_empty() || due < self.earliest {
+            self.earliest = due;
+        }
         self.requests.insert(id, forwarded);
         Some(output)
     }
@@ -147,6 +164,7 @@ impl Forwarder {
         {
             (request.to, request.is_acked, needs_leader) = (None, false, true);
         }
+        self.find_earliest();
         needs_leader
     }
 
@@ -160,16 +178,12 @@ impl Forwarder {
                 (request.to, request.sent_at, needs_leader) = (None, now, true);
             }
         }
+        self.find_earliest();
         needs_leader
     }
 
     pub(super) fn due(&self) -> Option<Time> {
-        let deadline = |request: &ForwardedRequest| match (request.to, request.is_acked) {
-            (_, true) => request.received_at + REQUEST_AGE_MAX,
-            (Some(_), _) => request.sent_at + ACK_TIMEOUT,
-            (None, _) => self.backoff_until,
-        };
-        self.requests.values().map(deadline).min()
+        (!self.requests.is_empty()).then_some(self.earliest)
     }
 
     /// Returns whether this board may campaign now. If so, the next backoff starts.
@@ -186,12 +200,14 @@ impl Forwarder {
     pub(super) fn back_off(&mut self, cx: &mut Context) {
         let delay = cx.jitter_ms(CAMPAIGN_BACKOFF_MS.0, CAMPAIGN_BACKOFF_MS.1);
         self.backoff_until = cx.now.time + delay;
+        self.find_earliest();
     }
 
     /// Ends the backoff, because another board has asked this one to campaign.
     pub(super) fn accept_leadership_transfer(&mut self, now: Time) {
         self.backoff_until = now;
         self.is_nominated = true;
+        self.find_earliest();
     }
 
     /// Returns whether to ask a board with a better log to campaign in place of this one.
@@ -208,5 +224,10 @@ impl Forwarder {
             self.requests.len() <= REQUESTS_MAX,
             "forwarded requests are bounded"
         );
+    }
+
+    fn find_earliest(&mut self) {
+        let times = self.requests.values().map(|it| it.due(self.backoff_until));
+        self.earliest = times.min().unwrap_or_default();
     }
 }

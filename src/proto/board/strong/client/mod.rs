@@ -138,6 +138,9 @@ pub(super) struct Client {
     last_read: u64,
     /// Ordered by number, so that all writes come before all reads.
     in_flight: BTreeMap<u64, InFlight>,
+    /// No request in flight is due before this time. It is not advanced when a request is answered,
+    /// because that would take a scan after every input.
+    earliest: Time,
     outputs: VecDeque<Output>,
 }
 
@@ -190,6 +193,9 @@ impl Client {
             retry_at: cx.now.time + ACK_TIMEOUT,
             deadline: cx.now.time + submission.timeout,
         };
+        if self.in_flight.is_empty() {
+            self.earliest = in_flight.due();
+        }
         let replaced = self.in_flight.insert(number, in_flight);
         assert!(
             !is_write || replaced.is_none(),
@@ -291,6 +297,8 @@ impl Client {
                     .push_back(Output::TimedOut(in_flight.recipient, outcome));
             }
         }
+        let earliest = self.in_flight.values().map(InFlight::due).min();
+        self.earliest = earliest.unwrap_or(now);
     }
 
     /// Fails all requests, because this board has left its ring.
@@ -318,7 +326,7 @@ impl Client {
     }
 
     pub(super) fn due(&self) -> Option<Time> {
-        self.in_flight.values().map(InFlight::due).min()
+        (!self.is_idle()).then_some(self.earliest)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -371,6 +379,7 @@ impl Client {
         in_flight.to = other.or(targets.first()).copied();
         in_flight.retry_at = cx.now.time + ACK_TIMEOUT;
         in_flight.is_acked = false;
+        self.earliest = self.earliest.min(in_flight.due());
         let Some(to) = in_flight.to else {
             return self.outputs.push_back(Output::DiscoverVoters);
         };
