@@ -272,6 +272,12 @@ impl Leader {
     /// Drops the acknowledgement of a request that has been answered.
     pub(super) fn cancel_ack(&mut self, id: RequestId, from: Id) {
         self.unacked.remove(&Delivery { id, from });
+        // Otherwise every answered request would wake the board once more.
+        while let Some((_, first)) = self.ack_queue.front()
+            && !self.unacked.contains(first)
+        {
+            self.ack_queue.pop_front();
+        }
     }
 
     /// Skips the clients of an offline board in all lock queues.
@@ -344,8 +350,8 @@ impl Leader {
     }
 
     fn reply(&mut self, delivery: Delivery, reply: ClientReply) {
-        self.unacked.remove(&delivery);
         let Delivery { id, from: to } = delivery;
+        self.cancel_ack(id, to);
         self.outputs.push_back(Output::Reply { to, id, reply });
     }
 
