@@ -389,6 +389,15 @@ impl State {
 
     /// Whether the state after these steps is within the limits, or at least no larger than before.
     fn has_room(&self, steps: &[Step]) -> bool {
+        let put_bytes = |step: &Step| match step {
+            Step::Put(key, value, _) => size(key, value),
+            Step::Remove(_) | Step::Get(_) => 0,
+        };
+        // Far from the limits, it does not matter which keys are replaced.
+        let growth_max: usize = steps.iter().map(put_bytes).sum();
+        if self.bytes + growth_max <= BYTES_MAX && self.items.len() + steps.len() <= ITEMS_MAX {
+            return true;
+        }
         let mut after = BTreeMap::new();
         for step in steps {
             match step {
