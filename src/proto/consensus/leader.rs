@@ -94,7 +94,10 @@ impl Group {
             return false;
         };
         leader.reads.push_back((leader.round + 1, number));
-        self.confirm_reads();
+        // Reads are confirmed in order, and an earlier one is already waiting for a reply.
+        if leader.reads.len() == 1 {
+            self.confirm_reads();
+        }
         if let Role::Leader(leader) = &mut self.role {
             leader.needs_heartbeat |= !leader.reads.is_empty();
         }
@@ -377,13 +380,16 @@ impl Group {
             return;
         };
         let voters = self.log.voters().0;
+        let mut confirmed_round = None;
         while let Some((round, number)) = leader.reads.front().copied() {
             let answered = |voter: &Voter| leader.acked_rounds.get(voter) >= Some(&round);
-            let is_confirmed = voters.is_quorum(|voter| *voter == me || answered(voter));
+            let is_confirmed = confirmed_round == Some(round)
+                || voters.is_quorum(|voter| *voter == me || answered(voter));
             let is_current = self.commit_index > leader.start_index && is_confirmed;
             if !is_current && is_enforced(SafetyRule::ReadsConfirmed) {
                 break;
             }
+            confirmed_round = Some(round);
             leader.reads.pop_front();
             self.events.push_back(Event::Read(number));
         }
