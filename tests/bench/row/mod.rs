@@ -11,6 +11,7 @@ use crate::fault::Fault;
 use crate::figure::Figure;
 use crate::goal::Goal;
 
+mod arm;
 mod count;
 mod datagram;
 mod file;
@@ -63,6 +64,7 @@ pub const ROWS: &[Row] = &[
     gap::ROW,
     lookup::ROW,
     size::ROW,
+    arm::ROW,
     start::ROW,
     parse::ROW,
     share::ROW,
