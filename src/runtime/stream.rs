@@ -24,8 +24,10 @@ use roundel_base::limit;
 use roundel_proto::board::LinkId;
 use roundel_wire::frame::{self, Frame};
 
-/// Bytes read at a time; most frames are smaller.
+/// Bytes read at a time from a quiet stream; most frames are smaller.
 const READ_BYTES: usize = 4_096;
+/// Bytes of small frames read at a time from a busy stream.
+const BUSY_READ_BYTES_MAX: usize = 32 * 1_024;
 /// Bytes read at a time from an unauthenticated peer, which sends only a hello.
 const UNTRUSTED_READ_BYTES: usize = 512;
 /// Bytes gathered for one write.
@@ -138,19 +140,20 @@ async fn read(
     mut trust: watch::Receiver<bool>,
 ) {
     let mut buffer = BytesMut::new();
+    let mut room = READ_BYTES;
     loop {
         if buffer.len() >= limit::HELLO_BYTES_MAX && trust.wait_for(|it| *it).await.is_err() {
             return;
         }
         let trusted = *trust.borrow();
         buffer.reserve(if trusted {
-            READ_BYTES.max(frame::missing(&buffer))
+            room.max(frame::missing(&buffer))
         } else {
             UNTRUSTED_READ_BYTES
         });
         match socket.read_buf(&mut buffer).await {
             Ok(0) | Err(_) => return,
-            Ok(_) => {}
+            Ok(length) => room = (2 * length).clamp(READ_BYTES, BUSY_READ_BYTES_MAX),
         }
         loop {
             match frame::take(&mut buffer) {

@@ -1,7 +1,7 @@
 //! The driver: the event loop that runs a board's machine, with its sockets, clock and store.
 //!
 //! One task runs the board. Each stream to another board has a task (`runtime/stream.rs`), and the
-//! store has its own threads (`runtime/store`). After every input the driver drains the board's
+//! store has its own threads (`runtime/store`). After a run of inputs the driver drains the board's
 //! queues. A transmit that depends on a store waits until that store has completed, and is dropped
 //! if it failed. The board learns how late the loop wakes, so that it does not mistake its own
 //! stalls for failures of other boards.
@@ -141,6 +141,8 @@ pub struct Driver {
     stream_events: stream::Events,
     reports: mpsc::UnboundedSender<Report>,
     changed: watch::Sender<()>,
+    /// A store completed in this turn of the loop, which `changed` announces at its end.
+    has_stored: bool,
     keys: watch::Sender<Arc<Keys>>,
     owner: Arc<Keeper>,
     program: watch::Sender<Arc<Program>>,
@@ -170,7 +172,7 @@ struct PendingCall {
 }
 
 impl PendingCall {
-    fn new(call: &Call, answer: oneshot::Sender<Result<Reply, CallError>>) -> Self {
+    fn new(call: &Call, answer: oneshot::Sender<Result<Reply, CallError>>, now: Instant) -> Self {
         let operation = match call {
             Call::Put { .. } => Some(Operation::Put),
             Call::Get { .. } => Some(Operation::Get),
@@ -179,7 +181,7 @@ impl PendingCall {
         };
         PendingCall {
             answer,
-            operation: operation.map(|operation| (operation, Instant::now())),
+            operation: operation.map(|operation| (operation, now)),
         }
     }
 
@@ -247,6 +249,7 @@ impl Driver {
             stream_events,
             reports: parts.reports,
             changed,
+            has_stored: false,
             keys: keys_in,
             owner,
             program: program_in,
@@ -285,10 +288,12 @@ impl Driver {
             let wake = due.map(|due| self.clock.instant(due).into_std());
             tokio::select! {
                 reply = self.store_replies.recv() => match reply {
-                    Some(reply) => self.on_store_reply(reply),
+                    Some(reply) => self.on_store_reply(self.clock.now(), reply),
                     None => break,
                 },
-                Some((link, event)) = self.streams.recv() => self.on_stream_event(link, event),
+                Some((link, event)) = self.streams.recv() => {
+                    self.on_stream_event(self.clock.now(), link, event);
+                }
                 received = self.udp.receive(&mut packet) => {
                     if let Ok(received) = received {
                         self.on_datagram(&packet[..received.length], received);
@@ -298,7 +303,9 @@ impl Driver {
                     Some(command) => self.on_command(command),
                     None => break,
                 },
-                Some((call, answer)) = self.calls.recv() => self.on_call(call, answer),
+                Some((call, answer)) = self.calls.recv() => {
+                    self.on_call(self.clock.now(), call, answer);
+                }
                 Some(result) = self.keyrings_written.recv() => {
                     self.board.handle_keyring(self.clock.now(), result);
                 }
@@ -311,34 +318,40 @@ impl Driver {
             self.drain_inputs(&mut packet);
             self.tick(due);
             self.drain_outputs();
+            if std::mem::take(&mut self.has_stored) {
+                self.changed.send_replace(());
+            }
         }
         let store = self.store;
         let _ = tokio::task::spawn_blocking(move || store.close()).await;
     }
 
     /// Handles inputs that are already queued, so that outputs are drained once for many inputs.
+    /// The clock is read once for each source.
     fn drain_inputs(&mut self, packet: &mut [u8]) {
-        for _ in 0..INPUTS_PER_TURN {
-            let mut idle = true;
+        let now = self.clock.now();
+        for _ in 0..self.store_replies.len().min(INPUTS_PER_TURN) {
             if let Ok(reply) = self.store_replies.try_recv() {
-                self.on_store_reply(reply);
-                idle = false;
+                self.on_store_reply(now, reply);
             }
+        }
+        let now = self.clock.now();
+        for _ in 0..self.streams.len().min(INPUTS_PER_TURN) {
             if let Ok((link, event)) = self.streams.try_recv() {
-                self.on_stream_event(link, event);
-                idle = false;
+                self.on_stream_event(now, link, event);
             }
+        }
+        let now = self.clock.now();
+        for _ in 0..self.calls.len().min(INPUTS_PER_TURN) {
             if let Ok((call, answer)) = self.calls.try_recv() {
-                self.on_call(call, answer);
-                idle = false;
+                self.on_call(now, call, answer);
             }
-            if let Some(received) = self.udp.try_receive(packet) {
-                self.on_datagram(&packet[..received.length], received);
-                idle = false;
-            }
-            if idle {
-                return;
-            }
+        }
+        for _ in 0..INPUTS_PER_TURN {
+            let Some(received) = self.udp.try_receive(packet) else {
+                break;
+            };
+            self.on_datagram(&packet[..received.length], received);
         }
     }
 
@@ -350,8 +363,7 @@ impl Driver {
         }
     }
 
-    fn on_store_reply(&mut self, reply: StoreReply) {
-        let now = self.clock.now();
+    fn on_store_reply(&mut self, now: Now, reply: StoreReply) {
         match reply {
             StoreReply::Opened(Ok(opened)) => {
                 self.board
@@ -373,7 +385,7 @@ impl Driver {
                     false => _ = self.failed.insert(id),
                 }
                 self.board.handle_stored(now, id, result);
-                self.changed.send_replace(());
+                self.has_stored = true;
             }
         }
     }
@@ -420,11 +432,12 @@ impl Driver {
         }
     }
 
-    fn on_call(&mut self, call: Call, answer: oneshot::Sender<Result<Reply, CallError>>) {
+    fn on_call(&mut self, now: Now, call: Call, answer: oneshot::Sender<Result<Reply, CallError>>) {
         self.next_call += 1;
         let id = CallId(self.next_call);
-        self.waiting.insert(id, PendingCall::new(&call, answer));
-        self.board.handle_call(self.clock.now(), id, call);
+        let pending = PendingCall::new(&call, answer, self.clock.instant(now.time));
+        self.waiting.insert(id, pending);
+        self.board.handle_call(now, id, call);
     }
 
     fn accept(&mut self, connection: FrameConnection) {
@@ -438,8 +451,7 @@ impl Driver {
             .handle_link(self.clock.now(), id, LinkEvent::Accepted { remote });
     }
 
-    fn on_stream_event(&mut self, id: LinkId, event: StreamEvent) {
-        let now = self.clock.now();
+    fn on_stream_event(&mut self, now: Now, id: LinkId, event: StreamEvent) {
         let event = match event {
             StreamEvent::Opened(socket) => {
                 if !self.writers.contains_key(&id) {
