@@ -283,6 +283,11 @@ impl Committer {
             return;
         }
         self.high_water = change.high_water;
+        let mut cache = lock(&self.shared.cache);
+        for (key, record) in &change.records {
+            cache.update(key, record.as_deref());
+        }
+        drop(cache);
         if !change.tree_lost {
             let mut tree = self.shared.tree();
             for (cell, digest) in &change.cells {
@@ -519,6 +524,7 @@ impl Committer {
     /// Installs a database, or closes the current one once no load is using it.
     fn set_db(&self, db: Option<Db>) {
         let mut slot = write_lock(&self.shared.db);
+        lock(&self.shared.cache).clear();
         *slot = db;
     }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fjall::Slice;
 
 use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key, Record};
@@ -18,7 +19,7 @@ use roundel_base::tree::item_digest;
 use roundel_base::version::{Stamp, Version};
 
 use super::db::Db;
-use super::format::Counts;
+use super::format::{Counts, FormatError};
 use super::space::Kind;
 use super::{Shared, format, large};
 
@@ -71,6 +72,12 @@ impl KeyState {
         }
     }
 
+    /// Returns the key's contribution to the digest of its cell.
+    fn digest(self, key: &Key) -> u128 {
+        self.version()
+            .map_or(0, |version| item_digest(key, version))
+    }
+
     /// Returns the key's contribution to the store's totals.
     fn counts(self, key: &Key) -> Counts {
         match self {
@@ -91,6 +98,26 @@ struct Slot {
     changed: bool,
 }
 
+impl Slot {
+    fn new(state: KeyState) -> Self {
+        Slot {
+            before: state,
+            after: state,
+            bytes: None,
+            changed: false,
+        }
+    }
+
+    /// Creates the slot of a stored record.
+    fn of(record: &[u8]) -> Result<Self, FormatError> {
+        let head = format::decode_head(record)?;
+        Ok(Slot {
+            bytes: merge::kind_of(&head.version).map(|_| record.to_vec()),
+            ..Slot::new(KeyState::Record(head))
+        })
+    }
+}
+
 /// The combined effect of a group.
 pub(super) struct GroupChange {
     /// There is something to write.
@@ -101,8 +128,10 @@ pub(super) struct GroupChange {
     pub counts: Counts,
     /// The high-water timestamp to persist with the group.
     pub high_water: Option<Stamp>,
+    /// The changed keys with their encoded records; `None` for a deleted key.
+    pub records: Vec<(Key, Option<Slice>)>,
     /// The changed cells of the hash tree, with their new digests.
-    pub cells: BTreeMap<Cell, u128>,
+    pub cells: Vec<(Cell, u128)>,
     /// Whether other boards hold replicas, if a batch set this.
     pub others: Option<bool>,
     /// An unreadable record was replaced. Its share of the hash tree is unknown, so the tree must
@@ -133,7 +162,8 @@ impl<'a> Group<'a> {
                 bytes: 0,
                 counts: Counts::default(),
                 high_water,
-                cells: BTreeMap::new(),
+                records: Vec::new(),
+                cells: Vec::new(),
                 others: None,
                 tree_lost: false,
             },
@@ -190,34 +220,27 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
-        let mut merged = None;
-        let stored = match self.db.items.get(key.to_bytes()) {
-            Ok(None) => KeyState::Nothing,
-            Ok(Some(bytes)) => match format::decode_head(&bytes) {
-                Ok(head) => {
-                    merged = merge::kind_of(&head.version).map(|_| bytes.to_vec());
-                    KeyState::Record(head)
-                }
-                Err(error) => {
-                    self.shared.report_corrupt(key, &error);
-                    KeyState::Unreadable
-                }
-            },
+        let cached = lock(&self.shared.cache).get(key).map(Slot::of);
+        let found = match cached {
+            Some(slot) => Ok(Some(slot)),
+            None => (self.db.items.get(key.to_bytes())).map(|it| it.as_deref().map(Slot::of)),
+        };
+        let slot = match found {
+            Ok(None) => Slot::new(KeyState::Nothing),
+            Ok(Some(Ok(slot))) => slot,
+            Ok(Some(Err(error))) => {
+                self.shared.report_corrupt(key, &error);
+                Slot::new(KeyState::Unreadable)
+            }
             Err(fjall::Error::Storage(fjall::LsmError::ChecksumMismatch { .. })) => {
                 // Writing the key repairs it, because reads find the newer table first.
                 self.shared.report_corrupt(key, &"block checksum mismatch");
-                KeyState::Unreadable
+                Slot::new(KeyState::Unreadable)
             }
             Err(error) => {
                 self.shared.report_corrupt(key, &error);
                 return Err(StoreError::Corrupt(error.to_string()));
             }
-        };
-        let slot = Slot {
-            before: stored,
-            after: stored,
-            bytes: merged,
-            changed: false,
         };
         self.slots.insert(key.clone(), slot);
         Ok(())
@@ -322,6 +345,7 @@ impl<'a> Group<'a> {
         let db = self.db;
         db.wait_for_worker()?;
         let mut batch = db.batch();
+        let mut cells = Vec::with_capacity(self.slots.len());
         for (key, slot) in std::mem::take(&mut self.slots) {
             if !slot.changed {
                 continue;
@@ -329,14 +353,21 @@ impl<'a> Group<'a> {
             self.change.counts.add(slot.after.counts(&key), 1);
             self.change.counts.add(slot.before.counts(&key), -1);
             self.change.bytes += key.as_str().len() as u64;
-            self.update_tree(&key, slot.before, slot.after);
-            match slot.bytes {
+            self.change.tree_lost |= slot.before == KeyState::Unreadable;
+            let difference = slot
+                .after
+                .digest(&key)
+                .wrapping_sub(slot.before.digest(&key));
+            cells.push((key.cell(), difference));
+            let record = slot.bytes.map(Slice::from);
+            match &record {
                 Some(bytes) => {
                     self.change.bytes += bytes.len() as u64;
-                    batch.insert(&db.items, &*key.to_bytes(), bytes);
+                    batch.insert(&db.items, &*key.to_bytes(), bytes.clone());
                 }
                 None => batch.remove(&db.items, &*key.to_bytes()),
             }
+            self.change.records.push((key, record));
         }
         for (name, value) in std::mem::take(&mut self.metas) {
             match value {
@@ -357,6 +388,7 @@ impl<'a> Group<'a> {
                 }
             }
         }
+        self.change.cells = self.new_digests(cells);
         for (cell, digest) in &self.change.cells {
             db.write_cell(&mut batch, *cell, *digest);
         }
@@ -371,19 +403,19 @@ impl<'a> Group<'a> {
         batch.commit()
     }
 
-    /// Updates the digest of the key's cell in the hash tree.
-    fn update_tree(&mut self, key: &Key, before: KeyState, after: KeyState) {
-        self.change.tree_lost |= before == KeyState::Unreadable;
-        let cell = key.cell();
-        let entry = self.change.cells.entry(cell);
-        let digest = entry.or_insert_with(|| self.shared.tree().cell(cell));
-        let digest_of = |stored: KeyState| {
-            stored
-                .version()
-                .map_or(0, |version| item_digest(key, version))
-        };
-        *digest = digest
-            .wrapping_sub(digest_of(before))
-            .wrapping_add(digest_of(after));
+    /// Turns differences of digests into the new digest of each changed cell.
+    fn new_digests(&self, mut cells: Vec<(Cell, u128)>) -> Vec<(Cell, u128)> {
+        cells.sort_unstable_by_key(|(cell, _)| *cell);
+        cells.dedup_by(|(cell, difference), (kept, sum)| {
+            if cell == kept {
+                *sum = sum.wrapping_add(*difference);
+            }
+            cell == kept
+        });
+        let tree = self.shared.tree();
+        for (cell, digest) in &mut cells {
+            *digest = digest.wrapping_add(tree.cell(*cell));
+        }
+        cells
     }
 }

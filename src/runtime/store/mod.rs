@@ -8,8 +8,8 @@
 //! - Steady state: the committer takes all queued batches, up to the size of one group, compares
 //!   versions, writes the group with one fsync and answers each batch. The next group accumulates
 //!   during the fsync, so a single client never waits for others. Batches that nobody waits for are
-//!   delayed a little longer. The reader serves loads concurrently. Without requests neither thread
-//!   wakes and nothing is written.
+//!   delayed a little longer. The reader concurrently serves the loads that miss the `cache`.
+//!   Without requests neither thread wakes and nothing is written.
 //! - Files: in format 3 a third thread writes large blocks as files (`large`, `block_writer`).
 //! - Failure: as the disk fills up, first puts and then removes are refused before they reach the
 //!   database. A failed commit is never retried. Its batches are indeterminate; the database is
@@ -33,6 +33,7 @@
 //! Settings and thresholds come from measurements of fjall 3.1 on boards (see `db`, `space`).
 
 mod block_writer;
+mod cache;
 mod committer;
 mod db;
 mod format;
@@ -65,6 +66,7 @@ use roundel_base::tree::Tree;
 use roundel_base::version::Stamp;
 
 use block_writer::{BlockThread, BlockWriter, Job};
+use cache::Cache;
 use committer::Committer;
 use db::Db;
 pub use db::OpenError;
@@ -230,6 +232,10 @@ impl Store {
 
     /// Queues a read; [`StoreReply::Loaded`] follows. The read sees every batch answered before.
     pub fn load(&self, id: LoadId, load: Load) {
+        if let Some(loaded) = self.shared.cached(&load) {
+            let _ = self.replies.send(StoreReply::Loaded(id, Ok(loaded)));
+            return;
+        }
         let queued = self.loads.as_ref().is_some_and(|queue| {
             self.shared.loads_waiting.try_reserve(0) && queue.send((id, load)).is_ok()
         });
@@ -310,6 +316,7 @@ struct Shared {
     status: Mutex<Status>,
     /// The hash tree, as persisted.
     tree: Mutex<Tree>,
+    cache: Mutex<Cache>,
     loads_waiting: QueueUsage,
     commits_waiting: QueueUsage,
     /// The totals, as persisted.
@@ -326,6 +333,19 @@ impl Shared {
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
         lock(&self.tree)
+    }
+
+    /// Answers a load from the cache. Never waits: a busy cache counts as a miss.
+    fn cached(&self, load: &Load) -> Option<Loaded> {
+        let (Load::Item(key) | Load::Head(key)) = load else {
+            return None;
+        };
+        let cache = self.cache.try_lock().ok()?;
+        let bytes = cache.get(key)?;
+        Some(match load {
+            Load::Head(_) => Loaded::Head(Some(format::decode_in_part(bytes, 0).ok()?)),
+            _ => Loaded::Item(Some(format::decode(bytes).ok()?)),
+        })
     }
 
     fn set_counts(&self, counts: Counts) {

@@ -3,6 +3,7 @@
 //! A record that cannot be decoded is counted and never served. Loading it alone is an error. A
 //! page omits it, so that one bad record does not hide all later ones from repair.
 
+use std::iter;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
@@ -23,6 +24,9 @@ use super::format::FormatError;
 use super::large::{self, ReadError};
 use super::space::{FreeSpaceLevels, Space};
 use super::{Shared, StoreReply, format, salvage};
+
+/// Replies to loads of single keys that are sent together, so that the driver wakes once for all.
+const REPLIES_HELD_MAX: usize = 32;
 
 /// The record filter of [`Load::Page`] and [`Load::Heads`].
 struct Filter<'a> {
@@ -70,11 +74,27 @@ impl Reader {
 
     pub fn run(self) {
         self.shared.wait_for_opening();
-        while let Ok((id, load)) = self.queue.recv() {
-            self.shared.loads_waiting.release(0);
-            let loaded = self.serve(load);
+        let mut replies = Vec::new();
+        while let Ok(first) = self.queue.recv() {
+            for (id, load) in iter::once(first).chain(self.queue.try_iter()) {
+                self.shared.loads_waiting.release(0);
+                let is_quick = matches!(&load, Load::Item(key) | Load::Head(key) if !key.is_own());
+                if !is_quick || replies.len() == REPLIES_HELD_MAX {
+                    self.send(&mut replies);
+                }
+                replies.push(StoreReply::Loaded(id, self.serve(load)));
+                if !is_quick {
+                    self.send(&mut replies);
+                }
+            }
+            self.send(&mut replies);
+        }
+    }
+
+    fn send(&self, replies: &mut Vec<StoreReply>) {
+        for reply in replies.drain(..) {
             // The driver may have stopped first.
-            let _ = self.replies.send(StoreReply::Loaded(id, loaded));
+            let _ = self.replies.send(reply);
         }
     }
 
@@ -161,6 +181,7 @@ impl Reader {
         key: &Key,
         decode: impl Fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<Option<T>, StoreError> {
+        let generation = lock(&self.shared.cache).generation();
         let Some(bytes) = items
             .get(key.to_bytes())
             .map_err(|error| self.unreadable(&error))?
@@ -168,7 +189,10 @@ impl Reader {
             return Ok(None);
         };
         match decode(&bytes) {
-            Ok(wanted) => Ok(Some(wanted)),
+            Ok(wanted) => {
+                lock(&self.shared.cache).fill(generation, key, &bytes);
+                Ok(Some(wanted))
+            }
             Err(error) => {
                 self.shared.report_corrupt(key, &error);
                 Err(StoreError::Corrupt(error.to_string()))

@@ -1,0 +1,184 @@
+//! A cache of small records. A hit answers a load without a hand-over to the reader thread, and
+//! saves the committer its read before a write.
+//!
+//! Entries lie one after another in a single buffer, so they need no allocation of their own. When
+//! the buffer is full, the cache starts empty again, and the keys in use return with their next
+//! access. A board that stores little allocates little.
+//!
+//! The cache holds only durable records: the committer updates it after a group's fsync and before
+//! its replies. A record that the reader found in the database is added only if no group was
+//! committed meanwhile, because it might be outdated ([`Generation`]).
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use roundel_base::item::Key;
+
+/// Bytes of all entries.
+const BYTES_MAX: usize = 2 * 1_024 * 1_024;
+/// Bytes of one entry, which is a key and its encoded record.
+const ENTRY_BYTES_MAX: usize = 1_024;
+
+/// Identifies the contents of the database between two commits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Generation(u64);
+
+/// The position of an entry in the buffer.
+#[derive(Clone, Copy)]
+struct Entry {
+    start: u32,
+    key_bytes: u16,
+    record_bytes: u16,
+}
+
+impl Entry {
+    fn key(self) -> Range<usize> {
+        self.start as usize..self.start as usize + usize::from(self.key_bytes)
+    }
+
+    fn record(self) -> Range<usize> {
+        self.key().end..self.key().end + usize::from(self.record_bytes)
+    }
+}
+
+/// Encoded records of clients' keys. Own keys, which belong to files, are never cached.
+#[derive(Default)]
+pub(super) struct Cache {
+    /// Entries by the hash of their key. Keys with the same hash displace each other.
+    entries: HashMap<u64, Entry>,
+    buffer: Vec<u8>,
+    generation: Generation,
+}
+
+impl Cache {
+    /// Returns the encoded record of a key, if it is cached.
+    pub fn get(&self, key: &Key) -> Option<&[u8]> {
+        let entry = *self.entries.get(&hash(key)?)?;
+        let is_same_key = self.buffer[entry.key()] == *key.as_str().as_bytes();
+        is_same_key.then(|| &self.buffer[entry.record()])
+    }
+
+    /// Returns the generation to pass to [`Cache::fill`] after a read of the database.
+    pub fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// Adds a record that was read from the database in `generation`, unless that has ended.
+    pub fn fill(&mut self, generation: Generation, key: &Key, record: &[u8]) {
+        if generation == self.generation {
+            self.set(key, Some(record));
+        }
+    }
+
+    /// Applies a durable write. `None` deletes the key.
+    pub fn update(&mut self, key: &Key, record: Option<&[u8]>) {
+        self.generation.0 += 1;
+        self.set(key, record);
+    }
+
+    /// Forgets all records, because the database was closed or replaced.
+    pub fn clear(&mut self) {
+        *self = Cache {
+            generation: Generation(self.generation.0 + 1),
+            ..Cache::default()
+        };
+    }
+
+    fn set(&mut self, key: &Key, record: Option<&[u8]>) {
+        let (Some(hash), key) = (hash(key), key.as_str().as_bytes()) else {
+            return;
+        };
+        let Some(record) = record.filter(|it| key.len() + it.len() <= ENTRY_BYTES_MAX) else {
+            self.entries.remove(&hash);
+            return;
+        };
+        if let Some(entry) = self.entries.get(&hash)
+            && entry.record().len() == record.len()
+            && self.buffer[entry.key()] == *key
+        {
+            return self.buffer[entry.record()].copy_from_slice(record);
+        }
+        if self.buffer.len() + key.len() + record.len() > BYTES_MAX {
+            self.entries.clear();
+            self.buffer.clear();
+        }
+        // The kernel provides the pages only when they are first written.
+        self.buffer.reserve_exact(BYTES_MAX - self.buffer.len());
+        let entry = Entry {
+            start: self.buffer.len() as u32,
+            key_bytes: key.len() as u16,
+            record_bytes: record.len() as u16,
+        };
+        self.entries.insert(hash, entry);
+        self.buffer.extend_from_slice(key);
+        self.buffer.extend_from_slice(record);
+    }
+}
+
+fn hash(key: &Key) -> Option<u64> {
+    (!key.is_own()).then(|| xxh3_64(key.as_str().as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn key(number: usize) -> Key {
+        Key::new(&format!("key {number}")).unwrap()
+    }
+
+    #[test]
+    fn read_that_a_commit_overtook_is_not_cached() {
+        let mut cache = Cache::default();
+        let before = cache.generation();
+        cache.update(&key(1), None);
+        cache.fill(before, &key(1), b"deleted meanwhile");
+        assert_eq!(cache.get(&key(1)), None);
+        let before = cache.generation();
+        cache.clear();
+        cache.fill(before, &key(1), b"of another database");
+        assert_eq!(cache.get(&key(1)), None);
+        cache.fill(cache.generation(), &key(1), b"current");
+        assert_eq!(cache.get(&key(1)), Some(&b"current"[..]));
+    }
+
+    #[test]
+    fn full_cache_starts_again_within_its_limit() {
+        let mut cache = Cache::default();
+        let record = [7; 900];
+        for number in 0..3 * BYTES_MAX / record.len() {
+            cache.update(&key(number), Some(&record));
+            assert_eq!(cache.get(&key(number)), Some(&record[..]));
+            assert!(cache.buffer.capacity() <= BYTES_MAX);
+        }
+        assert_eq!(cache.get(&key(0)), None);
+    }
+
+    proptest! {
+        #[test]
+        fn cache_has_the_last_write_unless_that_is_large(
+            writes in prop::collection::vec(
+                (0..8_usize, prop::option::of((any::<u8>(), prop::sample::select(
+                    vec![0, 42, 43, 1_019, 1_020, 70_000],
+                )))),
+                0..64,
+            ),
+        ) {
+            let (mut cache, mut model) = (Cache::default(), BTreeMap::new());
+            for (number, record) in writes {
+                let record = record.map(|(byte, length)| vec![byte; length]);
+                cache.update(&key(number), record.as_deref());
+                model.insert(number, record.filter(|it| it.len() <= 1_019));
+                for (number, record) in &model {
+                    prop_assert_eq!(cache.get(&key(*number)), record.as_deref());
+                }
+            }
+        }
+    }
+}
