@@ -20,6 +20,8 @@ pub mod identity;
 pub mod interface;
 pub mod keyring;
 pub mod mdns;
+#[cfg(any(target_env = "musl", test))]
+mod memory_compare;
 pub mod memorydir;
 mod offload;
 pub mod opening;
