@@ -72,15 +72,14 @@ fn board_exits_with_advice_when_store_is_corrupted_twice_in_a_row() {
     let lab = Lab::new(ROUNDEL, "worn", 1);
     let mut node = Node::start(&lab, 0);
     let store = lab.directory().join("data1/store/db");
-    for (round, value) in ["the first of two values", "the second of two values"]
-        .into_iter()
-        .enumerate()
-    {
-        let put = || node.put(value, value).map_err(|error| format!("{error:?}"));
+    for (round, key) in ["first", "second"].into_iter().enumerate() {
+        // Too large for the record cache, which would answer without reading the damaged block.
+        let value = &format!("the {key} of two values{}", "-".repeat(2_000));
+        let put = || node.put(key, value).map_err(|error| format!("{error:?}"));
         wait::until("a put", Duration::from_secs(20), put);
         flush_to_table(&node, &store, value);
         flip_bit(&store, value);
-        println!("whoever asked was told {:?}", node.get(value));
+        println!("whoever asked was told {:?}", node.get(key));
         if round == 0 {
             wait::until("it starts anew", Duration::from_secs(20), || {
                 let log = node.log();
