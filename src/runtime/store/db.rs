@@ -27,6 +27,7 @@ use std::thread;
 use std::time::Duration;
 
 use fjall::compaction::Leveled;
+use fjall::config::PartitioningPolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
 use super::format::{self, Counts, STORE_FORMAT};
@@ -394,10 +395,17 @@ impl Db {
     }
 }
 
+/// Returns the options of a new keyspace. An existing one keeps those that it was created with.
 fn options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     let tables = Leveled::default().with_table_target_size(TABLE_BYTES);
-    let options = KeyspaceCreateOptions::default().max_memtable_size(memtable_bytes);
-    options.compaction_strategy(Arc::new(tables))
+    // Below the first level, a lookup reads one partition of a table's filter and index. Whole ones
+    // do not fit the block cache, so every put would read them again.
+    let partitions = || PartitioningPolicy::new([false, true]);
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(memtable_bytes)
+        .compaction_strategy(Arc::new(tables))
+        .filter_block_partitioning_policy(partitions())
+        .index_block_partitioning_policy(partitions())
 }
 
 /// Returns the allocated bytes of everything below a directory. Files that vanish during the scan
