@@ -178,8 +178,11 @@ fn parse(line: &[u8]) -> Result<Option<Content>, String> {
         return Ok(None);
     }
     if line.len() as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
-        return Err("the line is too long".to_owned());
+        let mib = LINE_BYTES_MAX >> 20;
+        return Err(format!("the line is longer than {mib} MiB"));
     }
+    // Without the line ending, an error's position is within this line.
+    let text = text.trim_end();
     let item: TypedItem = match serde_json::from_str(text) {
         Ok(item) => item,
         Err(error) => {
