@@ -5,9 +5,10 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use roundel_test_support::process::bound_command;
+use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::bare::event_loop;
@@ -137,6 +138,9 @@ fn run_command(
     )))
 }
 
+/// Waits for the last key. After a restart, boards answer gets only once they have caught up.
 fn check_last_key(ring: &Ring, keys: usize) -> Result<(), Fault> {
-    call_method(ring.addresses[0], "get", &json!({"key": key(keys - 1)})).map(drop)
+    let params = json!({"key": key(keys - 1)});
+    let get = || call_method(ring.addresses[0], "get", &params).map(drop);
+    wait::poll(Duration::from_secs(30), Duration::from_millis(50), get)
 }
