@@ -17,7 +17,8 @@ pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "size of the static aarch64 binary (image/cross.sh builds it)",
     run,
-    goals: &[Goal::within(NUMBER, SIZE.0, 9.5)],
+    // 9.5 MB, and 1 MB for the speed of puts and gets.
+    goals: &[Goal::within(NUMBER, SIZE.0, 10.5)],
 };
 
 fn run(_: &Context) -> Result<Vec<Figure>, Fault> {
