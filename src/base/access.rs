@@ -11,6 +11,7 @@
 //! | a token | its scope | its scope | its scope |
 //! | a script | the scope of its run | the same | the same |
 //! | forwarded by a member | the scope that the member found | the same | the same |
+//! | a site | the lower of its `allow` and its caller's scope | – | – |
 //! | unauthenticated, on a local link | read | write | write |
 //! | unauthenticated, from elsewhere | read | read | write |
 
@@ -98,6 +99,8 @@ pub enum Caller {
         /// The client's address is on one of this board's network links.
         on_link: bool,
     },
+    /// A paired site, whose call has this scope.
+    Site(Scope),
 }
 
 /// The reason why a call is refused. Each message also gives the remedy.
@@ -150,6 +153,17 @@ pub enum Refusal {
         /// The scope that the configuration grants.
         granted: Scope,
     },
+    /// The caller is a site, and its call has a smaller scope.
+    #[error(
+        "this requires the scope '{needed}', but the call has '{granted}' at that site; its owner \
+         can allow more with `roundel site set`"
+    )]
+    Site {
+        /// The scope that the call needs.
+        needed: Scope,
+        /// The lower of the site's `allow` and the caller's scope at its own ring.
+        granted: Scope,
+    },
 }
 
 /// Returns the highest scope that a caller has.
@@ -160,7 +174,8 @@ pub const fn granted(caller: Caller, access: Access) -> Scope {
             Caller::Loopback(scope)
             | Caller::Token(scope)
             | Caller::Relayed(scope)
-            | Caller::Script(scope),
+            | Caller::Script(scope)
+            | Caller::Site(scope),
             _,
         ) => scope,
         (Caller::Stranger { on_link: true }, Access::Provisional)
@@ -184,6 +199,7 @@ pub fn may(caller: Caller, needed: Scope, access: Access) -> Result<(), Refusal>
         (Caller::Stranger { .. }, _) => Refusal::Trust,
         (Caller::Loopback(granted), _) => Refusal::Loopback { granted },
         (Caller::Script(granted), _) => Refusal::Script { needed, granted },
+        (Caller::Site(granted), _) => Refusal::Site { needed, granted },
         _ => Refusal::Scope { needed, granted },
     })
 }

@@ -22,6 +22,7 @@ pub mod pointer;
 pub mod problem;
 pub mod program;
 pub mod rng;
+pub mod site;
 pub mod store;
 pub mod strong;
 pub mod sync;

@@ -107,6 +107,9 @@ impl Config {
         })? {
             self.interfaces = deduplicated(names);
         }
+        if let Some(port) = take(file, "site_port", &file.site_port, |n: &i64| port(*n))? {
+            self.site_port = Some(port);
+        }
         if let Some(port) = take(file, "port", &file.port, |n: &i64| port(*n))? {
             self.port = Some(port);
         }
@@ -428,7 +431,7 @@ mod tests {
              detector = \"phi\"\ngrace_time_s = 30\n\
              on_terminate = \"stop\"\nleave_timeout_s = 5\ntombstone_age_s = 60\n\
              writes_alone = false\nscripts = false\nmdns = true\nhttpmu = true\nzmq = false\n\
-             reply_delay_mean_ms = 7\netcd = false\n\
+             reply_delay_mean_ms = 7\netcd = false\nsite_port = 4001\n\
              log_file = \"/l\"\n\
              [ssdp]\nlisten = false\nsearch = false\nadvertise = false\n\
              [log]\nlevel = \"debug\"\nformat = \"json\"\n",
@@ -444,7 +447,7 @@ mod tests {
             "grace_time_s": 30, "on_terminate": "stop",
             "leave_timeout_s": 5, "tombstone_age_s": 60, "reply_delay_mean_ms": 7,
             "writes_alone": false, "scripts": false, "mdns": true, "httpmu": true,
-            "zmq": false, "etcd": false,
+            "zmq": false, "etcd": false, "site_port": 4001,
             "zre": {"on": false, "beacon": true, "port": 5670, "server": false, "join": [],
                 "carry": []},
             "relay": {"on": false, "peers": []},

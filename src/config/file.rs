@@ -71,6 +71,10 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
         "true or false, for example soap_writes = false",
     ),
     ("mdns", "true or false, for example mdns = false"),
+    (
+        "site_port",
+        "a number from 1 to 65535, for example site_port = 38480",
+    ),
     ("httpmu", "true or false, for example httpmu = false"),
     ("zmq", "true or false, for example zmq = true"),
     ("etcd", "true or false, for example etcd = false"),
@@ -184,6 +188,8 @@ pub struct File {
     /// The port, TCP and UDP.
     #[serde(alias = "bind_port")]
     pub port: Written<i64>,
+    /// The port for sites.
+    pub site_port: Written<i64>,
     /// The address to listen on.
     pub bind_addr: Written<String>,
     /// Host names that clients may use, besides literal addresses and the board's own names.

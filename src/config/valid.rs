@@ -33,6 +33,8 @@ pub struct Config {
     pub interfaces: Vec<String>,
     /// The TCP and UDP port; `None` is [`PORT_DEFAULT`] or the next free one.
     pub port: Option<u16>,
+    /// The port for sites. `None` for the board's port plus 80.
+    pub site_port: Option<u16>,
     /// The address to listen on; `None` is all addresses.
     pub bind_addr: Option<IpAddr>,
     /// Host names that clients may use, besides literal addresses and the board's own names. Lower
@@ -216,6 +218,7 @@ impl Config {
             data,
             interfaces: Vec::new(),
             port: None,
+            site_port: None,
             bind_addr: None,
             hosts: Vec::new(),
             open: false,
@@ -280,6 +283,7 @@ impl Config {
             "data": self.data.to_string_lossy(),
             "interfaces": self.interfaces,
             "port": self.port,
+            "site_port": self.site_port,
             "bind_addr": self.bind_addr,
             "hosts": self.hosts,
             "open": self.open,

@@ -46,7 +46,7 @@ pub struct Bound {
 }
 
 /// Returns the address on which the node listens, according to the configuration.
-fn address(config: &Config) -> IpAddr {
+pub(super) fn address(config: &Config) -> IpAddr {
     let loopback =
         !config.interfaces.is_empty() && config.interfaces.iter().all(|name| name == "lo");
     match config.bind_addr {

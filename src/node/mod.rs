@@ -321,6 +321,7 @@ impl Node {
             service: &service,
             handle: &handle,
             directory: start.directory.path(),
+            document: &start.document,
         };
         let optional = OptionalParts::start(dependencies, channels)?;
         let (notices_in, notices) = mpsc::channel(NOTICES_WAITING);

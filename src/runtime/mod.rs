@@ -34,6 +34,7 @@ pub mod reception;
 pub mod relay;
 mod router;
 mod share;
+pub mod site;
 pub mod store;
 pub mod stream;
 pub mod tls;

@@ -20,7 +20,7 @@ use roundel_base::text::counted;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
-pub(super) const EVENTS: [&str; 25] = [
+pub(super) const EVENTS: [&str; 26] = [
     "founded",
     "joined",
     "merged",
@@ -46,6 +46,7 @@ pub(super) const EVENTS: [&str; 25] = [
     "message_received",
     "message_executed",
     "log_occurred",
+    "site",
 ];
 
 /// The number of characters of a key that an entry shows.

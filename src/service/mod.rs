@@ -21,6 +21,7 @@
 //! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
 //! | `etcd` | etcd's v3 API over the strong keys |
 //! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
+//! | [`site`] | other rings: pairing, rights, calls and copies |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -64,6 +65,7 @@ mod registry;
 pub mod relay;
 mod rpc;
 mod s3;
+pub mod site;
 pub mod stream;
 pub mod update;
 pub mod upnp;
@@ -84,7 +86,7 @@ use tokio::sync::watch;
 
 pub use failure::Failure;
 
-use roundel_base::call::{Call, CallError, Overview, Reply};
+use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::mount::Mount;
@@ -218,6 +220,7 @@ struct Shared {
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
     files: file::FileState,
+    sites: site::SiteState,
     syncs: delta::SyncState,
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
@@ -243,6 +246,7 @@ impl<B: Backend> Service<B> {
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
                 files: file::FileState::default(),
+                sites: Default::default(),
                 syncs: Default::default(),
                 media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
@@ -283,6 +287,11 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(self.names_unknown());
                 let unreadable = self.definitions_unreadable(&overview.outdated);
                 overview.health.troubles.extend(unreadable);
+                let of_sites = self.site_problems().into_iter();
+                overview
+                    .health
+                    .troubles
+                    .extend(of_sites.map(|(_, text)| HealthProblem::Site(text)));
                 Ok(overview)
             }
             _ => Err(CallError::Internal("the board returned no overview".into())),

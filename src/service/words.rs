@@ -79,6 +79,7 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
             failures,
             wait,
         } => script_fails(name, *failures, wait.as_secs()),
+        HealthProblem::Site(text) => text.clone(),
         HealthProblem::TriggerOverflowed(name) => trigger_overflowed(name),
         HealthProblem::NamesUnknown(lacking) => names_unknown(lacking),
         HealthProblem::ProgramPassedOver(names) => format!(

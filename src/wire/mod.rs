@@ -18,6 +18,7 @@ mod percent;
 pub mod relay;
 pub mod s3;
 pub mod scpd;
+pub mod site;
 pub mod soap;
 pub mod ssdp;
 pub mod update;

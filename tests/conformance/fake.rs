@@ -229,7 +229,9 @@ impl State {
             },
             Call::KeyState | Call::EnterCode { .. } => Reply::Keys(Box::new(self.keys())),
             Call::Overview => Reply::Overview(Box::new(self.overview())),
-            Call::Relay { dest, .. } => return Err(CallError::UnknownNode(*dest)),
+            Call::Relay { dest, .. } | Call::RelayToSite { dest, .. } => {
+                return Err(CallError::UnknownNode(*dest));
+            }
             Call::Confirm { .. } => return Err(CallError::Invalid("compare again".into())),
             other => panic!("{other:?} concerns items"),
         })

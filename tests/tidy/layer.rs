@@ -24,12 +24,13 @@ const LAYERS: [(&str, u32); 11] = [
 const CRATE_PREFIX: &str = "roundel_";
 
 /// For each module of `proto`, the other modules of `proto` that it may import.
-const MACHINES: [(&str, &[&str]); 6] = [
+const MACHINES: [(&str, &[&str]); 7] = [
     ("ring", &["structure", "roster"]),
     ("placement", &["roster"]),
     ("replication", &["placement", "clock", "bucket"]),
     ("object", &["bucket"]),
     ("consensus", &["clock"]),
+    ("site", &["object"]),
     // `board` composes all the others.
     ("board", &["*"]),
 ];

@@ -232,6 +232,13 @@ pub enum Call {
         /// The JSON-RPC request, at most 1 MiB less an envelope.
         request: Bytes,
     },
+    /// Like [`Call::Relay`] for a call at a site, which may take longer.
+    RelayToSite {
+        /// The board that has the link to the site.
+        dest: Id,
+        /// The JSON-RPC request.
+        request: Bytes,
+    },
 }
 
 /// The reply to a [`Call`].

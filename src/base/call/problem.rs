@@ -147,6 +147,8 @@ pub enum HealthProblem {
         /// The percentage of the limit that is in use.
         percent: u64,
     },
+    /// A site has no link, or a copy is not complete. Holds the description and the remedy.
+    Site(String),
 }
 
 /// The reason why a board should not be unplugged now.

@@ -11,6 +11,8 @@ pub const UPLOADS: &str = "m";
 pub const OBJECTS: &str = "o";
 /// The first letter of the keys of uploaded parts.
 pub const PARTS: &str = "p";
+/// The first letters of the keys of objects that are being copied from a site.
+pub const PARTIALS: &str = "rt";
 /// The first letter of the keys of blocks. They sort after all other keys.
 pub const BLOCKS: &str = "x";
 
@@ -44,6 +46,16 @@ pub fn upload(name: &ObjectName, id: UploadId) -> Key {
 /// Returns the key of an uploaded part.
 pub fn part(id: UploadId, number: u16) -> Key {
     own(&format!("{PARTS}{id}{number:04x}"))
+}
+
+/// Returns the key of the object that is being copied from a site into this bucket.
+pub fn partial(bucket: &BucketName) -> Key {
+    own(&format!("{PARTIALS}{bucket}"))
+}
+
+/// Returns the key of the state of the copy in this bucket.
+pub fn copy_state(bucket: &BucketName) -> Key {
+    own(&format!("rs{bucket}"))
 }
 
 /// Returns the strong key that serialises the conditional writes of an object.

@@ -10,6 +10,8 @@
 //! | `m` bucket `/` key NUL upload | [`Upload`]: a multipart upload in progress |
 //! | `o` bucket `/` key | [`Object`] |
 //! | `p` upload, part number | [`UploadedPart`] |
+//! | `rs` bucket | the state of the copy of a site's share |
+//! | `rt` bucket | [`Partial`]: the object that is being copied from a site |
 //! | `sc` bucket `/` key | a strong key: the claim of a conditional write |
 //! | `x` extent, block number | a block |
 //!
@@ -25,8 +27,8 @@ pub use call::{FileCall, FileReply, Hold, StoreUsage, Usage};
 pub use filter::ExtentFilter;
 pub use name::{BucketName, Extent, NameError, ObjectName, UploadId};
 pub use record::{
-    Bucket, Checksum, ChecksumAlgorithm, Content, Metadata, Object, Part, Stored, Upload,
-    UploadedPart, extents_of,
+    Bucket, Checksum, ChecksumAlgorithm, Content, Metadata, Object, Part, Partial, Stored, Upload,
+    UploadedPart, extents_of, is_stored_field, metadata_bytes,
 };
 
 /// Bytes of a block. Only the last block of an extent is shorter.

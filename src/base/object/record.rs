@@ -30,6 +30,27 @@ pub trait Stored: Serialize + DeserializeOwned {
 /// HTTP header fields that are stored with an object: lower-case names, and their values.
 pub type Metadata = Vec<(String, String)>;
 
+/// Returns whether a header field with this lower-case name is stored with an object.
+pub fn is_stored_field(name: &str) -> bool {
+    let standard = [
+        "cache-control",
+        "content-disposition",
+        "content-encoding",
+        "content-language",
+        "content-type",
+        "expires",
+    ];
+    standard.contains(&name) || name.starts_with("x-amz-meta-")
+}
+
+/// Returns the bytes that metadata counts towards its limit.
+pub fn metadata_bytes(metadata: &Metadata) -> usize {
+    let sizes = metadata.iter();
+    sizes
+        .map(|(name, value)| name.len().max(1) + value.len())
+        .sum()
+}
+
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
@@ -169,6 +190,18 @@ pub struct UploadedPart {
     pub part: Part,
 }
 
+/// An object that is being copied from a site. The record keeps its blocks from being freed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partial {
+    /// The object's key within the bucket.
+    pub key: String,
+    /// The entity tag of the source's object.
+    pub etag: String,
+    /// The future record, without its MD5.
+    pub object: Object,
+}
+
+impl Stored for Partial {}
 impl Stored for Bucket {}
 impl Stored for Object {}
 impl Stored for Upload {}
@@ -181,6 +214,8 @@ pub fn extents_of(key: &Key, value: &Value) -> Option<Vec<Extent>> {
         Some(Object::from_value(value)?.content.extents())
     } else if key::rest(key, key::PARTS).is_some() {
         Some(vec![UploadedPart::from_value(value)?.part.extent])
+    } else if key::rest(key, key::PARTIALS).is_some() {
+        Some(Partial::from_value(value)?.object.content.extents())
     } else {
         Some(Vec::from_iter(key::extent_of(key)))
     }

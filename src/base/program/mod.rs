@@ -22,8 +22,8 @@ pub enum Namespace {
     Route,
     /// Devices.
     Device,
-    /// Settings of the ring: its time zone, tokens, webhooks, the labels of boards, S3 keys and
-    /// the marks of public buckets.
+    /// Settings of the ring: its time zone, tokens, webhooks, the labels of boards, S3 keys, the
+    /// marks of public buckets, and sites.
     Setting,
 }
 
@@ -63,6 +63,12 @@ pub enum Kind {
     S3Key,
     /// The mark of a bucket that anybody may read.
     PublicBucket,
+    /// The owner's settings of a site.
+    Site,
+    /// The boards of a site, as that site has reported them.
+    SiteBoards,
+    /// A copy of a site's share, or a restore from a site.
+    Copy,
 }
 
 /// The credential with which a definition was made.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::context::{CallPurpose, Context, Timer};
 use super::outbox::RelayedRequest;
 use roundel_base::id::Id;
-use roundel_base::limit;
+use roundel_base::{limit, site};
 use roundel_wire::peer::{Message, RingCall, RingReply};
 
 /// Time after which a call without a reply fails.
@@ -41,8 +41,12 @@ impl Calls {
         purpose: CallPurpose,
     ) {
         let call = cx.out.next_id();
+        let timeout = match purpose {
+            CallPurpose::ForwardToSite(_) => CALL_TIMEOUT + site::CALL_TIME_MAX,
+            _ => CALL_TIMEOUT,
+        };
         self.pending.insert(call, PendingCall { to: *to, purpose });
-        cx.arm(cx.now.time + CALL_TIMEOUT, Timer::RingCall(call));
+        cx.arm(cx.now.time + timeout, Timer::RingCall(call));
         let after = cx.roster_storing;
         cx.send_after(to, &Message::RingCall { call, body }, after);
     }

@@ -2,6 +2,7 @@
 
 use super::Board;
 use super::bucket::{Form, check_mutation};
+use super::context::CallPurpose;
 use super::own::uses_own_keys;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
@@ -109,7 +110,10 @@ impl Board {
                 self.scheduler.handle_call(&mut self.cx, id, call);
                 Ok(None)
             }
-            Call::Relay { dest, request } => self.forward(id, dest, request),
+            Call::Relay { dest, request } => self.forward(CallPurpose::Forward(id), dest, request),
+            Call::RelayToSite { dest, request } => {
+                self.forward(CallPurpose::ForwardToSite(id), dest, request)
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use super::bucket::Form;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
 use super::context::{CallPurpose, Notice, PeerPage};
 use super::link::is_routable;
-use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
+use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -310,17 +310,23 @@ impl Board {
             (CallPurpose::List { scan }, reply) => {
                 self.bucket.on_remote_page(&mut self.cx, from, scan, reply)
             }
-            (CallPurpose::Forward(call), Some(RingReply::Relayed(response))) => {
+            (
+                CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call),
+                Some(RingReply::Relayed(response)),
+            ) => {
                 self.cx
                     .out
                     .answer(call, Ok(roundel_base::call::Reply::Relayed(response)));
             }
-            (CallPurpose::Forward(call), Some(RingReply::Refused(reason))) => {
+            (
+                CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call),
+                Some(RingReply::Refused(reason)),
+            ) => {
                 self.cx
                     .out
                     .answer(call, Err(CallError::unavailable(reason)));
             }
-            (CallPurpose::Forward(call), _) => {
+            (CallPurpose::Forward(call) | CallPurpose::ForwardToSite(call), _) => {
                 let reason = Unavailability::NoAnswer(from);
                 self.cx.out.answer(call, Err(reason.into()));
             }
@@ -464,7 +470,7 @@ impl Board {
     /// Forwards a request to another board's service.
     pub(super) fn forward(
         &mut self,
-        call: CallId,
+        purpose: CallPurpose,
         dest: Id,
         request: bytes::Bytes,
     ) -> Result<Option<Reply>, CallError> {
@@ -485,7 +491,7 @@ impl Board {
             let name = self.cx.name_of(&dest);
             return Err(Unavailability::BoardOffline(name).into());
         }
-        self.ring_call(&dest, RingCall::Relay(request), CallPurpose::Forward(call));
+        self.ring_call(&dest, RingCall::Relay(request), purpose);
         Ok(None)
     }
 

@@ -4,7 +4,9 @@ use super::{ObjectError, Objects, Ring, decode, unexpected_reply};
 use roundel_base::call::{Call, PageRequest, Reply};
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
-use roundel_base::object::{BucketName, Checksum, Object, ObjectName, Upload, UploadId, key};
+use roundel_base::object::{
+    BucketName, Checksum, Object, ObjectName, Upload, UploadId, key, metadata_bytes,
+};
 
 /// Items of the first scan after a folder was skipped. The next folder is probably large too.
 const PAGE_ITEMS_MIN: usize = 32;
@@ -57,6 +59,8 @@ pub struct Entry {
     pub time_ms: u64,
     /// The checksum that the client asked for.
     pub checksum: Option<Checksum>,
+    /// Bytes of the names and values of the metadata.
+    pub metadata_bytes: usize,
 }
 
 /// A position in the records with one first letter. Names are keys without that letter.
@@ -147,6 +151,7 @@ impl<R: Ring> Objects<R> {
                 size: object.size(),
                 etag: object.etag(),
                 time_ms: object.time_ms,
+                metadata_bytes: metadata_bytes(&object.metadata),
                 checksum: object.checksum,
             })
         };

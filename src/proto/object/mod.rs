@@ -36,8 +36,8 @@ pub use transfer::{Reader, Writer, Written};
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{
-    Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object, ObjectName,
-    Stored, Usage, extents_of, key,
+    BucketName, Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object,
+    ObjectName, Stored, Usage, extents_of, key, metadata_bytes,
 };
 use roundel_base::version::Version;
 
@@ -96,6 +96,21 @@ impl<R: Ring> Objects<R> {
     /// Creates the procedures for a board.
     pub fn new(ring: R) -> Self {
         Objects { ring }
+    }
+
+    pub(crate) fn ring(&self) -> &R {
+        &self.ring
+    }
+
+    /// Releases the blocks of the object that was being copied from a site into this bucket.
+    ///
+    /// # Errors
+    /// If too few replicas answer.
+    pub async fn discard_partial(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        if self.remove(key::partial(bucket)).await?.is_some() {
+            self.note_garbage().await;
+        }
+        Ok(())
     }
 
     /// Reads an object's record. [`Objects::reader`] reads its content.
@@ -213,7 +228,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    async fn commit(
+    pub(crate) async fn commit(
         &self,
         name: &ObjectName,
         object: Object,
@@ -254,7 +269,11 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Writes a value by quorum. Returns its version and the number of boards that have it.
-    async fn write(&self, key: Key, value: Value) -> Result<(Version, usize), ObjectError> {
+    pub(crate) async fn write(
+        &self,
+        key: Key,
+        value: Value,
+    ) -> Result<(Version, usize), ObjectError> {
         let put = Call::Put {
             key,
             value,
@@ -263,7 +282,7 @@ impl<R: Ring> Objects<R> {
         version_and_copies(self.ring.call(put).await?)
     }
 
-    async fn read_value(
+    pub(crate) async fn read_value(
         &self,
         key: Key,
         consistency: Consistency,
@@ -276,7 +295,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    async fn read<T: Stored>(
+    pub(crate) async fn read<T: Stored>(
         &self,
         key: Key,
         consistency: Consistency,
@@ -286,7 +305,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Removes a record. Returns the version of the removal, or `None` if there was no record.
-    async fn remove(&self, key: Key) -> Result<Option<Version>, ObjectError> {
+    pub(crate) async fn remove(&self, key: Key) -> Result<Option<Version>, ObjectError> {
         let consistency = Consistency::Quorum;
         match self.ring.call(Call::Remove { key, consistency }).await? {
             Reply::Written {
@@ -312,14 +331,18 @@ impl<R: Ring> Objects<R> {
         let _ = self.ring.call(Call::File(FileCall::NoteGarbage)).await;
     }
 
-    async fn hold(&self, extents: Vec<Extent>, last: Option<Hold>) -> Result<Hold, ObjectError> {
+    pub(crate) async fn hold(
+        &self,
+        extents: Vec<Extent>,
+        last: Option<Hold>,
+    ) -> Result<Hold, ObjectError> {
         match self.file_call(FileCall::Hold { extents, last }).await? {
             FileReply::Held(hold) => Ok(hold),
             _ => Err(unexpected_reply()),
         }
     }
 
-    async fn file_call(&self, call: FileCall) -> Result<FileReply, ObjectError> {
+    pub(crate) async fn file_call(&self, call: FileCall) -> Result<FileReply, ObjectError> {
         match self.ring.call(Call::File(call)).await? {
             Reply::File(reply) => Ok(reply),
             _ => Err(unexpected_reply()),
@@ -332,16 +355,13 @@ impl<R: Ring> Objects<R> {
 /// # Errors
 /// [`ObjectError::MetadataTooLarge`].
 pub fn check_metadata(metadata: &Metadata) -> Result<(), ObjectError> {
-    let sizes = metadata
-        .iter()
-        .map(|(name, value)| name.len().max(1) + value.len());
-    match sizes.sum::<usize>() <= METADATA_BYTES_MAX {
+    match metadata_bytes(metadata) <= METADATA_BYTES_MAX {
         true => Ok(()),
         false => Err(ObjectError::MetadataTooLarge),
     }
 }
 
-fn decode<T: Stored>(value: &Value) -> Result<T, ObjectError> {
+pub(crate) fn decode<T: Stored>(value: &Value) -> Result<T, ObjectError> {
     T::from_value(value).ok_or(ObjectError::Unreadable)
 }
 
@@ -356,6 +376,6 @@ fn version_and_copies(reply: Reply) -> Result<(Version, usize), ObjectError> {
     }
 }
 
-fn unexpected_reply() -> ObjectError {
+pub(crate) fn unexpected_reply() -> ObjectError {
     CallError::Internal("the board returned an unexpected reply".into()).into()
 }

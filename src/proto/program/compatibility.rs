@@ -31,9 +31,15 @@ fn known_members(kind: Kind) -> &'static str {
         Kind::Route => "name src dest type cond params rank paused",
         Kind::Alias => "name method defaults paused",
         Kind::Device => "name url usn address headers paused",
-        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label | Kind::S3Key | Kind::PublicBucket => {
-            ""
-        }
+        Kind::Zone
+        | Kind::Token
+        | Kind::Hook
+        | Kind::Label
+        | Kind::S3Key
+        | Kind::PublicBucket
+        | Kind::Site
+        | Kind::SiteBoards
+        | Kind::Copy => "",
     }
 }
 

@@ -74,7 +74,7 @@ pub struct Settings {
     pub name: String,
     /// The headers sent in HELLO.
     pub headers: Vec<(String, String)>,
-    /// The groups that the peer belongs to for its whole lifetime.
+    /// The groups that the peer belongs to from its start.
     pub groups: Vec<String>,
     /// The TCP port on which the peer accepts connections.
     pub port: u16,
@@ -300,6 +300,21 @@ impl Network {
             Body::Join(group, _) => self.join(id, from, group),
             Body::Leave(group, _) => peer.hello.groups.retain(|it| *it != group),
             Body::Hello(_) | Body::Whisper | Body::Shout(_) | Body::PingOk => {}
+        }
+    }
+
+    /// Joins a group for the rest of the peer's lifetime, unless its list of groups is full.
+    pub fn join_group(&mut self, now: Time, group: &str) {
+        let groups = &mut self.settings.groups;
+        if groups.iter().any(|it| it == group) || groups.len() >= limit::ZRE_LIST_MAX {
+            return;
+        }
+        groups.push(group.to_owned());
+        let status = groups.len() as u8;
+        // The others learn it from the HELLO.
+        let open = self.peers.iter().filter(|(_, peer)| peer.is_open);
+        for id in Vec::from_iter(open.map(|(id, _)| *id)) {
+            self.send(now, &id, Body::Join(group.to_owned(), status), Vec::new());
         }
     }
 

@@ -45,6 +45,8 @@ use talk::PeerLog;
 
 /// The port of the wide network's beacons.
 pub const PORT_WIDE: u16 = 5_671;
+/// The header that identifies a peer as a board.
+pub const BOARD_HEADER: &str = "X-ROUNDEL";
 /// Capacity of the queue of requests from the service.
 const REQUESTS_MAX: usize = 64;
 /// Capacity of the queue of peer messages. Further ones stay charged to their connections.
@@ -236,6 +238,8 @@ impl<B: Backend> Task<B> {
         mut reply_inbox: mpsc::UnboundedReceiver<(NetworkKind, Uuid, Bytes)>,
     ) {
         let mut keys = self.service.env().entrance.keys.clone();
+        let mut program = self.service.env().program.clone();
+        program.mark_changed();
         loop {
             if self.service.is_private() {
                 tokio::select! {
@@ -259,6 +263,7 @@ impl<B: Backend> Task<B> {
                     self.handle_beacon(kind, from, &bytes);
                 }
                 Ok(()) = keys.changed() => {}
+                Ok(()) = program.changed() => self.join_carried_groups(),
                 () = until(due) => {}
             }
             if !self.service.is_private() {

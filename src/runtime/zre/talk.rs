@@ -16,7 +16,7 @@ use roundel_service::exchange::Request;
 use roundel_service::relay::Log;
 use roundel_wire::zre::Uuid;
 
-use super::{NetworkKind, Task};
+use super::{BOARD_HEADER, NetworkKind, Task};
 use crate::rate::RateLimiter;
 
 /// Bytes charged for a whispered call besides its text: its task.
@@ -92,11 +92,31 @@ impl<B: Backend> Task<B> {
             },
             (_, Event::Shout(id, group, content)) => {
                 self.log_message(kind, &id, Some(&group), &content);
+                self.carry_to_sites(kind, &id, &group, &content);
                 self.once.handle_shout(&id, &group, &content)
             }
         };
         for action in actions {
             self.execute_action(action);
+        }
+    }
+
+    /// Joins the groups whose shouts are carried to sites.
+    pub(super) fn join_carried_groups(&mut self) {
+        let (now, groups) = (self.now(), self.service.carried_groups());
+        if let Some(network) = self.network(NetworkKind::Lan) {
+            groups
+                .iter()
+                .for_each(|group| network.join_group(now, group));
+        }
+    }
+
+    /// Passes a shout on to the sites. That of a board may have come from a site, so it stays here.
+    fn carry_to_sites(&mut self, kind: NetworkKind, from: &Uuid, group: &str, content: &[Bytes]) {
+        let peer = self.network(kind).and_then(|network| network.peer(from));
+        let is_board = peer.is_none_or(|it| it.hello.headers.iter().any(|it| it.0 == BOARD_HEADER));
+        if let (NetworkKind::Lan, false, [content]) = (kind, is_board, content) {
+            self.service.carry_shout(group, content);
         }
     }
 

@@ -103,6 +103,7 @@ impl AuditedCall {
             Caller::Owner => "the owner",
             Caller::Relayed(_) => "another board",
             Caller::Script(_) => "a script",
+            Caller::Site(_) => "a site",
             Caller::Stranger { .. } => "an unauthenticated client",
         };
         let AuditedCall { method, source, .. } = self;

@@ -47,7 +47,8 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         | Call::Duties
         | Call::SetDelay { .. }
         | Call::Delays
-        | Call::Relay { .. } => return None,
+        | Call::Relay { .. }
+        | Call::RelayToSite { .. } => return None,
     })
 }
 

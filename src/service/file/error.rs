@@ -1,6 +1,7 @@
 //! The reasons why a transfer fails, with their HTTP statuses.
 
 use roundel_base::call::CallError;
+use roundel_base::site::SiteName;
 use roundel_proto::object::ObjectError;
 
 use crate::Failure;
@@ -37,6 +38,12 @@ pub(crate) enum FileError {
     /// The bucket is that of `/cas/chunks`.
     #[error("the bucket 'cas' is written only at /cas/chunks; use that path, or another bucket")]
     ReadOnly,
+    /// The bucket holds a copy of this site's data.
+    #[error(
+        "this bucket is a copy of site {0}'s data, which only the copy may change; use another \
+         bucket, or end the copy with `roundel site keep {0} SHARE --stop`"
+    )]
+    Copied(SiteName),
 }
 
 impl FileError {
@@ -51,7 +58,7 @@ impl FileError {
             FileError::Range(_) => 416,
             FileError::Changed => 412,
             FileError::Condition => 501,
-            FileError::ReadOnly => 403,
+            FileError::ReadOnly | FileError::Copied(_) => 403,
         }
     }
 }

@@ -14,7 +14,6 @@ use roundel_proto::object::{Attributes, Committed, Condition, ListRequest, Objec
 use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::Code;
 
-use super::check_writable;
 use super::checksum::Sums;
 use crate::context::CallContext;
 use crate::method::{Args, FileMethod, Method, Outcome};
@@ -153,7 +152,7 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let name = writable(object_name(args)?)?;
+        let name = self.writable(object_name(args)?)?;
         let content = match (args.base64("value_base64")?, args.text_of("text")?) {
             (Some(bytes), None) => bytes,
             (None, Some(text)) => Bytes::from(text.into_owned()),
@@ -198,7 +197,7 @@ impl<B: Backend> Service<B> {
     ) -> Result<Value, Failure> {
         let from = object_name(args)?;
         let to = ObjectName::parse(&args.text_of("to")?.unwrap_or_default());
-        let to = writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
+        let to = self.writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
         let objects = self.objects();
         let mut source = objects.source(&from).await?;
         let time_ms = self.write_time_ms().await;
@@ -216,7 +215,7 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let (name, objects) = (writable(object_name(args)?)?, self.objects());
+        let (name, objects) = (self.writable(object_name(args)?)?, self.objects());
         objects.check_bucket(name.bucket()).await?;
         let removed = if context.dry.is_some() {
             match objects.get(&name).await {
@@ -251,6 +250,12 @@ impl<B: Backend> Service<B> {
         Ok(json!({"url": self.share_link(&name, &etag, expires), "expires": expires}))
     }
 
+    fn writable(&self, name: ObjectName) -> Result<ObjectName, Failure> {
+        let writable = self.check_writable(name.bucket());
+        writable.map_err(|error| Failure::params(error.to_string()))?;
+        Ok(name)
+    }
+
     async fn create_missing_bucket(
         &self,
         bucket: &BucketName,
@@ -283,11 +288,6 @@ fn object_name(args: &Args<'_>) -> Result<ObjectName, Failure> {
 
 fn invalid_name(parameter: &str, error: NameError) -> Failure {
     Failure::params(format!("parameter {parameter}: {error}"))
-}
-
-fn writable(name: ObjectName) -> Result<ObjectName, Failure> {
-    check_writable(name.bucket()).map_err(|error| Failure::params(error.to_string()))?;
-    Ok(name)
 }
 
 fn check_size(bytes: u64) -> Result<(), Failure> {

@@ -89,18 +89,19 @@ impl<B: Backend> Service<B> {
         time_ms.unwrap_or_else(|| self.own_time_ms())
     }
 
+    /// Checks that clients may write to a bucket by a path other than `/cas/chunks`.
+    ///
+    /// # Errors
+    /// [`FileError::ReadOnly`] or [`FileError::Copied`].
+    pub(crate) fn check_writable(&self, bucket: &BucketName) -> Result<(), FileError> {
+        match self.copied_site(bucket) {
+            _ if bucket.as_str() == CHUNK_BUCKET => Err(FileError::ReadOnly),
+            Some(site) => Err(FileError::Copied(site)),
+            None => Ok(()),
+        }
+    }
+
     fn own_time_ms(&self) -> u64 {
         (self.env().entrance.now)().wall.0
-    }
-}
-
-/// Checks that clients may write to a bucket by a path other than `/cas/chunks`.
-///
-/// # Errors
-/// [`FileError::ReadOnly`].
-pub(crate) fn check_writable(bucket: &BucketName) -> Result<(), FileError> {
-    match bucket.as_str() {
-        CHUNK_BUCKET => Err(FileError::ReadOnly),
-        _ => Ok(()),
     }
 }

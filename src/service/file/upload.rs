@@ -3,7 +3,7 @@
 //! The result is not visible yet. The front end compares the checksums with the client's, and then
 //! passes the content to `Objects::put` or `Objects::put_part`.
 
-use roundel_base::object::{BLOCK_BYTES, ChecksumAlgorithm, Metadata};
+use roundel_base::object::{BLOCK_BYTES, ChecksumAlgorithm, Metadata, is_stored_field};
 use roundel_proto::object::{Condition, ObjectError, Writer, Written, check_metadata};
 use roundel_wire::conditional::strong_tags;
 
@@ -13,16 +13,6 @@ use super::error::FileError;
 use super::transfer::{SMALL_BYTES_MAX, Transfer};
 use crate::stream::{Headers, StreamRequest};
 use crate::{Backend, Service};
-
-/// The standard header fields that are stored with an object.
-const STORED_FIELDS: [&str; 6] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-];
 
 /// What is known about content before it arrives.
 #[derive(Clone, Copy, Debug)]
@@ -160,8 +150,7 @@ impl<B: Backend> Upload<B> {
 pub(crate) fn stored_headers(headers: &Headers) -> Result<Metadata, FileError> {
     let mut metadata = Metadata::new();
     for (name, _) in headers.iter() {
-        let is_stored = STORED_FIELDS.contains(&name) || name.starts_with("x-amz-meta-");
-        if is_stored && !metadata.iter().any(|(known, _)| known == name) {
+        if is_stored_field(name) && !metadata.iter().any(|(known, _)| known == name) {
             metadata.extend(headers.joined(name).map(|value| (name.to_owned(), value)));
         }
     }

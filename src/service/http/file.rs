@@ -16,7 +16,7 @@ use roundel_wire::jsonrpc::Code;
 
 use crate::call::Denial;
 use crate::file::{FileError, UploadPlan, Uploaded};
-use crate::file::{check_writable, stored_headers, write_condition};
+use crate::file::{stored_headers, write_condition};
 use crate::quota::has_credentials;
 use crate::stream::{StreamAnswer, StreamRequest};
 use crate::{Backend, Failure, Service};
@@ -120,7 +120,7 @@ impl<B: Backend> Service<B> {
             _ => return Ok(self.not_allowed(METHODS).into()),
         };
         self.admit_writer(request, caller).await?;
-        check_writable(target.name.bucket())?;
+        self.check_writable(target.name.bucket())?;
         if let Some(other) = target.other {
             return Err(Rejection::bad(format!(
                 "this request has no parameter '{other:.64}'; write a '?' in a name as %3F"

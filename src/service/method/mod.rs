@@ -19,6 +19,7 @@ mod peer;
 mod program;
 mod ring;
 mod shape;
+mod site;
 mod state;
 mod strong;
 mod update;
@@ -38,6 +39,7 @@ pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
 pub(crate) use shape::{standing, type_name, unexpected_reply};
+pub use site::SiteMethod;
 pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
@@ -107,6 +109,8 @@ pub enum Run {
     Program(ProgramMethod),
     /// The method concerns files; `service/file` implements it.
     File(FileMethod),
+    /// The method concerns sites; `service/site` implements it.
+    Site(SiteMethod),
 }
 
 /// The pending result of a method.
@@ -146,7 +150,7 @@ impl Method {
                         | ProgramMethod::CreateToken
                         | ProgramMethod::CreateHook
                         | ProgramMethod::MakeS3Key
-                )
+                ) | Run::Site(SiteMethod::InviteSite | SiteMethod::AddSite)
             )
     }
 
@@ -185,6 +189,7 @@ impl Table {
             merge::METHODS,
             strong::METHODS,
             file::METHODS,
+            site::METHODS,
             state::METHODS,
             key::METHODS,
             update::METHODS,

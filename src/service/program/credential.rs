@@ -108,7 +108,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns bytes that nobody can predict, and never the same twice.
-    pub(super) fn random_secret(&self) -> [u8; 32] {
+    pub(crate) fn random_secret(&self) -> [u8; 32] {
         let number = self.scripts().secrets_made.fetch_add(1, Ordering::Relaxed);
         let info: [&[u8]; 2] = [b"roundel credential", &number.to_be_bytes()];
         hkdf::derive(&self.env().seed, &[], &info)

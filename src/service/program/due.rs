@@ -382,6 +382,14 @@ impl<B: Backend> Service<B> {
         has_subscribers
     }
 
+    /// Raises an event that has a text for people.
+    pub(crate) async fn raise_text_event(&self, event: &str, text: &str) {
+        if self.has_subscribers(event) {
+            let payload = json!({"cause": event, "node": null, "text": text});
+            self.raise(event, None, 0, payload, None).await;
+        }
+    }
+
     /// Returns whether a route or a trigger subscribes to this event.
     fn has_subscribers(&self, event: &str) -> bool {
         let catalog = self.catalog();

@@ -52,7 +52,7 @@ impl roundel_script::Host for StubHost {
     fn print(&self, _: String) {}
 }
 
-pub(super) fn to_json(value: &impl Serialize) -> Outcome {
+pub(crate) fn to_json(value: &impl Serialize) -> Outcome {
     to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
 }
 
@@ -221,7 +221,7 @@ impl<B: Backend> Service<B> {
         self.run_work(work, context.clone()).await
     }
 
-    pub(super) fn author(&self, context: &CallContext) -> Result<Author, Failure> {
+    pub(crate) fn author(&self, context: &CallContext) -> Result<Author, Failure> {
         let refuse = |reason| Err(Failure::new(Code::Unauthorized, reason));
         let keys = self.keys();
         let key = match (&keys.access, &keys.keyring) {
@@ -244,7 +244,9 @@ impl<B: Backend> Service<B> {
             Caller::Member => Authority::Key,
             Caller::Token(_) => Authority::Token,
             Caller::Loopback(_) => Authority::Loopback,
-            Caller::Relayed(_) | Caller::Script(_) | Caller::Stranger { .. } => Authority::Relayed,
+            Caller::Relayed(_) | Caller::Site(_) | Caller::Script(_) | Caller::Stranger { .. } => {
+                Authority::Relayed
+            }
         };
         Ok(Author {
             by,
@@ -285,7 +287,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Changes the program, and raises the events for its methods. A dry run does neither.
-    pub(super) async fn define(
+    pub(crate) async fn define(
         &self,
         changes: Vec<(Slot, Option<Definition>)>,
         context: &CallContext,

@@ -53,6 +53,8 @@ use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
 pub(crate) use catalog::HookTarget;
+pub(crate) use define::{flag, slot};
+pub(crate) use method::to_json;
 pub(crate) use route::params_of;
 
 use self::budget::Budgets;

@@ -302,7 +302,7 @@ impl<B: Backend> Service<B> {
         result
     }
 
-    pub(super) fn now(&self) -> roundel_base::time::Now {
+    pub(crate) fn now(&self) -> roundel_base::time::Now {
         (self.env().entrance.now)()
     }
 }

@@ -101,7 +101,10 @@ impl<B: Backend> Service<B> {
             | Kind::Hook
             | Kind::Label
             | Kind::S3Key
-            | Kind::PublicBucket => None,
+            | Kind::PublicBucket
+            | Kind::Site
+            | Kind::SiteBoards
+            | Kind::Copy => None,
         };
         name.map(|name| name.chars().take(64).collect())
     }

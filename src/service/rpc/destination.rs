@@ -1,5 +1,5 @@
-//! Dispatches a request to the boards that its `dest` names: this one, another, one at random, or
-//! all.
+//! Dispatches a request to the boards that its `dest` names: this one, another, one at random,
+//! all, or those of a site.
 //!
 //! A request for another board is redirected to that board's address (-32001), unless it sets
 //! `forward`. The responses of several boards are combined into one result, in which an offline
@@ -116,6 +116,9 @@ impl<B: Backend> Service<B> {
                 Box::pin(self.run_at(id, request, context)).await
             }
             Dest::All => Box::pin(self.run_on_all(request, context)).await,
+            Dest::Site(name, boards) => {
+                Box::pin(self.call_site((name, boards), request, context)).await
+            }
         }
     }
 
@@ -134,6 +137,9 @@ impl<B: Backend> Service<B> {
         request: &Request<'_>,
         context: &CallContext,
     ) -> Outcome {
+        if matches!(request.dest, Dest::Site(..)) {
+            return self.dispatch(request, context).await;
+        }
         let is_redirected =
             matches!(request.dest, Dest::Node(_)) && !request.forward && !request.is_for_several();
         let call = self
@@ -475,7 +481,7 @@ fn redirect(id: Id, endpoint: SocketAddr) -> Failure {
 }
 
 /// Runs futures concurrently and returns their outputs in order.
-async fn join_all<T, F: Future<Output = T>>(futures: impl Iterator<Item = F>) -> Vec<T> {
+pub(crate) async fn join_all<T, F: Future<Output = T>>(futures: impl Iterator<Item = F>) -> Vec<T> {
     enum Slot<T, F> {
         Running(Pin<Box<F>>),
         Done(T),

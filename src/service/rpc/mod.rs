@@ -33,6 +33,8 @@ use roundel_wire::jsonrpc::{
     Code, Dest, Invalid, Json, Message, Params, Request, Response, Stamps,
 };
 
+pub(crate) use destination::join_all;
+
 use super::call::{CallOptions, check_secret};
 use super::context::CallContext;
 use super::method::{ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, watches_one_key};
@@ -523,6 +525,7 @@ impl<B: Backend> Service<B> {
         match method.run {
             Run::Program(op) => self.run_program_method(op, args, context).await,
             Run::File(op) => self.run_file_method(method, op, args, context).await,
+            Run::Site(op) => self.run_site_method(op, args, context).await,
             Run::Here(answer) => answer(self.env(), args),
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {

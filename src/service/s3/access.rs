@@ -17,7 +17,7 @@ use roundel_wire::s3::{
 
 use super::call::S3Call;
 use super::error::wrong_signature;
-use crate::file::check_writable;
+
 use crate::stream::StreamRequest;
 use crate::{Backend, Service};
 
@@ -76,7 +76,7 @@ impl<B: Backend> S3Call<B> {
     /// Uploads check this again before they commit, because the key may have been removed.
     pub(super) fn check_write(&self, bucket: &BucketName) -> Result<(), Error> {
         self.check_key(Scope::Write, Some(bucket))?;
-        Ok(check_writable(bucket)?)
+        Ok(self.service.check_writable(bucket)?)
     }
 
     /// A client that may read nothing is told why, and not that the ring has no buckets.

@@ -277,6 +277,8 @@ pub(in crate::board) enum CallPurpose {
         scan: u64,
     },
     Forward(CallId),
+    /// Like `Forward`, for a request that the other board passes on to a site.
+    ForwardToSite(CallId),
     /// A pointer request in mode `partial`.
     Pointers(QueryId),
     /// An operation that is delegated to its coordinator.

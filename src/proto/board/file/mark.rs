@@ -30,7 +30,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The age at which a multipart upload or a part is removed.
 const UPLOAD_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The kinds of records that are scanned, in order.
-const LETTERS: [&str; 3] = [key::UPLOADS, key::OBJECTS, key::PARTS];
+const LETTERS: [&str; 4] = [key::UPLOADS, key::OBJECTS, key::PARTS, key::PARTIALS];
 /// Blocks that are examined, and at most dropped, in one step.
 const PAGE_BLOCKS: usize = 256;
 
@@ -202,7 +202,9 @@ impl Files {
             let age = Duration::from_millis(now_ms.saturating_sub(record.version.stamp.wall_ms()));
             age > UPLOAD_AGE_MAX
                 && record.value.is_some()
-                && key::rest(key, key::OBJECTS).is_none()
+                && key::rest(key, key::UPLOADS)
+                    .or(key::rest(key, key::PARTS))
+                    .is_some()
                 && view.target(&key.point()).first() == Some(&cx.me)
         };
         let expired = items.into_iter().filter(is_expired);

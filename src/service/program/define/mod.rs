@@ -62,6 +62,13 @@ pub(super) const ADDED: &[&str] = &[
     "remove_elements",
     "set_fields",
     "remove_fields",
+    "get_sites",
+    "invite_site",
+    "add_site",
+    "set_site",
+    "remove_site",
+    "set_copy",
+    "restore_copy",
 ];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
@@ -87,13 +94,19 @@ pub(super) enum Check {
 }
 
 /// Returns the slot in which a definition is stored.
-pub(super) fn slot(kind: Kind, name: &str) -> Slot {
+pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
     let namespace = match kind {
         Kind::Route => Namespace::Route,
         Kind::Device => Namespace::Device,
-        Kind::Zone | Kind::Token | Kind::Hook | Kind::Label | Kind::S3Key | Kind::PublicBucket => {
-            Namespace::Setting
-        }
+        Kind::Zone
+        | Kind::Token
+        | Kind::Hook
+        | Kind::Label
+        | Kind::S3Key
+        | Kind::PublicBucket
+        | Kind::Site
+        | Kind::SiteBoards
+        | Kind::Copy => Namespace::Setting,
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
     };
     let prefix = match kind {
@@ -102,6 +115,9 @@ pub(super) fn slot(kind: Kind, name: &str) -> Slot {
         Kind::Label => "label/",
         Kind::S3Key => "s3/",
         Kind::PublicBucket => "public/",
+        Kind::Site => "site/",
+        Kind::SiteBoards => "site-boards/",
+        Kind::Copy => "copy/",
         _ => "",
     };
     Slot {
@@ -127,9 +143,16 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, 
         Kind::Alias => alias(args, table),
         Kind::Device => device(args),
         Kind::Zone => ring_zone(args),
-        Kind::Token | Kind::Hook | Kind::Label | Kind::S3Key | Kind::PublicBucket => Err(
-            Failure::params("credentials, labels and buckets have their own methods; use those"),
-        ),
+        Kind::Token
+        | Kind::Hook
+        | Kind::Label
+        | Kind::S3Key
+        | Kind::PublicBucket
+        | Kind::Site
+        | Kind::SiteBoards
+        | Kind::Copy => Err(Failure::params(
+            "credentials, labels and buckets have their own methods; use those",
+        )),
     }
 }
 
@@ -163,7 +186,7 @@ pub(super) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     Ok(name.as_ref().into())
 }
 
-pub(super) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
+pub(crate) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
     let value = args.raw(name).filter(|value| !value.is_null());
     let read = value.map(|value| value.as_bool().ok_or(()));
     read.transpose()

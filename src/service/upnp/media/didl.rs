@@ -321,6 +321,7 @@ mod tests {
     #[test]
     fn listing_merges_folders_with_media_files_and_drops_the_rest() {
         let file = |key: &str| object::Entry {
+            metadata_bytes: 0,
             key: format!("d.mp4/{key}"),
             size: 1,
             etag: String::new(),

@@ -16,6 +16,7 @@ use roundel_base::access::Scope;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
+use roundel_base::site::SiteName;
 
 use super::code::Code;
 use super::scan::{Fault, Json, Scanner};
@@ -62,6 +63,8 @@ pub enum Dest {
     Node(Id),
     /// The first online replica of this key (`key:KEY`).
     Key(Key),
+    /// Boards of a site: any one (`@SITE`), one by its id (`@SITE/ID`), or all (`@SITE/*`).
+    Site(SiteName, Box<Dest>),
 }
 
 impl Dest {
@@ -74,16 +77,31 @@ impl Dest {
             "." => Ok(Dest::Here),
             "?" => Ok(Dest::Random),
             "*" | "all" => Ok(Dest::All),
+            text if text.starts_with('@') => Dest::parse_site(&text[1..]),
             text if text.starts_with(KEY_PREFIX) => Key::new(&text[KEY_PREFIX.len()..])
                 .map(Dest::Key)
                 .map_err(|error| format!("dest names an invalid key: {error}; choose another key")),
             id => id.parse().map(Dest::Node).map_err(|error| {
                 format!(
-                    "dest must be \".\", \"?\", \"*\", \"all\", \"key:KEY\" or an id: {error}; \
+                    "dest must be \".\", \"?\", \"*\", \"all\", \"key:KEY\", \"@SITE\" or an id: \
+                     {error}; \
                      list ids with `roundel nodes --json`"
                 )
             }),
         }
+    }
+
+    fn parse_site(text: &str) -> Result<Self, String> {
+        let (name, boards) = text.split_once('/').unwrap_or((text, "."));
+        let name = SiteName::new(name).map_err(|error| format!("dest names no site: {error}"))?;
+        let boards = match boards {
+            "." => Dest::Here,
+            "*" => Dest::All,
+            id => Dest::Node(id.parse().map_err(|_| {
+                format!("dest must be \"@{name}\", \"@{name}/*\" or \"@{name}/ID\"; correct it")
+            })?),
+        };
+        Ok(Dest::Site(name, Box::new(boards)))
     }
 
     /// The text on the wire, or `None` for the receiver itself.
@@ -94,6 +112,10 @@ impl Dest {
             Dest::All => Some("*".into()),
             Dest::Node(id) => Some(id.to_string().into()),
             Dest::Key(key) => Some(format!("{KEY_PREFIX}{}", key.as_str()).into()),
+            Dest::Site(name, boards) => Some(match boards.text() {
+                Some(boards) => format!("@{name}/{boards}").into(),
+                None => format!("@{name}").into(),
+            }),
         }
     }
 }

@@ -1,0 +1,219 @@
+//! Sites: other rings that this one is paired with. Their names, what they share, the state of a
+//! copy, and the limits.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::object::BucketName;
+use crate::strong::PREFIX as STRONG_PREFIX;
+
+/// Sites of a ring, including those whose invitation is not used yet.
+pub const SITES_MAX: usize = 16;
+/// Board ids that are kept for a site.
+pub const BOARDS_MAX: usize = 32;
+/// Addresses of a site.
+pub const ADDRESSES_MAX: usize = 4;
+/// Shares that are offered to one site, and ZRE groups that are carried to it.
+pub const SHARES_MAX: usize = 16;
+/// Copies and restores of a ring.
+pub const COPIES_MAX: usize = 16;
+/// Keys of a shared prefix.
+pub const KEYS_MAX: u64 = 65_536;
+/// Objects of a shared bucket.
+pub const OBJECTS_MAX: u64 = 4 * 1_024 * 1_024;
+/// Bytes of a shared prefix, of a ZRE group's name and of an address.
+pub const TEXT_BYTES_MAX: usize = 255;
+/// The rate of copies in KiB/s unless the owner sets one: 22 GB a day.
+pub const RATE_KIB_DEFAULT: u32 = 256;
+/// The lowest rate in KiB/s. A block must arrive well before unused blocks are freed.
+pub const RATE_KIB_MIN: u32 = 8;
+/// The highest rate in KiB/s.
+pub const RATE_KIB_MAX: u32 = 1_000_000;
+/// Timeout of a call at another site.
+pub const CALL_TIME_MAX: Duration = Duration::from_secs(10);
+/// The distance of the default site port from the board's port.
+pub const PORT_OFFSET: u16 = 80;
+
+/// The text before a shared prefix of keys.
+const KEYS_MARK: &str = "keys:";
+
+/// The reason why a text is not the name of a site or a share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NameError {
+    /// The site's name has a wrong length or character.
+    #[error(
+        "a site's name has 1 to 16 lower-case letters, digits or inner hyphens; choose another name"
+    )]
+    Site,
+    /// The share is neither a bucket nor a prefix.
+    #[error(
+        "a share is a bucket's name, or keys:PREFIX with a prefix of up to 255 bytes; list the \
+         buckets with `roundel ls`"
+    )]
+    Share,
+    /// The prefix selects strong keys.
+    #[error("strong keys cannot be shared; save them with `roundel backup` into a shared bucket")]
+    StrongKeys,
+}
+
+/// The name under which this ring knows a site.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct SiteName(String);
+
+impl SiteName {
+    /// Checks a name.
+    ///
+    /// # Errors
+    /// [`NameError::Site`].
+    pub fn new(text: &str) -> Result<Self, NameError> {
+        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        let is_valid = (1..=16).contains(&text.len())
+            && text.bytes().all(is_allowed)
+            && text.trim_matches('-') == text;
+        is_valid
+            .then(|| SiteName(text.to_owned()))
+            .ok_or(NameError::Site)
+    }
+
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for SiteName {
+    type Error = NameError;
+
+    fn try_from(text: String) -> Result<Self, NameError> {
+        SiteName::new(&text)
+    }
+}
+
+impl fmt::Display for SiteName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Data that a site may copy. Its text form is `BUCKET` or `keys:PREFIX`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Share {
+    /// The files of a bucket.
+    Bucket(BucketName),
+    /// The ordinary keys with this prefix, which may be empty.
+    Keys(String),
+}
+
+impl Share {
+    /// Parses the text form.
+    ///
+    /// # Errors
+    /// [`NameError::Share`] or [`NameError::StrongKeys`].
+    pub fn parse(text: &str) -> Result<Self, NameError> {
+        match text.strip_prefix(KEYS_MARK) {
+            Some(prefix) if prefix.starts_with(STRONG_PREFIX) => Err(NameError::StrongKeys),
+            Some(prefix) if prefix.len() <= TEXT_BYTES_MAX => Ok(Share::Keys(prefix.to_owned())),
+            _ => BucketName::new(text)
+                .map(Share::Bucket)
+                .map_err(|_| NameError::Share),
+        }
+    }
+}
+
+impl TryFrom<String> for Share {
+    type Error = NameError;
+
+    fn try_from(text: String) -> Result<Self, NameError> {
+        Share::parse(&text)
+    }
+}
+
+impl From<Share> for String {
+    fn from(share: Share) -> String {
+        share.to_string()
+    }
+}
+
+impl fmt::Display for Share {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Share::Bucket(bucket) => bucket.fmt(f),
+            Share::Keys(prefix) => write!(f, "{KEYS_MARK}{prefix}"),
+        }
+    }
+}
+
+/// The progress of a copy, as the board that makes it reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyStatus {
+    /// A pass is running.
+    pub running: bool,
+    /// Objects in the copy.
+    pub objects: u64,
+    /// Bytes of those objects, and of the one that is arriving.
+    pub bytes: u64,
+    /// Bytes of the removed and replaced objects that are still kept.
+    pub old_bytes: u64,
+    /// Objects of the source that the copy lacks.
+    pub lacking: u64,
+    /// Bytes of those objects that have not arrived.
+    pub lacking_bytes: u64,
+    /// The beginning of the last pass that left nothing lacking, in milliseconds since 1970.
+    pub whole_at: Option<u64>,
+    /// The reason why the last pass did not finish.
+    pub problem: Option<CopyProblem>,
+}
+
+/// The reason why a copy is not complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyProblem {
+    /// This many objects wait for the owner to accept their removal or replacement.
+    Held(u64),
+    /// The next object would exceed the copy's size limit.
+    LimitReached,
+    /// The next object would fill the ring's disks beyond nine tenths.
+    DiskFull,
+    /// The site is no longer the ring that the copy was made of.
+    OtherRing,
+    /// The site does not offer the share.
+    NotShared,
+    /// The share has more objects than a copy may have.
+    TooMany,
+    /// The object with this key could not be copied.
+    Object(String),
+    /// The site's list of objects is invalid.
+    InvalidList,
+    /// The other site could not answer, for this reason.
+    Remote(String),
+    /// The ring that makes the copy could not read or write it, for this reason.
+    Local(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn site_names_fit_into_a_bucket_name() {
+        for name in ["a", "aunt", "no-2", "0123456789abcdef"] {
+            let site = SiteName::new(name).unwrap();
+            assert!(BucketName::new(&format!("{site}.photos")).is_ok());
+        }
+        for name in ["", "Aunt", "-a", "a-", "a.b", "a/b", "0123456789abcdefg"] {
+            assert_eq!(SiteName::new(name), Err(NameError::Site), "{name}");
+        }
+    }
+
+    #[test]
+    fn shares_round_trip_and_exclude_strong_keys() {
+        for text in ["photos", "keys:", "keys:lamp/ä", "keys:keys:"] {
+            assert_eq!(Share::parse(text).unwrap().to_string(), text);
+        }
+        assert_eq!(Share::parse("keys:strong/a"), Err(NameError::StrongKeys));
+        assert_eq!(Share::parse("photos/2026"), Err(NameError::Share));
+    }
+}

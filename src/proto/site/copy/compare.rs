@@ -1,0 +1,177 @@
+//! Compares a copy with its source, range by range, in bounded memory.
+//!
+//! The keeper sends a digest of each thousand of its own objects. The source answers that the range
+//! is the same, or lists its objects in it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{Pass, Stop};
+use crate::object::Ring;
+use crate::site::collection::Collection;
+use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
+use roundel_wire::site::{Comparison, Head, Origin, Request};
+
+/// Objects that one pass fetches, and objects that it removes.
+const BATCH_MAX: usize = 4_096;
+/// Bytes that each object counts besides its key, metadata and content: the rest of its record.
+const RECORD_BYTES: u64 = 128;
+
+/// Returns the bytes with which an object counts towards the size limit of a copy.
+pub(super) fn cost(head: &Head) -> u64 {
+    head.size + head.key.len() as u64 + u64::from(head.metadata_bytes) + RECORD_BYTES
+}
+
+/// The sums of some objects.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Total {
+    pub(super) objects: u64,
+    pub(super) bytes: u64,
+    pub(super) cost: u64,
+}
+
+impl Total {
+    pub(super) fn add(&mut self, head: &Head) {
+        self.objects += 1;
+        self.bytes = self.bytes.saturating_add(head.size);
+        self.cost = self.cost.saturating_add(cost(head));
+    }
+}
+
+/// An object that the copy lacks.
+#[derive(Clone, Debug)]
+pub(super) struct Wanted {
+    pub(super) head: Head,
+    /// The size of the other version that the copy has.
+    pub(super) replaces: Option<u64>,
+}
+
+/// The result of a comparison.
+#[derive(Default)]
+pub(super) struct Difference {
+    /// The objects of the copy.
+    pub(super) present: Total,
+    /// The objects of the source that the copy lacks, or has another version of.
+    pub(super) lacking: Total,
+    /// The objects of the copy that the source has another version of.
+    pub(super) replaced: Total,
+    /// The objects of the copy that the source no longer has.
+    pub(super) removed: Total,
+    /// The oldest of the lacking objects, by time and key.
+    pub(super) wanted: BTreeMap<(u64, String), Wanted>,
+    /// The keys of the first removed objects.
+    pub(super) removals: Vec<String>,
+    /// The number of objects that the source has listed.
+    listed: u64,
+    /// The source's clock at its first response.
+    began_ms: Option<u64>,
+}
+
+impl Difference {
+    fn add_removed(&mut self, mine: Head) {
+        self.removed.add(&mine);
+        if self.removals.len() < BATCH_MAX {
+            self.removals.push(mine.key);
+        }
+    }
+
+    fn add_lacking(&mut self, head: Head, mine: Option<&Head>) {
+        self.lacking.add(&head);
+        mine.inspect(|mine| self.replaced.add(mine));
+        let replaces = mine.map(|mine| mine.size);
+        let order = (head.time_ms, head.key.clone());
+        self.wanted.insert(order, Wanted { head, replaces });
+        if self.wanted.len() > BATCH_MAX {
+            self.wanted.pop_last();
+        }
+    }
+
+    /// Compares the source's objects with the first of `mine`, which it removes.
+    fn merge(&mut self, theirs: Vec<Head>, mine: &mut VecDeque<Head>, now_ms: u64, is_copy: bool) {
+        let began_ms = *self.began_ms.get_or_insert(now_ms);
+        for head in theirs {
+            self.listed += 1;
+            while mine.front().is_some_and(|it| it.key < head.key) {
+                let removed = mine.pop_front().filter(|_| is_copy);
+                removed.into_iter().for_each(|it| self.add_removed(it));
+            }
+            let is_known = mine.front().is_some_and(|it| it.key == head.key);
+            let known = is_known.then(|| mine.pop_front()).flatten();
+            // Such an object may refer to others in ranges that were compared before they were
+            // written. One from the future has a wrong date, and would wait forever.
+            let is_new = head.time_ms > began_ms && head.time_ms <= now_ms;
+            match &known {
+                Some(it) if !is_copy || (it.size, &it.etag) == (head.size, &head.etag) => {}
+                _ if is_new && is_copy => {}
+                _ => self.add_lacking(head, known.as_ref()),
+            }
+        }
+    }
+}
+
+impl<R: Ring> Pass<'_, R> {
+    /// Compares all objects. Any failure ends the pass, so nothing is removed after a short list.
+    pub(super) async fn compare(&mut self) -> Result<Difference, Stop> {
+        let target = Collection {
+            objects: self.objects,
+            share: &self.plan.target,
+        };
+        let (mut difference, mut after) = (Difference::default(), None::<String>);
+        if let Share::Keys(_) = self.plan.origin.share() {
+            // No key counts as new, or a busy one would never be copied.
+            difference.began_ms = Some(u64::MAX);
+        }
+        loop {
+            let (mine, has_more) = target.heads(after.as_deref(), None).await?;
+            mine.iter().for_each(|head| difference.present.add(head));
+            let until = mine.last().filter(|_| has_more).map(|it| it.key.clone());
+            self.compare_range(&mut difference, mine.into(), after, &until)
+                .await?;
+            after = until;
+            if after.is_none() {
+                return Ok(difference);
+            }
+        }
+    }
+
+    async fn compare_range(
+        &self,
+        difference: &mut Difference,
+        mut mine: VecDeque<Head>,
+        mut after: Option<String>,
+        until: &Option<String>,
+    ) -> Result<(), Stop> {
+        let listed_max = match &self.plan.origin {
+            Origin::Share(Share::Keys(_)) => KEYS_MAX,
+            _ => OBJECTS_MAX,
+        };
+        let is_copy = self.plan.rules.is_some();
+        loop {
+            let request = Request::Compare {
+                origin: self.plan.origin.clone(),
+                after: after.clone(),
+                until: until.clone(),
+                digest: Head::digest(&mine),
+            };
+            let response = self.host.request(request).await?;
+            let comparison = Comparison::decode(&response).ok_or(CopyProblem::InvalidList)?;
+            let theirs = comparison.heads.unwrap_or_else(|| mine.clone().into());
+            let is_within = |head: &Head| {
+                after.as_ref().is_none_or(|after| head.key > *after)
+                    && until.as_ref().is_none_or(|until| head.key <= *until)
+            };
+            if !theirs.iter().all(is_within) {
+                return Err(CopyProblem::InvalidList.into());
+            }
+            after = theirs.last().map(|head| head.key.clone());
+            difference.merge(theirs, &mut mine, comparison.now_ms, is_copy);
+            if difference.listed > listed_max {
+                return Err(CopyProblem::TooMany.into());
+            }
+            if !comparison.has_more {
+                let removed = mine.into_iter().filter(|_| is_copy);
+                removed.for_each(|head| difference.add_removed(head));
+                return Ok(());
+            }
+        }
+    }
+}

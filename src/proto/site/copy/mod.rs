@@ -1,0 +1,287 @@
+//! A pass, which brings the copy of another site's share up to date, or restores a copy.
+//!
+//! The ring that keeps a copy pulls it, so a broken source cannot destroy it. Like the procedures
+//! on files, a pass is an `async` function without I/O, and may be dropped at any point.
+//!
+//! | Step | Module | Work |
+//! |---|---|---|
+//! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
+//! | expire | `old` | deletes the old objects whose days have passed |
+//! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
+//! | remove | `old` | only after a whole list, and when nothing is lacking |
+//!
+//! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
+//! A pass that would remove or replace over half of the bytes does neither until the owner accepts
+//! it. A restore only adds objects.
+
+mod compare;
+mod download;
+mod fetch;
+mod old;
+mod state;
+
+use std::future::Future;
+use std::pin::Pin;
+
+use bytes::Bytes;
+
+pub use state::CopyState;
+
+use crate::object::{ObjectError, Objects, Ring};
+use compare::Difference;
+use old::Folder;
+use roundel_base::member::ClusterId;
+use roundel_base::object::BucketName;
+use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_base::time::{Now, Time};
+use roundel_wire::site::{Origin, Refusal, Request, reason};
+
+/// The pending response to a request.
+pub type Response = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send>>;
+
+/// The surroundings of a pass.
+pub trait Host: Send + Sync {
+    /// Sends a request to the other site at once, whether or not the result is polled.
+    fn request(&self, request: Request) -> Response;
+
+    /// Returns the time.
+    fn now(&self) -> Now;
+
+    /// Publishes the progress.
+    fn report(&self, status: &CopyStatus);
+}
+
+/// The work of a pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The objects at the other site.
+    pub origin: Origin,
+    /// The bucket or prefix that receives them. A copy's is always a bucket.
+    pub target: Share,
+    /// The rules of a copy; `None` for a restore.
+    pub rules: Option<Rules>,
+}
+
+/// The owner's settings of a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// The bucket of removed and replaced objects.
+    pub old: BucketName,
+    /// The limit on the bytes of both buckets, including their records.
+    pub max_bytes: u64,
+    /// Days of running time for which old objects stay.
+    pub keep_days: u32,
+    /// The id of the other site's ring now.
+    pub ring: ClusterId,
+    /// Changes when the owner binds the copy to the ring that the site then has.
+    pub binding: u64,
+    /// Changes when the owner accepts held removals. Each value counts until the copy is whole.
+    pub acceptance: u64,
+}
+
+/// The result of a pass, which determines when the next one is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The copy is complete.
+    Whole,
+    /// The pass has done its share, and more is left.
+    More,
+    /// Something failed that may work soon.
+    Failed,
+    /// The copy waits for an owner, or for the source to change.
+    Blocked,
+}
+
+/// The state that a board keeps from one pass of a copy to the next.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Memory {
+    /// The stored running time as this board last saw it, and when. The board adds the time since
+    /// then only if the stored one is unchanged, so two boards never count the same hour.
+    running: Option<(u64, Time)>,
+    /// The passes in a row that ended because the source could not read an object.
+    failed_reads: u32,
+}
+
+/// The reason why a pass ends early.
+enum Stop {
+    /// The link has ended, which is not a problem of the copy.
+    Closed,
+    Problem(CopyProblem),
+}
+
+impl From<CopyProblem> for Stop {
+    fn from(problem: CopyProblem) -> Self {
+        Stop::Problem(problem)
+    }
+}
+
+impl From<ObjectError> for Stop {
+    fn from(error: ObjectError) -> Self {
+        Stop::Problem(match error {
+            ObjectError::Full(_) => CopyProblem::DiskFull,
+            error => CopyProblem::Local(reason(&error)),
+        })
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Closed => Stop::Closed,
+            Refusal::NotShared => CopyProblem::NotShared.into(),
+            Refusal::Unavailable(reason) => CopyProblem::Remote(reason).into(),
+            _ => CopyProblem::InvalidList.into(),
+        }
+    }
+}
+
+/// A pass in progress.
+struct Pass<'a, R> {
+    objects: &'a Objects<R>,
+    host: &'a dyn Host,
+    plan: &'a Plan,
+    memory: &'a mut Memory,
+    status: CopyStatus,
+    /// The folder that receives old objects.
+    folder: Option<Folder>,
+    /// An object was written or removed.
+    has_written: bool,
+}
+
+/// Runs one pass. `status` is the last one that was reported, and `memory` belongs to this copy
+/// on this board.
+pub async fn run<R: Ring>(
+    objects: &Objects<R>,
+    host: &dyn Host,
+    plan: &Plan,
+    status: CopyStatus,
+    memory: &mut Memory,
+) -> Outcome {
+    let mut pass = Pass {
+        objects,
+        host,
+        plan,
+        memory,
+        status,
+        folder: None,
+        has_written: false,
+    };
+    pass.status.running = true;
+    host.report(&pass.status);
+    let result = pass.run().await;
+    pass.status.running = false;
+    let outcome = match result {
+        Ok(outcome) => {
+            pass.status.problem = None;
+            outcome
+        }
+        Err(Stop::Closed) => Outcome::Failed,
+        Err(Stop::Problem(problem)) => {
+            let is_passing = matches!(problem, CopyProblem::Remote(_) | CopyProblem::Local(_));
+            pass.status.problem = Some(problem);
+            if is_passing {
+                Outcome::Failed
+            } else {
+                Outcome::Blocked
+            }
+        }
+    };
+    // A status that is not stored is found again by the next pass.
+    let _ = pass.store_status().await;
+    host.report(&pass.status);
+    outcome
+}
+
+impl<R: Ring> Pass<'_, R> {
+    async fn run(&mut self) -> Result<Outcome, Stop> {
+        let began_ms = self.host.now().wall.0;
+        let is_accepted = self.check_rules().await?;
+        let mut difference = self.compare().await?;
+        self.status = CopyStatus {
+            objects: difference.present.objects,
+            bytes: difference.present.bytes,
+            lacking: difference.lacking.objects,
+            lacking_bytes: difference.lacking.bytes,
+            problem: None,
+            ..self.status.clone()
+        };
+        let old_cost = self.expire_old().await?;
+        let held = self.check_hold(&difference, is_accepted).await?;
+        self.status.problem = held.map(CopyProblem::Held);
+        self.host.report(&self.status);
+        if held.is_some() {
+            difference.wanted.retain(|_, it| it.replaces.is_none());
+        }
+        let used = difference.present.cost + old_cost;
+        let wanted = std::mem::take(&mut difference.wanted).into_values();
+        let fetched = self.fetch(wanted.collect(), used).await;
+        match (fetched, held) {
+            // The owner's decision comes before any other remedy.
+            (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
+            (Err(stop), _) => Err(stop),
+            (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
+            (_, Some(count)) => Err(CopyProblem::Held(count).into()),
+            (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
+            (Ok(_), None) => self.finish(difference, began_ms).await,
+        }
+    }
+
+    /// Removes what the source has removed, and records that the copy is complete.
+    async fn finish(&mut self, difference: Difference, began_ms: u64) -> Result<Outcome, Stop> {
+        let count = difference.removals.len() as u64;
+        for key in difference.removals {
+            self.remove(&key).await?;
+        }
+        if count < difference.removed.objects {
+            return Ok(Outcome::More);
+        }
+        if let Some(rules) = &self.plan.rules {
+            let acceptance = rules.acceptance;
+            self.update_state(|it| it.acceptance = acceptance).await?;
+        }
+        self.status.whole_at = Some(began_ms);
+        Ok(Outcome::Whole)
+    }
+
+    /// Checks that the source is the ring that the copy was made of. Returns whether the owner has
+    /// accepted removals since the copy was last complete.
+    async fn check_rules(&mut self) -> Result<bool, Stop> {
+        let Some(rules) = &self.plan.rules else {
+            return Ok(false);
+        };
+        let bind = |state: &mut CopyState| {
+            if state.binding != rules.binding || state.ring.is_none() {
+                (state.binding, state.ring) = (rules.binding, Some(rules.ring));
+            }
+        };
+        let state = self.update_state(bind).await?;
+        self.status.whole_at = self.status.whole_at.max(state.status.whole_at);
+        match state.ring == Some(rules.ring) {
+            true => Ok(state.acceptance != rules.acceptance),
+            false => Err(CopyProblem::OtherRing.into()),
+        }
+    }
+
+    /// Returns the number of objects that the pass would remove or replace, if they are over half
+    /// of the copy. Values of keys and a single file, such as a nightly dump, are replaced in the
+    /// normal course of things, so that does not count.
+    async fn check_hold(
+        &self,
+        difference: &Difference,
+        is_accepted: bool,
+    ) -> Result<Option<u64>, Stop> {
+        let (removed, replaced) = (difference.removed, difference.replaced);
+        let is_bucket = matches!(self.plan.origin.share(), Share::Bucket(_));
+        let counts = u64::from(is_bucket && replaced.objects > 1);
+        let cost = removed.cost + counts * replaced.cost;
+        let update = |state: &mut CopyState| {
+            let whole = difference
+                .present
+                .cost
+                .min(state.held_cost.unwrap_or(u64::MAX));
+            state.held_cost = (!is_accepted && cost > whole / 2).then_some(whole);
+        };
+        let state = self.update_state(update).await?;
+        Ok(state.held_cost.map(|_| removed.objects + replaced.objects))
+    }
+}

@@ -1,0 +1,154 @@
+//! The removed and replaced objects of a copy, and the running time by which they age.
+//!
+//! Each pass moves them into a folder `DATE.HOUR.RANDOM/` of a second bucket, so that none replaces
+//! another. `HOUR` is the copy's running time, which only grows while a board makes passes. No wall
+//! clock takes part, so a wrong date cannot shorten the days, and nothing expires while the source
+//! is lost.
+
+use std::time::Duration;
+
+use super::compare::Total;
+use super::{Pass, Stop};
+use crate::object::{Condition, ObjectError, Ring};
+use crate::site::collection::Collection;
+use roundel_base::id::Id;
+use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
+use roundel_base::site::Share;
+use roundel_base::time::Time;
+
+const HOUR_MS: u64 = 3_600_000;
+/// The running time is stored at most this often. Passes are an hour apart.
+const STEP_MIN: Duration = Duration::from_secs(50 * 60);
+/// The running time grows by at most this much at once.
+const STEP_MAX: Duration = Duration::from_secs(2 * 3_600);
+/// A folder receives objects for this long.
+const FOLDER_TIME_MAX: Duration = Duration::from_secs(3_600);
+/// A folder's hour lies this far ahead of the stored running time: for the time that a board has
+/// not added yet, for the time in which the folder is filled, and to round up.
+const MARGIN_HOURS: u64 = 4;
+
+/// The folder that receives old objects.
+pub(super) struct Folder {
+    name: String,
+    created: Time,
+}
+
+impl<R: Ring> Pass<'_, R> {
+    /// Deletes the old objects whose days have passed. Returns the cost of the others.
+    pub(super) async fn expire_old(&mut self) -> Result<u64, Stop> {
+        let Some(rules) = &self.plan.rules else {
+            return Ok(0);
+        };
+        let old = Collection {
+            objects: self.objects,
+            share: &Share::Bucket(rules.old.clone()),
+        };
+        let (mut heads, mut has_more) = old.heads(None, None).await?;
+        let hours = match heads.is_empty() {
+            true => 0,
+            false => self.count_running_time().await? / HOUR_MS,
+        };
+        let keep_hours = u64::from(rules.keep_days) * 24;
+        let mut kept = Total::default();
+        loop {
+            for head in &heads {
+                let born = head.key.split('.').nth(1).and_then(|it| it.parse().ok());
+                if born.is_some_and(|born: u64| born.saturating_add(keep_hours) <= hours) {
+                    let name = name_in(&rules.old, &head.key)?;
+                    self.has_written = true;
+                    self.objects.delete(&name, &Condition::None).await?;
+                } else {
+                    kept.add(head);
+                }
+            }
+            let Some(last) = heads.pop().filter(|_| has_more) else {
+                self.status.old_bytes = kept.bytes;
+                return Ok(kept.cost);
+            };
+            (heads, has_more) = old.heads(Some(&last.key), None).await?;
+        }
+    }
+
+    /// Adds the time since the last count to the stored running time, and returns that.
+    async fn count_running_time(&mut self) -> Result<u64, ObjectError> {
+        let (now, last) = (self.host.now().time, self.memory.running);
+        let due = last.filter(|(_, at)| now.since(*at) >= STEP_MIN);
+        let state = self.update_state(|state| {
+            if let Some((seen, at)) = due
+                && seen == state.running_ms
+            {
+                state.running_ms += now.since(at).min(STEP_MAX).as_millis() as u64;
+            }
+        });
+        let running_ms = state.await?.running_ms;
+        if last.is_none_or(|(seen, _)| seen != running_ms) {
+            self.memory.running = Some((running_ms, now));
+        }
+        Ok(running_ms)
+    }
+
+    /// Copies the current version of an object to the old objects. Returns its size, or `None` if
+    /// there is none.
+    pub(super) async fn keep_old(&mut self, name: &ObjectName) -> Result<Option<u64>, Stop> {
+        let Some(rules) = &self.plan.rules else {
+            return Ok(None);
+        };
+        let source = match self.objects.source(name).await {
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => return Ok(None),
+            source => source?,
+        };
+        let (size, key) = (source.object.size(), self.old_key(name.key()).await?);
+        self.has_written = true;
+        let old = name_in(&rules.old, &key)?;
+        self.objects.copy(source, &old, &Condition::None).await?;
+        self.status.old_bytes += size;
+        Ok(Some(size))
+    }
+
+    /// Moves an object to the old objects.
+    pub(super) async fn remove(&mut self, key: &str) -> Result<(), Stop> {
+        let Share::Bucket(bucket) = &self.plan.target else {
+            return Ok(());
+        };
+        let name = name_in(bucket, key)?;
+        if let Some(size) = self.keep_old(&name).await? {
+            self.objects.delete(&name, &Condition::None).await?;
+            self.status.objects = self.status.objects.saturating_sub(1);
+            self.status.bytes = self.status.bytes.saturating_sub(size);
+            self.host.report(&self.status);
+        }
+        Ok(())
+    }
+
+    /// Returns the key of an old object. One that would be too long ends in a hash instead.
+    async fn old_key(&mut self, key: &str) -> Result<String, ObjectError> {
+        let now = self.host.now();
+        let current = self.folder.take();
+        let folder = match current.filter(|it| now.time.since(it.created) < FOLDER_TIME_MAX) {
+            Some(folder) => folder,
+            None => {
+                let hour = self.update_state(|_| {}).await?.running_ms / HOUR_MS + MARGIN_HOURS;
+                let random = u128::from_be_bytes(self.objects.ring().random()) as u64;
+                Folder {
+                    name: format!("{:.10}.{hour}.{random:016x}/", now.wall.to_string()),
+                    created: now.time,
+                }
+            }
+        };
+        let mut old = format!("{}{key}", self.folder.insert(folder).name);
+        if old.len() > KEY_BYTES_MAX {
+            // The hash covers the random folder, so the source cannot choose a key that equals it.
+            let hash = format!("~{}", Id::of(old.as_bytes()));
+            while old.len() + hash.len() > KEY_BYTES_MAX {
+                old.pop();
+            }
+            old += &hash;
+        }
+        Ok(old)
+    }
+}
+
+/// Returns the name of an object that was listed in a bucket.
+fn name_in(bucket: &BucketName, key: &str) -> Result<ObjectName, ObjectError> {
+    ObjectName::new(bucket.clone(), key).map_err(|_| ObjectError::Unreadable)
+}

@@ -1,0 +1,14 @@
+//! Sites: links to other rings, and copies of their buckets and keys.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`link`] | the state machine of one link: requests, priorities, the rate, pings |
+//! | [`collection`] | a bucket or a prefix of keys as a list of objects; answers a copy's requests |
+//! | [`copy`] | a pass, which brings a copy up to date or restores one |
+//!
+//! `wire/site` has the messages. `service/site` pairs rings and checks rights, and `runtime/site`
+//! owns the connections.
+
+pub mod collection;
+pub mod copy;
+pub mod link;

@@ -1,0 +1,221 @@
+//! Drives the state machine of a link over its connection, and runs the link's tasks.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::dial::{self, Connector};
+use super::greeting;
+use super::tls::Secured;
+use crate::tls::EstablishedTls;
+use roundel_base::id::Id;
+use roundel_base::time::Time;
+use roundel_proto::site::link::Event;
+use roundel_script::BoxFuture;
+use roundel_service::site::SiteLink;
+use roundel_service::{Backend, Service};
+use roundel_wire::site::{ANSWER, Greeting, PIECE_BYTES_MAX, Verdict};
+
+/// The first and the longest pause between two attempts to link.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Interval at which a board checks whether it is its turn to dial.
+const TURN_INTERVAL: Duration = Duration::from_secs(5);
+/// Visitors whose handshakes a server may have running at this board.
+const HANDSHAKES_MAX: usize = 4;
+/// The shortest time that each of them counts, which limits their rate.
+const HANDSHAKE_TIME_MIN: Duration = Duration::from_millis(250);
+/// Tasks of one link beyond which shouts are dropped.
+const TASKS_MAX: usize = 128;
+
+/// Keeps a link to a site that has invited this ring, while it is this board's turn.
+pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connector>, pairing: Id) {
+    let mut pause = PAUSES.0;
+    loop {
+        let Some(to) = service.turn_to_dial(pairing).await else {
+            sleep(TURN_INTERVAL).await;
+            continue;
+        };
+        let began = Instant::now();
+        let error = match connector.connect(&to, Greeting::Link(pairing)).await {
+            Ok((secured, Verdict::Accepted)) => {
+                run(service.clone(), connector.clone(), secured, pairing).await;
+                if began.elapsed() >= 4 * pause.min(TURN_INTERVAL) {
+                    pause = PAUSES.0;
+                }
+                None
+            }
+            Ok(_) => {
+                Some("it no longer knows this ring or this board; pair the two anew".to_owned())
+            }
+            Err(error) => Some(error),
+        };
+        if let Some(error) = error {
+            tracing::debug!(error, "cannot link with a site");
+            service.report_site_error(pairing, error);
+        }
+        sleep(pause / 2 + service.jitter(pause / 2)).await;
+        pause = (pause * 2).min(PAUSES.1);
+    }
+}
+
+/// Closes a link when its task ends or is aborted.
+struct Registration<'a, B: Backend>(&'a Service<B>, Arc<SiteLink>);
+
+impl<B: Backend> Drop for Registration<'_, B> {
+    fn drop(&mut self) {
+        self.0.close_site_link(&self.1);
+    }
+}
+
+/// Runs a link until it ends. Boxed, because a link to a server runs the links of visitors.
+pub(super) fn run<B: Backend>(
+    service: Service<B>,
+    connector: Arc<Connector>,
+    secured: Secured,
+    pairing: Id,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let from = (secured.board, secured.address);
+        let Ok(link) = service.open_site_link(pairing, from).await else {
+            return;
+        };
+        let _registration = Registration(&service, link.clone());
+        let name = service.site(pairing).map(|site| site.name.to_string());
+        tracing::info!(site = name, address = %secured.address, "linked with a site");
+        let (reader, writer) = tokio::io::split(secured.stream);
+        let mut driver = Driver {
+            service: &service,
+            connector,
+            link: &link,
+            tasks: JoinSet::new(),
+            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+        };
+        let result = tokio::select! {
+            result = driver.receive(reader) => result,
+            result = send(&service, &link, writer) => result,
+            () = service.maintain_site_link(&link) => Ok(()),
+            () = service.copy_from_site(&link) => Ok(()),
+        };
+        if let Err(error) = result {
+            tracing::info!(site = name, %error, "the link to a site has ended");
+            service.report_site_error(pairing, error.to_string());
+        }
+    })
+}
+
+fn now<B: Backend>(service: &Service<B>) -> Time {
+    (service.env().entrance.now)().time
+}
+
+/// Writes one frame at a time, so that the machine chooses the most urgent one each time.
+async fn send<B: Backend>(
+    service: &Service<B>,
+    link: &SiteLink,
+    mut writer: WriteHalf<EstablishedTls>,
+) -> io::Result<()> {
+    let mut updates = link.updates();
+    loop {
+        let now = now(service);
+        match link.with_machine(|machine| machine.poll_transmit(now).ok_or(machine.transmit_time()))
+        {
+            Ok(frame) => {
+                // The next request of a copy may be served now.
+                link.update(|_| {});
+                writer.write_all(&frame).await?;
+                writer.flush().await?;
+            }
+            Err(Some(at)) => drop(tokio::time::timeout(at.since(now), updates.changed()).await),
+            Err(None) => drop(updates.changed().await),
+        }
+    }
+}
+
+/// The receiving side of a link, and the tasks that its events start.
+struct Driver<'a, B> {
+    service: &'a Service<B>,
+    connector: Arc<Connector>,
+    link: &'a Arc<SiteLink>,
+    tasks: JoinSet<()>,
+    handshakes: Arc<Semaphore>,
+}
+
+impl<B: Backend> Driver<'_, B> {
+    async fn receive(&mut self, mut reader: ReadHalf<EstablishedTls>) -> io::Result<()> {
+        let (link, mut buffer) = (self.link, vec![0; PIECE_BYTES_MAX]);
+        let mut updates = link.updates();
+        while !link.is_closed() {
+            let timeout = link
+                .with_machine(|it| it.poll_timeout())
+                .since(now(self.service));
+            let handled = tokio::select! {
+                biased;
+                read = reader.read(&mut buffer) => match read {
+                    Ok(length @ 1..) => {
+                        link.update(|it| it.handle_bytes(now(self.service), &buffer[..length]))
+                    }
+                    Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+                    _ => return Err(io::Error::other("the other site closed the link")),
+                },
+                () = sleep(timeout) => link.update(|it| it.handle_timeout(now(self.service))),
+                _ = updates.changed() => Ok(()),
+            };
+            handled.map_err(io::Error::other)?;
+            while self.tasks.try_join_next().is_some() {}
+            while let Some(event) = link.poll_event() {
+                self.handle_event(event);
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_event(&mut self, event: Event) {
+        let (service, link) = (self.service.clone(), self.link.clone());
+        match event {
+            Event::Request(number, request) => {
+                let answer = async move { service.answer_site(link, number, request).await };
+                self.tasks.spawn(Box::pin(answer));
+            }
+            Event::Shout(group, content) if self.tasks.len() < TASKS_MAX => {
+                (self.tasks)
+                    .spawn(async move { service.repeat_shout(&link, group, content).await });
+            }
+            Event::Called(token) => self.answer_visitor(token),
+            Event::Shout(..) | Event::Hello | Event::Response(..) => {}
+        }
+    }
+
+    /// Dials back to the server, and admits the visitor that waits there.
+    fn answer_visitor(&mut self, token: Id) {
+        let (service, connector) = (self.service.clone(), self.connector.clone());
+        let addresses = service.server_addresses(self.link.pairing);
+        let Some((addresses, permit)) =
+            addresses.zip(self.handshakes.clone().try_acquire_owned().ok())
+        else {
+            return;
+        };
+        self.tasks.spawn(async move {
+            let admit = async {
+                let mut opened = Err(io::ErrorKind::NotFound.into());
+                for address in &addresses {
+                    opened = dial::open(address).await;
+                    if opened.is_ok() {
+                        break;
+                    }
+                }
+                let mut stream = opened?;
+                dial::announce(&mut stream, ANSWER, token).await?;
+                greeting::admit(&service, connector.tls()?, stream).await
+            };
+            let (admitted, ()) = tokio::join!(admit, sleep(HANDSHAKE_TIME_MIN));
+            drop(permit);
+            if let Ok(Some((secured, pairing))) = admitted {
+                run(service, connector, secured, pairing).await;
+            }
+        });
+    }
+}

@@ -1,0 +1,143 @@
+//! The methods for sites and their copies. `service/site` implements them.
+
+use super::{Method, Param, Run, Scope, Takes};
+
+/// A method that `service/site` implements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SiteMethod {
+    /// Lists the sites with their links and copies.
+    GetSites,
+    /// Creates an invitation.
+    InviteSite,
+    /// Uses an invitation.
+    AddSite,
+    /// Changes a site's settings.
+    SetSite,
+    /// Ends a pairing.
+    RemoveSite,
+    /// Creates, changes or stops a copy.
+    SetCopy,
+    /// Begins a restore.
+    RestoreCopy,
+}
+
+const NAME: Param = Param::required("name", "a site's name");
+const SITE: Param = Param::required("site", "a site's name");
+const SHARE: Param = Param::required("share", "a bucket's name, or keys:PREFIX");
+
+const fn method(
+    name: &'static str,
+    op: SiteMethod,
+    params: &'static [Param],
+    result: &'static str,
+    doc: &'static str,
+) -> Method {
+    let reads = matches!(op, SiteMethod::GetSites);
+    Method {
+        name,
+        aliases: &[],
+        reads,
+        scope: if reads { Scope::Read } else { Scope::Admin },
+        takes: Takes::Params(params),
+        result,
+        doc,
+        run: Run::Site(op),
+    }
+}
+
+/// The methods for sites.
+pub(super) const METHODS: &[Method] = &[
+    method(
+        "get_sites",
+        SiteMethod::GetSites,
+        &[Param::optional(
+            "local",
+            "reserved for requests between boards",
+        )],
+        "{port, restricted, sites: [{name, paired, linked, last_seen_ago_s, allow, shares, copies, \
+         remote_copies, problem, …}]}",
+        "Lists the sites, their links and their copies. The details need the scope write.",
+    ),
+    method(
+        "invite_site",
+        SiteMethod::InviteSite,
+        &[
+            NAME,
+            Param::optional(
+                "reach",
+                "this ring's address, HOST:PORT, or a list of up to 4",
+            ),
+            Param::optional("through", "a site that acts as a server, instead of reach"),
+            Param::optional("as", "the name that this ring suggests for itself"),
+        ],
+        "{name, invitation, expires_s}",
+        "Creates an invitation for one use. Only over TLS or on the board itself.",
+    ),
+    method(
+        "add_site",
+        SiteMethod::AddSite,
+        &[
+            Param::required("invitation", "text"),
+            Param::optional("name", "a name for the site; needed to replace one"),
+        ],
+        "{name, boards}",
+        "Pairs with the ring that made an invitation. Only over TLS or on the board itself.",
+    ),
+    method(
+        "set_site",
+        SiteMethod::SetSite,
+        &[
+            NAME,
+            Param::optional("allow", "\"none\", \"read\", \"write\" or \"admin\""),
+            Param::optional("share", "a bucket or keys:PREFIX that the site may copy"),
+            Param::optional("unshare", "a share to withdraw"),
+            Param::optional("rate_kib", "the limit on copies in KiB/s"),
+            Param::optional("reach", "the site's address, or a list of up to 4"),
+            Param::optional("serve", "true to act as the site's server"),
+            Param::optional("carry", "a list of ZRE groups whose shouts cross the link"),
+        ],
+        "{name}",
+        "Changes a site's rights and settings.",
+    ),
+    method(
+        "remove_site",
+        SiteMethod::RemoveSite,
+        &[NAME],
+        "{name}",
+        "Ends a pairing. Copies of the site's data stay as ordinary buckets.",
+    ),
+    method(
+        "set_copy",
+        SiteMethod::SetCopy,
+        &[
+            SITE,
+            SHARE,
+            Param::optional("max_bytes", "the size limit; needed for a new copy"),
+            Param::optional("bucket", "the bucket of a new copy; SITE.SHARE by default"),
+            Param::optional(
+                "keep_days",
+                "days for which removed files stay; 30 by default",
+            ),
+            Param::optional("now", "true to begin a pass"),
+            Param::optional("accept_removals", "true to carry out held removals"),
+            Param::optional("stop", "true to end the copy or restore"),
+        ],
+        "{site, share, bucket}",
+        "Keeps a copy of a site's share, or changes one.",
+    ),
+    method(
+        "restore_copy",
+        SiteMethod::RestoreCopy,
+        &[
+            SITE,
+            SHARE,
+            Param::optional("to", "the empty bucket to fill; the share's by default"),
+            Param::optional(
+                "old",
+                "true to fetch the removed and replaced files instead",
+            ),
+        ],
+        "{site, share, bucket}",
+        "Begins to fetch the copy that a site keeps of this ring's share.",
+    ),
+];

@@ -1,0 +1,187 @@
+//! Runs the passes of a link's copies and restores, one at a time, when they are due.
+//!
+//! A pass is due when the link comes up, when its definition or the site's offer changes, and then
+//! every hour. A changed definition also interrupts a running pass.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::member::ClusterId;
+use roundel_base::site::CopyStatus;
+use roundel_base::time::{Now, Time};
+use roundel_proto::site::copy::{self, Host, Outcome, Plan, Response, Rules};
+use roundel_wire::site::{Hello, Request};
+
+use super::definition::SiteCopy;
+use super::link::SiteLink;
+use super::session::wait;
+use crate::{Backend, Service, race};
+
+/// The interval between the passes of a copy.
+const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The shortest pause after a pass, whatever the site does.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// The pause after a pass that failed. It doubles with each failure in a row.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Everything that makes a pass due at once when it changes.
+#[derive(Clone, PartialEq, Eq)]
+struct Inputs {
+    copy: SiteCopy,
+    ring: ClusterId,
+    is_offered: bool,
+}
+
+impl Inputs {
+    fn new(copy: &SiteCopy, peer: &Hello) -> Self {
+        let share = copy.origin.share();
+        Inputs {
+            copy: copy.clone(),
+            ring: peer.ring,
+            is_offered: match copy.is_restore() {
+                true => peer.copies.iter().any(|(kept, _)| kept == share),
+                false => peer.shares.contains(share),
+            },
+        }
+    }
+
+    fn plan(&self) -> Plan {
+        let rules = self.copy.settings.as_ref().zip(self.copy.buckets());
+        Plan {
+            origin: self.copy.origin.clone(),
+            target: self.copy.target.clone(),
+            rules: rules.map(|(settings, [_, old])| Rules {
+                old,
+                max_bytes: settings.max_bytes,
+                keep_days: settings.keep_days,
+                ring: self.ring,
+                binding: settings.binding,
+                acceptance: settings.acceptance,
+            }),
+        }
+    }
+}
+
+/// The last pass of a copy on this link.
+struct LastPass {
+    inputs: Inputs,
+    next: Time,
+    failures: u32,
+}
+
+/// The surroundings of one pass. Dropping it marks the copy as not running.
+struct PassHost<'a, B: Backend> {
+    service: &'a Service<B>,
+    link: &'a SiteLink,
+    copy: u64,
+}
+
+impl<B: Backend> Host for PassHost<'_, B> {
+    fn request(&self, request: Request) -> Response {
+        self.link.request(request)
+    }
+
+    fn now(&self) -> Now {
+        self.service.now()
+    }
+
+    fn report(&self, status: &CopyStatus) {
+        (self.service.site_tables().statuses).insert(self.copy, status.clone());
+    }
+}
+
+impl<B: Backend> Drop for PassHost<'_, B> {
+    fn drop(&mut self) {
+        if let Some(status) = self.service.site_tables().statuses.get_mut(&self.copy) {
+            status.running = false;
+        }
+        self.link.news.send_replace(());
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// Runs passes for as long as the link exists.
+    pub async fn copy_from_site(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.env().program.clone(), link.news.subscribe());
+        let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
+        loop {
+            let (all, now) = (self.pass_inputs(link), self.now().time);
+            passes.retain(|_, last| all.contains(&last.inputs));
+            let due = |it: &Inputs| passes.get(&it.copy.id).map_or(Time::ZERO, |last| last.next);
+            let next = all
+                .into_iter()
+                .map(|it| (due(&it), it))
+                .min_by_key(|it| it.0);
+            let inputs = match next {
+                Some((at, inputs)) if at <= now => inputs,
+                next => {
+                    let pause = next.map_or(PASS_INTERVAL, |(at, _)| at.since(now));
+                    race(race(program.changed(), wait(&mut news)), self.sleep(pause)).await;
+                    continue;
+                }
+            };
+            let is_outdated = async {
+                while self.pass_inputs(link).contains(&inputs) {
+                    race(program.changed(), wait(&mut news)).await;
+                }
+            };
+            let outcome = race(Box::pin(self.run_pass(link, &inputs)), is_outdated).await;
+            let failures = passes.get(&inputs.copy.id).map_or(0, |last| last.failures);
+            let (pause, failures) = match outcome {
+                Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
+                Some(Outcome::Failed) => (RETRY_PAUSE * (1 << failures.min(10)), failures + 1),
+                Some(Outcome::More) | None => (Duration::ZERO, 0),
+            };
+            let next = self.now().time + pause.min(PASS_INTERVAL);
+            passes.insert(
+                inputs.copy.id,
+                LastPass {
+                    inputs,
+                    next,
+                    failures,
+                },
+            );
+            self.sleep(PAUSE_MIN).await;
+        }
+    }
+
+    fn pass_inputs(&self, link: &SiteLink) -> Vec<Inputs> {
+        let sites = self.sites();
+        let (Some(site), Some(peer)) = (sites.by_pairing(link.pairing), link.peer()) else {
+            return Vec::new();
+        };
+        let copies = sites.copies_of(&site.name).filter(|copy| !copy.done);
+        copies.map(|copy| Inputs::new(copy, &peer)).collect()
+    }
+
+    async fn run_pass(&self, link: &SiteLink, inputs: &Inputs) -> Outcome {
+        let (copy, id) = (&inputs.copy, inputs.copy.id);
+        let (status, mut memory) = {
+            let tables = self.site_tables();
+            let memory = tables.memories.get(&id).copied().unwrap_or_default();
+            (
+                tables.statuses.get(&id).cloned().unwrap_or_default(),
+                memory,
+            )
+        };
+        let host = PassHost {
+            service: self,
+            link,
+            copy: id,
+        };
+        let outcome = copy::run(&self.objects(), &host, &inputs.plan(), status, &mut memory).await;
+        self.site_tables().memories.insert(id, memory);
+        if outcome != Outcome::Whole || !copy.is_restore() {
+            return outcome;
+        }
+        let done = SiteCopy {
+            done: true,
+            ..copy.clone()
+        };
+        let stored = self
+            .store_copy(&done, &Caller::Site(Scope::Read).into())
+            .await;
+        stored.map_or(Outcome::Failed, |()| Outcome::Whole)
+    }
+}

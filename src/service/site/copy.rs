@@ -1,0 +1,320 @@
+//! The methods that define copies and restores. `copier` carries them out.
+
+use serde_json::{Value, json};
+
+use roundel_base::object::BucketName;
+use roundel_base::program::Kind;
+use roundel_base::rng::RngExt;
+use roundel_base::site::{COPIES_MAX, CopyProblem, Share};
+use roundel_proto::site::collection::Collection;
+use roundel_proto::site::copy::CopyState;
+use roundel_wire::jsonrpc::Code;
+use roundel_wire::site::{Hello, Origin};
+
+use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
+use super::method::share;
+use crate::context::CallContext;
+use crate::method::Args;
+use crate::program::flag;
+use crate::{Backend, Failure, Service};
+
+/// The days for which old objects stay, unless the owner sets them.
+const KEEP_DAYS_DEFAULT: u32 = 30;
+const KEEP_DAYS_MAX: u32 = 3_650;
+/// The largest size limit: the largest integer that every JSON parser represents exactly.
+const BYTES_MAX: u64 = (1 << 53) - 1;
+
+impl<B: Backend> Service<B> {
+    /// Implements `set_copy`.
+    pub(super) async fn set_copy(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let (site, share) = self.site_and_share(args)?;
+        if flag(args, "stop")? {
+            return self.stop_copy(&site, &share, context).await;
+        }
+        let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
+        let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
+        let (is_now, accepts) = (flag(args, "now")?, flag(args, "accept_removals")?);
+        let (bucket, known) = (
+            args.bucket("bucket")?,
+            self.sites().copy(&site.name, &share, false).cloned(),
+        );
+        self.refresh_sites().await;
+        let is_new = known.is_none();
+        let mut copy = match known {
+            Some(copy) if bucket.is_none() || copy.bucket() == bucket.as_ref() => copy,
+            Some(SiteCopy { target, .. }) => {
+                return Err(Failure::params(format!(
+                    "this copy is in the bucket {target}; stop it first to begin another one"
+                )));
+            }
+            None => self.new_copy(&site, share, bucket).await?,
+        };
+        let old = copy.settings.as_ref();
+        let reason = "a new copy needs a size limit; give 'max_bytes', or --max SIZE";
+        let renewed = |is_renewed: bool, old: Option<u64>| {
+            old.filter(|_| !is_renewed)
+                .unwrap_or_else(|| self.rng().random())
+        };
+        if accepts && !self.is_held(&copy) {
+            let reason = "this copy has no removals that wait; see `roundel site list`";
+            return Err(Failure::params(reason));
+        }
+        copy.settings = Some(CopySettings {
+            max_bytes: (max_bytes.or(old.map(|it| it.max_bytes)))
+                .ok_or_else(|| Failure::params(reason))?,
+            keep_days: (keep_days.or(old.map(|it| it.keep_days))).unwrap_or(KEEP_DAYS_DEFAULT),
+            binding: renewed(!is_now && !accepts, old.map(|it| it.binding)),
+            acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
+            requested: self.rng().random(),
+        });
+        if is_new {
+            self.claim_buckets(&copy, context).await?;
+        }
+        self.store_copy(&copy, context).await?;
+        Ok(describe(&copy))
+    }
+
+    fn site_and_share(&self, args: &Args<'_>) -> Result<(Site, Share), Failure> {
+        let reason = "parameter 'share' is null; name a bucket, or keys:PREFIX";
+        let share = share(args, "share")?.ok_or_else(|| Failure::params(reason))?;
+        Ok((self.site_named(args, "site")?, share))
+    }
+
+    fn is_held(&self, copy: &SiteCopy) -> bool {
+        let status = self.site_tables().statuses.get(&copy.id).cloned();
+        status.is_some_and(|it| matches!(it.problem, Some(CopyProblem::Held(_))))
+    }
+
+    /// Returns a site's latest hello, if the ring has a link to it.
+    fn current_hello(&self, site: &Site) -> Option<Hello> {
+        self.with_pairing(site.pairing, |it| match it.open_link() {
+            Some(link) => link.peer(),
+            None => it.hello.clone().filter(|_| it.is_linked()),
+        })
+    }
+
+    async fn new_copy(
+        &self,
+        site: &Site,
+        share: Share,
+        bucket: Option<BucketName>,
+    ) -> Result<SiteCopy, Failure> {
+        let name = &site.name;
+        if let Some(hello) = self
+            .current_hello(site)
+            .filter(|it| !it.shares.contains(&share))
+        {
+            return Err(not_offered(
+                &format!("site {name} does not share {share}"),
+                &hello.shares,
+            ));
+        }
+        let bucket = bucket.or_else(|| default_bucket(site, &share));
+        let reason = "the name of the copy's bucket would be too long; choose one of up to 59 \
+                      characters with --bucket";
+        let bucket = bucket.filter(|it| old_bucket(it).is_some());
+        let target = Share::Bucket(bucket.ok_or_else(|| Failure::params(reason))?);
+        self.new_definition(site, Origin::Share(share), target)
+            .await
+    }
+
+    async fn new_definition(
+        &self,
+        site: &Site,
+        origin: Origin,
+        target: Share,
+    ) -> Result<SiteCopy, Failure> {
+        if self.sites().copies.iter().filter(|it| !it.done).count() >= COPIES_MAX {
+            return Err(Failure::params(format!(
+                "a ring may have {COPIES_MAX} copies and restores; stop one first"
+            )));
+        }
+        let time_ms = self.write_time_ms().await;
+        Ok(SiteCopy {
+            id: self.rng().random(),
+            site: site.name.clone(),
+            origin,
+            target,
+            time_ms,
+            settings: None,
+            done: false,
+        })
+    }
+
+    /// Checks that a new copy's buckets are empty, or hold an earlier copy of the same share.
+    async fn claim_buckets(&self, copy: &SiteCopy, context: &CallContext) -> Result<(), Failure> {
+        let Some([bucket, old]) = copy.buckets() else {
+            return Ok(());
+        };
+        let (objects, source) = (
+            self.objects(),
+            format!("{}/{}", copy.site, copy.origin.share()),
+        );
+        let mut state = CopyState::read(&objects, &bucket).await?;
+        for name in [&bucket, &old] {
+            let share = Share::Bucket(name.clone());
+            let is_taken = self.check_writable(name).is_err()
+                || self
+                    .sites()
+                    .copies
+                    .iter()
+                    .any(|it| it.target == share && !it.done);
+            if is_taken || (state.source != source && !self.is_empty(&share).await?) {
+                return Err(Failure::params(format!(
+                    "the bucket {name} is in use; choose another one with --bucket"
+                )));
+            }
+        }
+        if state.source != source {
+            state = CopyState {
+                source,
+                ..CopyState::default()
+            };
+        }
+        state.acceptance = 0;
+        if context.dry.is_none() {
+            objects.create_bucket(&bucket, copy.time_ms).await?;
+            state.write(&objects, &bucket).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_empty(&self, share: &Share) -> Result<bool, Failure> {
+        let objects = &self.objects();
+        let (heads, _) = Collection { objects, share }.heads(None, None).await?;
+        Ok(heads.is_empty())
+    }
+
+    /// Ends a running restore, or else the copy, or else removes a finished restore from the list.
+    async fn stop_copy(
+        &self,
+        site: &Site,
+        share: &Share,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let sites = self.sites();
+        let [copy, restore] = [false, true].map(|it| sites.copy(&site.name, share, it));
+        let reason = "there is no such copy or restore; see `roundel site list`";
+        let copy = restore.filter(|it| !it.done).or(copy).or(restore);
+        let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
+        self.define(vec![(copy.slot(), None)], context).await?;
+        self.release_copy(copy, context).await;
+        Ok(describe(copy))
+    }
+
+    /// Releases the blocks of the object that a stopped copy was fetching.
+    pub(super) async fn release_copy(&self, copy: &SiteCopy, context: &CallContext) {
+        if let Some(bucket) = copy
+            .bucket()
+            .filter(|_| context.dry.is_none() && !copy.done)
+        {
+            // After a failure, the next copy into this bucket releases them.
+            let _ = self.objects().discard_partial(bucket).await;
+        }
+    }
+
+    /// Implements `restore_copy`. A restore that is running already goes on.
+    pub(super) async fn restore_copy(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
+        let target = match (args.bucket("to")?, &share) {
+            (Some(bucket), _) => Some(Share::Bucket(bucket)),
+            (None, Share::Bucket(bucket)) if is_old => old_bucket(bucket).map(Share::Bucket),
+            (None, _) => (!is_old).then(|| share.clone()),
+        };
+        let reason = "these files need a bucket; name an empty one with --to";
+        let target = target.ok_or_else(|| Failure::params(reason))?;
+        let origin = if is_old { Origin::Old } else { Origin::Copy }(share.clone());
+        match self
+            .sites()
+            .copy(&site.name, &share, true)
+            .filter(|it| !it.done)
+        {
+            Some(it) if (&it.origin, &it.target) == (&origin, &target) => return Ok(describe(it)),
+            Some(_) => {
+                let reason = "this copy is being restored; wait for that, or end it with `roundel \
+                              site keep SITE SHARE --stop`";
+                return Err(Failure::params(reason));
+            }
+            None => self.refresh_sites().await,
+        }
+        let kept = self
+            .current_hello(&site)
+            .map(|it| it.copies.into_iter().map(|it| it.0));
+        if let Some(kept) = kept
+            .map(Vec::from_iter)
+            .filter(|kept| !kept.contains(&share))
+        {
+            return Err(not_offered(
+                &format!("site {} keeps no copy of {share}", site.name),
+                &kept,
+            ));
+        }
+        if let Share::Bucket(bucket) = &target {
+            let writable = self.check_writable(bucket);
+            writable.map_err(|error| Failure::params(error.to_string()))?;
+        }
+        if !self.is_empty(&target).await? {
+            return Err(Failure::params(format!(
+                "{target} is not empty, and a restore replaces nothing; empty it, or restore into \
+                 a new bucket with --to"
+            )));
+        }
+        let restore = self.new_definition(&site, origin, target).await?;
+        if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
+            self.objects()
+                .create_bucket(bucket, restore.time_ms)
+                .await?;
+        }
+        self.store_copy(&restore, context).await?;
+        Ok(describe(&restore))
+    }
+
+    pub(super) async fn store_copy(
+        &self,
+        copy: &SiteCopy,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        let change = self.change((Kind::Copy, copy.slot()), copy, context)?;
+        self.define(vec![change], context).await
+    }
+}
+
+fn describe(copy: &SiteCopy) -> Value {
+    json!({"site": copy.site, "share": copy.origin.share(),
+        "bucket": copy.bucket().map(BucketName::as_str)})
+}
+
+fn not_offered(problem: &str, offered: &[Share]) -> Failure {
+    let names: Vec<String> = offered
+        .iter()
+        .map(|it| format!("{:?}", it.to_string()))
+        .collect();
+    let next = match names.is_empty() {
+        true => "it offers nothing, so ask its owner".to_owned(),
+        false => format!("it offers {}", names.join(", ")),
+    };
+    Failure::new(Code::NotFound, format!("{problem}; {next}"))
+}
+
+/// Returns `SITE.BUCKET`, or `SITE.keys-` and the letters and digits of a prefix.
+fn default_bucket(site: &Site, share: &Share) -> Option<BucketName> {
+    let name = match share {
+        Share::Bucket(bucket) => bucket.to_string(),
+        Share::Keys(prefix) => {
+            let words = prefix.split(|it: char| !it.is_ascii_alphanumeric());
+            let words = ["keys"]
+                .into_iter()
+                .chain(words.filter(|it| !it.is_empty()));
+            words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+        }
+    };
+    BucketName::new(&format!("{}.{name}", site.name)).ok()
+}

@@ -1,0 +1,146 @@
+//! The state of sites on one board. It allocates nothing until a site is defined.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+
+use roundel_base::id::Id;
+use roundel_base::program::Program;
+use roundel_base::site::{CopyStatus, PORT_OFFSET};
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+use roundel_proto::site::copy::Memory;
+use roundel_script::BoxFuture;
+use roundel_wire::site::{Address, Greeting, Hello, Verdict};
+
+use super::definition::Sites;
+use super::link::SiteLink;
+use crate::{Backend, Service};
+
+/// The place at which a site is dialled.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
+    /// The addresses of the site, or of its server.
+    pub addresses: Vec<Address>,
+    /// The ticket for the server.
+    pub ticket: Option<Id>,
+    /// The boards that may answer.
+    pub boards: Vec<Id>,
+}
+
+/// The connections of a board to other sites.
+pub trait Dialer: Send + Sync {
+    /// Returns the port on which this board listens for sites.
+    fn port(&self) -> u16;
+
+    /// Connects, sends a greeting and returns its verdict, or the reason why that failed.
+    fn greet(&self, to: Destination, greeting: Greeting) -> BoxFuture<'_, Result<Verdict, String>>;
+}
+
+#[derive(Default)]
+pub(crate) struct SiteState {
+    /// The most recently parsed program, and its sites.
+    parsed: Mutex<(Arc<Program>, Arc<Sites>)>,
+    tables: Mutex<Tables>,
+    dialer: OnceLock<Arc<dyn Dialer>>,
+    /// Serialises this board's changes of sites, each of which reads a definition first.
+    pub(super) editing: tokio::sync::Mutex<()>,
+}
+
+/// The volatile state of all pairings and copies.
+#[derive(Default)]
+pub(super) struct Tables {
+    /// The state of each pairing, by its id.
+    pub(super) pairings: BTreeMap<Id, Pairing>,
+    /// The status of each copy, by its id.
+    pub(super) statuses: BTreeMap<u64, CopyStatus>,
+    pub(super) memories: BTreeMap<u64, Memory>,
+    /// The reason why this board cannot listen for sites.
+    pub(super) listen_error: Option<String>,
+}
+
+/// This board's knowledge of the link to one site.
+pub(super) struct Pairing {
+    /// The time at which this board learnt of the pairing.
+    pub(super) since: Time,
+    /// This board's link.
+    pub(super) link: Option<Arc<SiteLink>>,
+    /// The id and name of the other board that had the link when it was last asked.
+    pub(super) holder: Option<(Id, String)>,
+    /// The last time at which a board of the ring is known to have had a link.
+    pub(super) seen: Option<Time>,
+    /// The site's latest hello.
+    pub(super) hello: Option<Hello>,
+    /// The reason why this board's last attempt failed.
+    pub(super) error: Option<String>,
+    /// The same for another board.
+    pub(super) error_elsewhere: Option<String>,
+    /// The last time at which this board stored the site's boards.
+    pub(super) learnt: Option<Time>,
+}
+
+impl Tables {
+    pub(super) fn pairing(&mut self, id: Id, now: Time) -> &mut Pairing {
+        self.pairings.entry(id).or_insert_with(|| Pairing {
+            since: now,
+            link: None,
+            holder: None,
+            seen: None,
+            hello: None,
+            error: None,
+            error_elsewhere: None,
+            learnt: None,
+        })
+    }
+}
+
+impl Pairing {
+    /// Returns this board's link, once the site has sent its hello.
+    pub(super) fn open_link(&self) -> Option<&Arc<SiteLink>> {
+        self.link.as_ref().filter(|link| link.is_open())
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        self.open_link().is_some() || self.holder.is_some()
+    }
+
+    /// Returns the time since which the ring has had no link, as far as this board knows.
+    pub(super) fn unlinked_since(&self) -> Time {
+        self.seen.unwrap_or(self.since)
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// Gives the service the means to reach other sites. Only the first call counts.
+    pub fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
+        let _ = self.shared.sites.dialer.set(dialer);
+    }
+
+    pub(super) fn dialer(&self) -> Option<&dyn Dialer> {
+        self.shared.sites.dialer.get().map(Arc::as_ref)
+    }
+
+    pub(super) fn site_port(&self) -> u16 {
+        let default = self.env().endpoint.port().saturating_add(PORT_OFFSET);
+        self.dialer().map_or(default, Dialer::port)
+    }
+
+    /// Returns the sites and copies of the current program.
+    pub(super) fn sites(&self) -> Arc<Sites> {
+        let program = self.env().program.borrow();
+        let mut parsed = lock(&self.shared.sites.parsed);
+        if !Arc::ptr_eq(&parsed.0, &program) {
+            *parsed = (program.clone(), Arc::new(Sites::read(&program)));
+        }
+        parsed.1.clone()
+    }
+
+    pub(super) fn site_tables(&self) -> MutexGuard<'_, Tables> {
+        lock(&self.shared.sites.tables)
+    }
+
+    /// Calls `work` with this board's knowledge of a pairing.
+    pub(super) fn with_pairing<T>(&self, id: Id, work: impl FnOnce(&mut Pairing) -> T) -> T {
+        let now = self.now().time;
+        work(self.site_tables().pairing(id, now))
+    }
+}
