@@ -10,6 +10,7 @@ while read -r program package; do
 done <<'LIST'
 ip iproute2
 nft nftables
+conntrack conntrack
 gssdp-discover gssdp-tools
 gupnp-network-light gupnp-tools
 xvfb-run xvfb

@@ -35,6 +35,7 @@ mod queues;
 mod relay;
 mod script;
 mod script_flood;
+mod site;
 mod strong;
 mod third_party;
 mod voters;

@@ -36,7 +36,8 @@ fn receive_reply(peer: &mut Peer) -> Value {
     serde_json::from_slice(&peer.receive().expect("an answer comes")).expect("it is JSON")
 }
 
-fn peak_bytes(node: &Node) -> u64 {
+/// Returns the largest resident set that the board has had.
+pub fn peak_bytes(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
     let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
     let kib = line.and_then(|it| it.split_whitespace().next()?.parse::<u64>().ok());

@@ -8,6 +8,7 @@
 mod delta;
 mod etcd;
 mod file;
+mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -68,7 +69,7 @@ const NEEDS: [(Scope, &str); 3] = [
          find_ring_predecessor echo get_node_events get_node_config get_node_state \
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
-         get_file_state",
+         get_file_state get_sites",
     ),
     (
         Scope::Write,
@@ -86,11 +87,12 @@ const NEEDS: [(Scope, &str); 3] = [
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
          remove_route set_alias remove_alias set_device remove_device set_program get_program \
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
-         export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key",
+         export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key \
+         invite_site add_site set_site set_copy restore_copy remove_site",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 7] = [
+const SECRET: [&str; 9] = [
     "make_join_code",
     "enter_join_code",
     "export_program",
@@ -98,6 +100,8 @@ const SECRET: [&str; 7] = [
     "create_hook",
     "export_key",
     "make_s3_key",
+    "invite_site",
+    "add_site",
 ];
 /// Documents that any caller with a valid Host header may read.
 const DOCUMENTS: [&str; 6] = [

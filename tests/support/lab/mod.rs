@@ -8,6 +8,7 @@
 pub mod netns;
 pub mod node;
 pub mod ring;
+pub mod router;
 pub mod switch;
 pub mod writer;
 

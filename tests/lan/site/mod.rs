@@ -1,0 +1,10 @@
+//! Sites: rings in different homes, each behind a NAT router. The ring `home` invites the ring
+//! `aunt`, which dials it and keeps the copies.
+
+mod call;
+mod copy;
+pub mod home;
+mod pairing;
+mod resume;
+mod server;
+mod unpaired;
