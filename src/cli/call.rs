@@ -7,8 +7,12 @@ use serde_json::value::RawValue;
 use super::client::args::ClientArgs;
 use super::client::rpc::Route;
 use super::client::target;
-use super::failure::Failure;
+use super::failure::{Failure, Kind};
 use super::output::out::Out;
+
+/// The next step after a refusal, which may have come from either ring.
+const SITE_REFUSAL: &str = "the call needs the scope write here, and the other ring's owner must \
+                            allow it with `roundel site set SITE --allow SCOPE`";
 
 /// Arguments of `roundel call`.
 #[derive(Debug, clap::Args)]
@@ -17,7 +21,8 @@ Examples:
   roundel call get_node_stats
   roundel call find_ring_successor '{\"key\": \"lamp\"}'
   roundel call echo '{\"a\": 1}' --dest '*'
-  roundel call get_node_state --dest ID --forward")]
+  roundel call get_node_state --dest ID --forward
+  roundel call get_node_stats --dest @aunt")]
 pub struct Args {
     /// The name of the method.
     method: String,
@@ -25,7 +30,8 @@ pub struct Args {
     #[arg(value_name = "PARAMS", default_value = "{}")]
     params: String,
     /// Where to run the method: `.` (this board), `?` (any board), `*` (all boards), `key:KEY` (the
-    /// board responsible for KEY), or a board's id.
+    /// board responsible for KEY), a board's id, or at another site `@SITE` (any board),
+    /// `@SITE/ID` or `@SITE/*`.
     #[arg(long, value_name = "DEST")]
     dest: Option<String>,
     /// Let the board forward the call to its destination instead of redirecting you.
@@ -60,7 +66,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         quorum: args.quorum,
         dry: args.dry,
     };
-    let result = client.call_routed(&args.method, &params, &route).await?;
+    let result = client.call_routed(&args.method, &params, &route).await;
+    let is_for_site = route.dest.is_some_and(|dest| dest.starts_with('@'));
+    let result = result.map_err(|error| match Failure::from(error) {
+        failure if is_for_site && failure.kind() == Kind::Unauthorised => {
+            failure.with_next(SITE_REFUSAL)
+        }
+        failure => failure,
+    })?;
     if args.client.json {
         writeln!(out, "{}", result.get().replace(['\n', '\r'], " "))?;
     } else {

@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ),
     ("Files", &["cp", "ls", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
-    ("Backup", &["backup", "export", "import"]),
+    ("Backup", &["backup", "export", "import", "site"]),
     (
         "Monitoring and diagnosis",
         &[

@@ -47,6 +47,7 @@ pub mod run;
 pub mod script;
 pub mod search;
 pub mod shell;
+mod site;
 pub mod span;
 pub mod status;
 mod supervisor;
@@ -151,6 +152,8 @@ enum Verb {
     /// Load a backup or an export into the ring.
     #[command(visible_alias = "restore")]
     Import(import::Args),
+    /// Pair with a ring at another place, and keep off-site copies.
+    Site(site::Args),
     /// List ZRE (Zyre) peers, or send messages to them.
     Zre(zre::Args),
     /// Read the ring's message log, or send messages to it.
@@ -273,6 +276,7 @@ impl Verb {
             Verb::Zre(args) => args.json(),
             Verb::Relay(args) => args.json(),
             Verb::Key(args) => args.json(),
+            Verb::Site(args) => args.json(),
             Verb::Run(args) => args.json,
             Verb::Completions(_) | Verb::Man(_) => false,
         }
@@ -331,6 +335,7 @@ impl Verb {
                 Verb::Import(args) => import::run(args, out).await,
                 Verb::Demo(args) => demo::run(args, out).await,
                 Verb::Key(args) => key::run(&args, out).await,
+                Verb::Site(args) => site::run(&args, out).await,
                 Verb::Zre(args) => zre::run(args, out).await,
                 Verb::Relay(args) => relay::run(args, out).await,
                 Verb::Run(_) | Verb::Completions(_) | Verb::Man(_) => {

@@ -13,6 +13,7 @@ mod key;
 mod merge;
 mod remove;
 mod shell;
+mod site;
 mod strong;
 mod supervisor;
 

@@ -33,6 +33,7 @@ mod program;
 mod request;
 mod script;
 mod script_limit;
+mod site;
 mod start;
 mod stop;
 mod strong;

@@ -14,7 +14,8 @@ use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::nodes;
-use crate::output::out::{Out, escaped, format_ms};
+use crate::output::out::{Out, escaped, format_ms, note};
+use crate::site;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 
@@ -168,6 +169,11 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
             params = json!({"fingerprint": digits});
         }
     }
+    // Asked first, because a revocation replaces the key that this client may be using.
+    let advice = match request {
+        KeyRequest::Revoke(_) => site::revocation_advice(&mut board).await,
+        _ => None,
+    };
     let result = board.call(method, &params).await?;
     if let Some(previous_state) = previous_state
         .filter(|previous_state| previous_state.access == "provisional" && !client.json)
@@ -180,6 +186,10 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
+    if let Some(advice) = advice {
+        out.flush()?;
+        note(&advice);
+    }
     Ok(())
 }
 

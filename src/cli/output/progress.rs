@@ -4,7 +4,7 @@ use std::future::Future;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use super::out::format_ms;
+use super::out::{format_ms, shortened};
 
 /// No progress is shown before this delay.
 const SHOW_DELAY: Duration = Duration::from_secs(1);
@@ -114,6 +114,40 @@ impl Drop for Progress {
         if self.drawn_at.is_some() {
             self.write("");
         }
+    }
+}
+
+/// A progress line whose text the caller supplies. Dropping it clears the line.
+#[derive(Debug, Default)]
+pub(crate) struct StatusLine {
+    is_drawn: bool,
+}
+
+impl StatusLine {
+    /// Replaces the line, if standard error is a terminal.
+    pub(crate) fn show(&mut self, text: &str) {
+        if !io::stderr().is_terminal() {
+            return;
+        }
+        let size = terminal_size::terminal_size_of(io::stderr());
+        let width = size.map_or(80, |(width, _)| usize::from(width.0));
+        let line = shortened(text, width.saturating_sub(1));
+        self.is_drawn = true;
+        // If standard error is closed, the progress line is not needed.
+        let _ = write!(io::stderr().lock(), "{CLEAR_LINE}{line}");
+    }
+
+    /// Clears the line, so that other text can be printed.
+    pub(crate) fn clear(&mut self) {
+        if std::mem::take(&mut self.is_drawn) {
+            clear_line();
+        }
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.clear();
     }
 }
 

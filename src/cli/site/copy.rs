@@ -1,0 +1,63 @@
+//! `roundel site keep`: starts, changes and stops the copy of another ring's share.
+
+use serde_json::json;
+
+use super::{call, report, size};
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::failure::Failure;
+use crate::output::out::{Out, note};
+
+/// Arguments of `roundel site keep`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The copy is brought up to date every hour. Removed and replaced files move to the bucket \
+BUCKET.old. A copy stops if the other ring is replaced by a new one; once that ring is restored, \
+repeat this command to continue.")]
+pub(super) struct Args {
+    /// The site's name.
+    site: String,
+    /// What the site shares: the name of a bucket, or keys:PREFIX.
+    share: String,
+    /// The size limit, old files included, such as 200G. Required for a new copy.
+    #[arg(long, value_name = "SIZE", value_parser = size::bytes)]
+    max: Option<u64>,
+    /// The bucket that holds the copy [default: SITE.SHARE].
+    #[arg(long, value_name = "BUCKET")]
+    bucket: Option<String>,
+    /// Keep removed and replaced files for this many days. A new copy has 30.
+    #[arg(long, value_name = "DAYS")]
+    keep_days: Option<u32>,
+    /// Bring the copy up to date now.
+    #[arg(long)]
+    now: bool,
+    /// Continue a copy that is held because over half of it would be removed or replaced.
+    #[arg(long)]
+    accept_removals: bool,
+    /// Stop copying, or cancel a restore. The files stay, in an ordinary bucket.
+    #[arg(long, conflicts_with_all = ["max", "bucket", "keep_days", "now", "accept_removals"])]
+    stop: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Defines the copy, without waiting for its data.
+pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let Args { site, share, .. } = args;
+    let params = json!({
+        "site": site, "share": share, "max_bytes": args.max, "bucket": args.bucket,
+        "keep_days": args.keep_days, "now": args.now.then_some(true),
+        "accept_removals": args.accept_removals.then_some(true), "stop": args.stop.then_some(true),
+    });
+    let result = call(board, "_set_copy", params).await?;
+    let bucket = result["bucket"].as_str().unwrap_or_default();
+    let text = match args.stop {
+        true => format!("stopped copying {share} from {site}; what has arrived stays"),
+        false => format!("keeping a copy of {share} from {site} in ring:{bucket}"),
+    };
+    report(&result, &text, &args.client, out)?;
+    if !args.stop && !args.client.json {
+        note("`roundel site` shows the progress");
+    }
+    Ok(())
+}

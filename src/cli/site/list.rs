@@ -1,0 +1,175 @@
+//! `roundel site list`: each site's link and settings, and the copies in both directions.
+
+use std::io::{self, Write};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::json;
+
+use super::state::{CopyState, Site};
+use super::{GET_SITES, failure_of, sites};
+use crate::client::rpc::Client;
+use crate::failure::Failure;
+use crate::output::out::{Out, Paint, counted, escaped, format_bytes, format_ms, note};
+
+/// Prints the sites.
+pub(super) async fn run(board: &mut Client, json: bool, out: &mut Out) -> Result<(), Failure> {
+    if json {
+        let result = board.call(GET_SITES, &json!({})).await;
+        return Ok(writeln!(out, "{}", result.map_err(failure_of)?.get())?);
+    }
+    let state = sites(board).await?;
+    for (index, site) in state.sites.iter().enumerate() {
+        if index > 0 && !state.restricted {
+            writeln!(out)?;
+        }
+        let name = out.paint.strong(&escaped(&site.name));
+        let link = link(site, out.paint);
+        writeln!(out, "{name}: {link}")?;
+        if !state.restricted {
+            show_settings(site, state.port, out)?;
+            show_outgoing(site, out)?;
+            show_incoming(site, out)?;
+        }
+    }
+    out.flush()?;
+    if state.sites.is_empty() {
+        note("this ring has no sites; see `roundel site --help` to pair it with another ring");
+    } else if state.restricted {
+        note("to see the copies, add --key FILE or --token TOKEN, or run this on a board");
+    }
+    Ok(())
+}
+
+fn link(site: &Site, paint: Paint) -> String {
+    if !site.paired {
+        return paint.warn("invited; the invitation has not been used yet");
+    }
+    match (site.linked, &site.board, site.last_seen_ago_s) {
+        (true, Some(board), _) => format!("{} (board {})", paint.good("linked"), escaped(board)),
+        (true, None, _) => paint.good("linked"),
+        (false, _, Some(seconds)) => paint.bad(&format!("no link, last seen {}", ago(seconds))),
+        (false, _, None) => paint.bad("no link"),
+    }
+}
+
+fn show_settings(site: &Site, port: u16, out: &mut Out) -> io::Result<()> {
+    let way = match &site.through {
+        Some(server) => format!("meets through {server}"),
+        None if site.invited => format!("connects to port {port}"),
+        None => format!("reached at {}", site.reach.join(" or ")),
+    };
+    let mut parts = vec![
+        way,
+        format!("calls allowed: {}", site.allow),
+        format!("up to {} KiB/s", site.rate_kib),
+    ];
+    parts.extend(site.serve.then(|| "served by this ring".to_owned()));
+    if !site.carry.is_empty() {
+        parts.push(format!("ZRE groups: {}", site.carry.join(", ")));
+    }
+    let settings = out.paint.faint(&escaped(&parts.join("; ")));
+    writeln!(out, "  {settings}")?;
+    if let Some(problem) = &site.problem {
+        let problem = out.paint.bad(&escaped(problem));
+        writeln!(out, "  problem: {problem}")?;
+    }
+    Ok(())
+}
+
+/// Prints this ring's shares, and the site's copies of them.
+fn show_outgoing(site: &Site, out: &mut Out) -> io::Result<()> {
+    let name = &site.name;
+    for copy in &site.remote_copies {
+        let title = format!("{} from here, kept at {name}", copy.share);
+        show_copy(&title, copy, out)?;
+        if !site.shares.contains(&copy.share) {
+            detail("not shared now, so it is not updated", out)?;
+        }
+    }
+    for share in without_copy(&site.shares, &site.remote_copies) {
+        let state = match site.linked {
+            true => "it keeps no copy yet",
+            false => "its copy is unknown without a link",
+        };
+        let line = escaped(&format!("{share} from here, shared with {name}: {state}"));
+        writeln!(out, "  {line}")?;
+    }
+    Ok(())
+}
+
+/// Prints the copies that this ring keeps or restores, and the site's other offers.
+fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
+    let name = &site.name;
+    for copy in &site.copies {
+        let share = &copy.share;
+        let action = if copy.restore {
+            "restore to"
+        } else {
+            "kept in"
+        };
+        let target = match &copy.bucket {
+            Some(bucket) => format!("ring:{bucket}"),
+            None => "this ring's keys".to_owned(),
+        };
+        let title = format!("{share} from {name}, {action} {target}");
+        show_copy(&title, copy, out)?;
+        if let (false, Some(max), Some(days)) = (copy.restore, copy.max_bytes, copy.keep_days) {
+            let (max, old) = (format_bytes(max), format_bytes(copy.old_bytes));
+            let days = counted(days, "day");
+            detail(
+                &format!("limit {max}; {old} of old files, kept for {days}"),
+                out,
+            )?;
+        }
+    }
+    for share in without_copy(&site.offered, &site.copies) {
+        let line = escaped(&format!("{share} from {name}: offered, but not kept here"));
+        writeln!(out, "  {line}")?;
+        let command = site.keep_command(share, "--max SIZE");
+        detail(&format!("to keep a copy: {command}"), out)?;
+    }
+    Ok(())
+}
+
+fn without_copy<'a>(shares: &'a [String], copies: &[CopyState]) -> Vec<&'a String> {
+    let is_kept = |share: &String| copies.iter().any(|it| !it.restore && it.share == *share);
+    shares.iter().filter(|share| !is_kept(share)).collect()
+}
+
+fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
+    let paint = out.paint;
+    let state = match copy {
+        CopyState { done: true, .. } => paint.good("done"),
+        CopyState { held: true, .. } => paint.bad("held"),
+        CopyState { running: true, .. } => "copying".to_owned(),
+        _ if copy.problem.is_some() => paint.bad("needs attention"),
+        _ if copy.lacking > 0 || copy.whole_at.is_none() => paint.warn("waiting"),
+        _ => paint.good("complete"),
+    };
+    let amount = copy.progress().unwrap_or_else(|| copy.contents());
+    writeln!(out, "  {}: {state}, {amount}", escaped(title))?;
+    if !copy.restore {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now_s = now.unwrap_or_default().as_secs();
+        let age = copy
+            .whole_at
+            .map(|ms| ago(now_s.saturating_sub(ms / 1_000)));
+        let age = age.as_deref().unwrap_or("none yet");
+        detail(&format!("last complete copy: {age}"), out)?;
+    }
+    if let Some(problem) = &copy.problem {
+        writeln!(out, "    problem: {}", paint.bad(&escaped(problem)))?;
+    }
+    Ok(())
+}
+
+fn detail(text: &str, out: &mut Out) -> io::Result<()> {
+    writeln!(out, "    {}", escaped(text))
+}
+
+fn ago(seconds: u64) -> String {
+    match seconds {
+        0 => "just now".to_owned(),
+        _ => format!("{} ago", format_ms(seconds.saturating_mul(1_000))),
+    }
+}

@@ -1,0 +1,155 @@
+//! `roundel site restore`: fetches a copy back, and waits until it has arrived.
+//!
+//! The ring does the work, so the restore continues if this command ends.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::state::{CopyState, Site};
+use super::{call, report, sites};
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::failure::{Failure, Kind};
+use crate::output::out::{Out, escaped, note};
+use crate::output::progress::StatusLine;
+
+/// Each poll makes the board ask all other boards.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The command keeps waiting for this long while its board does not reply, as during a restart.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
+/// A problem is final after this long without progress. The ring retries twice in that time.
+const STALL_MAX: Duration = Duration::from_secs(20);
+
+/// Arguments of `roundel site restore`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The target must be empty. A new ring must first be paired anew, under the old one's name:
+  home$ roundel site invite aunt --reach home.example.net
+  aunt$ roundel site add INVITATION --name home
+  home$ roundel site restore aunt photos
+
+The restore continues if you interrupt this command. To cancel it, run `roundel site keep SITE \
+SHARE --stop`.")]
+pub(super) struct Args {
+    /// The site that keeps the copy.
+    site: String,
+    /// What this ring shared: the name of a bucket, or keys:PREFIX.
+    share: String,
+    /// Restore into this bucket [default: the share's own].
+    #[arg(long, value_name = "BUCKET")]
+    to: Option<String>,
+    /// Restore the removed and replaced files instead, in folders that are named by date.
+    #[arg(long)]
+    old: bool,
+    /// Return at once. `roundel site` shows the progress.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Starts the restore and, unless told otherwise, waits for its end.
+pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let Args { site, share, .. } = args;
+    let old = args.old.then_some(true);
+    let params = json!({"site": site, "share": share, "to": args.to, "old": old});
+    let mut result = call(board, "_restore_copy", params).await?;
+    let target = match result["bucket"].as_str() {
+        Some(bucket) => format!("ring:{bucket}"),
+        None => share.clone(),
+    };
+    if args.no_wait {
+        let text = format!("restoring {target} from {site}; `roundel site` shows the progress");
+        return report(&result, &text, &args.client, out);
+    }
+    let copy = wait(board, args).await?;
+    if let Some(members) = result.as_object_mut() {
+        members.insert("objects".to_owned(), copy.objects.into());
+        members.insert("bytes".to_owned(), copy.bytes.into());
+    }
+    let text = format!("restored {} from {site} to {target}", copy.contents());
+    report(&result, &text, &args.client, out)
+}
+
+/// Polls until the restore is done. An interrupted link only delays it.
+async fn wait(board: &mut Client, args: &Args) -> Result<CopyState, Failure> {
+    let mut watch = Watch::default();
+    let mut replied_at = Instant::now();
+    loop {
+        match sites(board).await {
+            Ok(state) => {
+                replied_at = Instant::now();
+                let (site, copy) = find(&state.sites, args)?;
+                if copy.done {
+                    return Ok(copy.clone());
+                }
+                watch.check(site, copy)?;
+                if !args.client.json {
+                    watch.show(site, copy);
+                }
+            }
+            Err(failure) if failure.is_transient() && replied_at.elapsed() < OUTAGE_MAX => {}
+            Err(failure) => {
+                return Err(failure.with_next("the restore continues; `roundel site` shows it"));
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn find<'a>(sites: &'a [Site], args: &Args) -> Result<(&'a Site, &'a CopyState), Failure> {
+    let is_ours = |copy: &&CopyState| copy.restore && copy.share == args.share;
+    let site = sites.iter().find(|site| site.name == args.site);
+    let found = site.and_then(|site| Some((site, site.copies.iter().find(is_ours)?)));
+    let next = "what has arrived stays; to start again, empty the target or use --to BUCKET";
+    found.ok_or_else(|| Failure::new(Kind::Failed, "the restore was cancelled", next))
+}
+
+/// What earlier polls have shown.
+#[derive(Default)]
+struct Watch {
+    line: StatusLine,
+    /// The bytes that had arrived at the last poll.
+    bytes: u64,
+    /// When a problem first appeared since the last progress.
+    stalled_at: Option<Instant>,
+    /// Whether the current problem has been printed.
+    is_noted: bool,
+}
+
+impl Watch {
+    /// Fails if the restore makes no progress although there is a link.
+    fn check(&mut self, site: &Site, copy: &CopyState) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.bytes, copy.bytes) != copy.bytes || !site.linked {
+            self.stalled_at = None;
+        }
+        let problem = copy.problem.as_ref();
+        let Some(problem) = problem.filter(|_| site.linked && !copy.running) else {
+            return Ok(());
+        };
+        if self.stalled_at.get_or_insert_with(Instant::now).elapsed() < STALL_MAX {
+            return Ok(());
+        }
+        let what = format!("the restore cannot finish: {problem}");
+        let next = format!(
+            "the ring keeps trying, and `roundel site` shows it; to cancel it, run `{}`",
+            site.keep_command(&copy.share, "--stop")
+        );
+        Err(Failure::new(Kind::Failed, escaped(&what), escaped(&next)))
+    }
+
+    fn show(&mut self, site: &Site, copy: &CopyState) {
+        let problem = site.problem.as_ref().or(copy.problem.as_ref());
+        if let Some(problem) = problem.filter(|_| !self.is_noted) {
+            self.line.clear();
+            note(&escaped(problem));
+        }
+        self.is_noted = problem.is_some();
+        let progress = copy.progress().unwrap_or_else(|| copy.contents());
+        self.line.show(&match site.linked {
+            true => format!("restoring, {progress}"),
+            false => format!("waiting for the link, {progress}"),
+        });
+    }
+}

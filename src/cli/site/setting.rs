@@ -1,0 +1,102 @@
+//! `roundel site share` and `set`: what a site may copy and call, and how it is reached.
+
+use serde_json::json;
+
+use super::{call, report, size};
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::failure::Failure;
+use crate::output::out::{Out, escaped, note};
+
+const SET_SITE: &str = "_set_site";
+
+/// Arguments of `roundel site share`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The site can read everything in the share, and can change none of it. Encrypt what it should not \
+see, for example with restic.")]
+pub(super) struct ShareArgs {
+    /// The site's name.
+    site: String,
+    /// The name of a bucket, or keys:PREFIX.
+    share: String,
+    /// Stop sharing it. The site keeps what it has copied.
+    #[arg(long)]
+    stop: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Arguments of `roundel site set`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+pub(super) struct SetArgs {
+    /// The site's name.
+    site: String,
+    /// The scope of the calls that the site may make on this ring. A new site has none.
+    #[arg(long, value_name = "SCOPE", group = "change",
+        value_parser = ["none", "read", "write", "admin"])]
+    allow: Option<String>,
+    /// Limit copies to this many KiB per second, or to a rate such as 2M. The lower limit of both
+    /// sides applies. A new site has 256.
+    #[arg(long, value_name = "RATE", group = "change", value_parser = size::rate_kib)]
+    rate: Option<u64>,
+    /// Replace the addresses of a site that invited this ring: HOST or HOST:PORT. Can be repeated.
+    #[arg(long, value_name = "ADDRESS", group = "change", value_delimiter = ',')]
+    reach: Vec<String>,
+    /// Let the site meet its own sites through this ring, which cannot read their traffic.
+    #[arg(long, group = "change", conflicts_with = "no_serve")]
+    serve: bool,
+    /// Stop serving the site.
+    #[arg(long, group = "change")]
+    no_serve: bool,
+    /// Replace the ZRE groups whose shouts cross the link. Can be repeated. Both sides must carry
+    /// a group.
+    #[arg(
+        long,
+        value_name = "GROUP",
+        group = "change",
+        conflicts_with = "no_carry"
+    )]
+    carry: Vec<String>,
+    /// Carry no ZRE groups.
+    #[arg(long, group = "change")]
+    no_carry: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Adds or withdraws a share.
+pub(super) async fn share(
+    board: &mut Client,
+    args: &ShareArgs,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let ShareArgs { site, share, .. } = args;
+    let (member, text) = match args.stop {
+        true => ("unshare", format!("stopped sharing {share} with {site}")),
+        false => ("share", format!("shared {share} with {site}")),
+    };
+    let result = call(board, SET_SITE, json!({"name": site, member: share})).await?;
+    report(&result, &text, &args.client, out)?;
+    if !args.stop && !args.client.json {
+        note(&escaped(&format!(
+            "nothing is copied until the owner of {site} runs `roundel site keep SITE {share} \
+             --max SIZE`, with their name for this ring as SITE"
+        )));
+    }
+    Ok(())
+}
+
+/// Changes the settings that are given.
+pub(super) async fn set(board: &mut Client, args: &SetArgs, out: &mut Out) -> Result<(), Failure> {
+    let params = json!({
+        "name": args.site, "allow": args.allow, "rate_kib": args.rate,
+        "reach": (!args.reach.is_empty()).then_some(&args.reach),
+        "serve": (args.serve || args.no_serve).then_some(args.serve),
+        "carry": (!args.carry.is_empty() || args.no_carry).then_some(&args.carry),
+    });
+    let result = call(board, SET_SITE, params).await?;
+    let text = format!("changed the settings of {}", args.site);
+    report(&result, &text, &args.client, out)
+}

@@ -1,0 +1,107 @@
+//! The result of `get_sites`. A caller below the scope write gets only some of the members.
+
+use serde::Deserialize;
+
+use crate::output::out::{counted, format_bytes};
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Sites {
+    /// The TCP port on which this board accepts sites.
+    pub(super) port: u16,
+    pub(super) restricted: bool,
+    pub(super) sites: Vec<Site>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Site {
+    pub(super) name: String,
+    /// False until the invitation is used.
+    pub(super) paired: bool,
+    pub(super) linked: bool,
+    /// The board of this ring that has the link.
+    pub(super) board: Option<String>,
+    pub(super) last_seen_ago_s: Option<u64>,
+    pub(super) reach: Vec<String>,
+    pub(super) through: Option<String>,
+    /// Whether this ring made the invitation.
+    pub(super) invited: bool,
+    pub(super) allow: String,
+    pub(super) rate_kib: u64,
+    pub(super) serve: bool,
+    pub(super) carry: Vec<String>,
+    /// What this ring shares with the site.
+    pub(super) shares: Vec<String>,
+    /// What the site shares with this ring.
+    pub(super) offered: Vec<String>,
+    /// The copies that this ring keeps, and its restores.
+    pub(super) copies: Vec<CopyState>,
+    /// The site's copies of this ring's shares, as it reports them.
+    pub(super) remote_copies: Vec<CopyState>,
+    pub(super) problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct CopyState {
+    pub(super) share: String,
+    pub(super) bucket: Option<String>,
+    pub(super) restore: bool,
+    pub(super) done: bool,
+    pub(super) max_bytes: Option<u64>,
+    pub(super) keep_days: Option<u64>,
+    pub(super) running: bool,
+    pub(super) objects: u64,
+    pub(super) bytes: u64,
+    pub(super) old_bytes: u64,
+    pub(super) lacking: u64,
+    pub(super) lacking_bytes: u64,
+    pub(super) held: bool,
+    /// When the copy was last complete, in milliseconds since 1970.
+    pub(super) whole_at: Option<u64>,
+    pub(super) problem: Option<String>,
+}
+
+impl Site {
+    /// Returns the `roundel site keep` command for a share. Another ring may have chosen the
+    /// share's name, so it is quoted unless a shell takes it literally.
+    pub(super) fn keep_command(&self, share: &str, options: &str) -> String {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
+        let share = match share.chars().all(is_plain) {
+            true => share.to_owned(),
+            false => format!("'{}'", share.replace('\'', r"'\''")),
+        };
+        format!("roundel site keep {} {share} {options}", self.name)
+    }
+}
+
+impl CopyState {
+    /// Describes what has arrived, such as `3 files (1.5 MiB)`.
+    pub(super) fn contents(&self) -> String {
+        let objects = counted(self.objects, self.noun());
+        format!("{objects} ({})", format_bytes(self.bytes))
+    }
+
+    /// Describes the progress, or returns `None` if nothing is known to be lacking.
+    pub(super) fn progress(&self) -> Option<String> {
+        if self.lacking == 0 {
+            return None;
+        }
+        let total = self.bytes.saturating_add(self.lacking_bytes);
+        let percent = (u128::from(self.bytes) * 100).checked_div(total.into());
+        Some(format!(
+            "{} of {} ({}%), {} to go",
+            format_bytes(self.bytes),
+            format_bytes(total),
+            percent.unwrap_or(0).min(99),
+            counted(self.lacking, self.noun())
+        ))
+    }
+
+    fn noun(&self) -> &'static str {
+        match self.share.starts_with("keys:") {
+            true => "key",
+            false => "file",
+        }
+    }
+}
