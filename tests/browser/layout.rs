@@ -56,16 +56,17 @@ fn ring_with_items() -> Ring {
 }
 
 /// Each view, with a selector that matches once it has its data.
-const VIEWS: [(&str, &str); 6] = [
+const VIEWS: [(&str, &str); 7] = [
     ("overview", "#verdict[data-tone=good]"),
     ("data", "#items tr"),
     ("automations", "#script-rows tr"),
     ("boards", "#ring-picture .board"),
+    ("sites", ".site li b"),
     ("access", "#hook-rows li"),
     ("settings", "#zone-actions button"),
 ];
 
-/// Returns the ring of [`ring_with_items`], with files and an S3 key.
+/// Returns the ring of [`ring_with_items`], with files, an S3 key and an invited site.
 fn ring_with_files() -> Ring {
     let ring = ring_with_items();
     let board = &ring.boards()[0];
@@ -81,6 +82,10 @@ fn ring_with_files() -> Ring {
     }
     let public = json!({"bucket": "photos", "public": true});
     board.call("set_bucket", public).unwrap();
+    let site = json!({"name": "aunt", "reach": "127.0.0.1"});
+    board.call("invite_site", site).unwrap();
+    let share = json!({"name": "aunt", "share": "photos"});
+    board.call("set_site", share).unwrap();
     ring
 }
 

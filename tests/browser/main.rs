@@ -21,6 +21,7 @@ mod process;
 mod remote;
 mod ring;
 mod script;
+mod site;
 mod update;
 mod voter;
 

@@ -55,7 +55,7 @@ const MODULES: &[(&str, &str)] = sources!(
     "health.js" "owner.js" "key.js" "space.js" "verdict.js" "board.js" "cards.js" "image.js"
     "message.js" "run.js" "rule.js" "script.js" "zone.js" "backup.js" "merged.js" "editor.js"
     "bucket.js" "privacy.js" "access.js" "setup.js" "object.js" "job.js" "upload.js" "change.js"
-    "file.js" "page.js"
+    "file.js" "site-form.js" "site.js" "page.js"
 );
 /// The names of the files that are served below [`PRESENTATION_PATH`].
 const ASSET_NAMES: [&str; 4] = ["page.js", "page.css", "plain.css", "roundel.svg"];

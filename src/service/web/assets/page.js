@@ -21,13 +21,15 @@ import * as router from './router.js';
 import * as run from './run.js';
 import * as script from './script.js';
 import * as setup from './setup.js';
+import * as site from './site.js';
 import * as space from './space.js';
 import * as verdict from './verdict.js';
 import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: setup.load, data: loadData, automations: script.load, boards: board.ask, access: access.load, settings: zone.load,
+  overview: setup.load, data: loadData, automations: script.load, boards: board.ask, sites: site.load,
+  access: access.load, settings: zone.load,
 };
 const state = { node: null, cluster: null, stats: null };
 let clusterAt = 0;
@@ -75,7 +77,7 @@ if (!owner.isLocked) {
   privacy.start(owner.look);
   key.start(showAll);
   space.start(showAll);
-  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, access]) part.start();
+  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

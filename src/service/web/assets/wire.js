@@ -10,6 +10,8 @@ export class Failure extends Error {
 }
 
 const TIME_MAX_MS = 15000;
+/** Pairing may dial the other ring for 20 s. */
+const PAIRING_TIME_MAX_MS = 40000;
 let number = 0;
 
 /** Calls a method; `params` is an object, or the text of one. Answers the text of the result. A dry
@@ -21,7 +23,7 @@ export async function callText(method, params, dest, isDry) {
   const body = `{"jsonrpc":"2.0","id":${number},"method":"${method}","params":${text}${to}${isDry ? ',"dry":true' : ''}}`;
   let answer;
   try {
-    const response = await post('/rpc', body);
+    const response = await post('/rpc', body, method === '_add_site' ? PAIRING_TIME_MAX_MS : TIME_MAX_MS);
     answer = await response.text();
   } catch {
     throw new Failure('This board does not answer. The page reconnects by itself; '
@@ -64,8 +66,8 @@ async function sendBatch(calls) {
   calls.forEach(({ resolve }, id) => resolve(answers[id]?.result ?? null));
 }
 
-const post = (path, body) => fetch(path, {
-  method: 'POST', headers: { 'Content-Type': 'application/json' }, body, signal: AbortSignal.timeout(TIME_MAX_MS),
+const post = (path, body, timeMaxMs = TIME_MAX_MS) => fetch(path, {
+  method: 'POST', headers: { 'Content-Type': 'application/json' }, body, signal: AbortSignal.timeout(timeMaxMs),
 });
 
 /** Asks a path of the owner's below /presentation; without a body it only looks. */

@@ -1,0 +1,152 @@
+//! The Sites view: two rings pair, copy and restore, each through its own page.
+
+use std::fs;
+use std::path::Path;
+
+use roundel::security::key::ClusterKey;
+use roundel_test_support::daemon::{Daemon, Launch};
+use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
+use serde_json::json;
+
+use crate::ROUNDEL;
+use crate::driver::Browser;
+use crate::layout::{AXE_VIOLATIONS, LOW_CONTRAST, OUT_OF_REACH, axe_source};
+use crate::process::DEADLINE;
+
+const CARDS: &str = "#site-cards";
+/// At the lowest rate, these files take half a minute.
+const FILES: usize = 12;
+const FILE_BYTES: usize = 20_000;
+
+fn start_ring(directory: &Path, cluster: &str, port: u16, key_byte: u8) -> Daemon {
+    let key = directory.join(format!("{cluster}.key"));
+    fs::write(&key, ClusterKey::new(1, [key_byte; 32]).to_text()).unwrap();
+    let launch = Launch::new(ROUNDEL, directory.join(cluster)).cluster(cluster);
+    let launch = launch.interface("lo").port(port).option("--key-file", key);
+    launch.start(DEADLINE)
+}
+
+fn open(browser: &Browser, board: &Daemon) {
+    browser.open(&format!("http://{}/presentation#/sites", board.address));
+    let is_ready = "document.body.classList.contains('loaded')";
+    browser.wait("the page", is_ready);
+}
+
+/// Clicks the button with this accessible name, and waits for the dialog that it opens.
+fn choose(browser: &Browser, name: &str) {
+    let selector = format!("button[aria-label='{name}']");
+    browser.wait(name, &format!("document.querySelector({selector:?})"));
+    browser.click(&selector);
+    browser.wait("a dialog", "document.querySelector('dialog[open]')");
+}
+
+fn set_rate(browser: &Browser, site: &str, rate_kib: &str) {
+    choose(browser, &format!("Settings: {site}"));
+    browser.fill("#field-rate", rate_kib);
+    browser.save_form();
+    browser.wait_for_text(CARDS, &format!("up to {rate_kib} KiB/s"));
+}
+
+/// Checks the view on a phone and on the narrowest screen with the views' links at the top.
+fn check_layout(browser: &Browser, name: &str) {
+    browser.run(&axe_source());
+    for (width, scheme) in [(360, "dark"), (1_040, "light")] {
+        browser.resize(width, 800);
+        browser.emulate_media("prefers-color-scheme", scheme);
+        browser.capture_page(&format!("sites-{name}-{width}"), None);
+        assert_eq!(browser.run(OUT_OF_REACH), json!([]), "{name} {width}");
+        assert_eq!(browser.run(LOW_CONTRAST), json!([]), "{name} {width}");
+        let violations = browser.run_async(AXE_VIOLATIONS);
+        assert_eq!(violations, json!([]), "{name} {width}");
+    }
+}
+
+/// Pairs the rings, and leaves the browser on the aunt's page.
+fn pair_and_share(browser: &Browser, home: &Daemon, aunt: &Daemon) {
+    open(browser, home);
+    browser.click("#site-invite");
+    browser.fill("#field-name", "aunt");
+    browser.fill("#field-reach", "127.0.0.1:38480");
+    browser.capture_viewport("sites-invite");
+    browser.save_form();
+    browser.wait_for_text("#notice", "forward TCP port 38480");
+    let invitation = browser.text("#notice code");
+    browser.click("#notice-close");
+    browser.wait_for_text(CARDS, "Invitation not used yet");
+    choose(browser, "Share: aunt");
+    browser.save_form();
+    browser.wait_for_text(CARDS, "photos");
+    let markup = json!({"name": "aunt", "share": "keys:<img src=x>"});
+    home.call("set_site", markup).unwrap();
+
+    open(browser, aunt);
+    browser.click("#site-add");
+    browser.fill("#field-invitation", &invitation[..40]);
+    browser.click("#form-go");
+    browser.wait_for_text("#form-fault", "mistyped");
+    let errors = browser.console_errors();
+    assert!(errors.iter().all(|it| it.contains("400")), "{errors:?}");
+    browser.fill("#field-invitation", &invitation);
+    browser.save_form();
+    browser.wait_for_text(CARDS, "Linked");
+    browser.wait_for_text(CARDS, "keys:<img src=x>");
+}
+
+fn keep_a_copy(browser: &Browser) {
+    set_rate(browser, "home", "8");
+    choose(browser, "Keep a copy: photos");
+    browser.fill("#field-max", "0.5");
+    browser.save_form();
+    browser.wait("progress", "document.querySelector('.site progress')");
+    browser.wait_for_text(CARDS, "Last complete copy: none yet");
+    check_layout(browser, "copying");
+    set_rate(browser, "home", "256");
+    browser.wait_for_text(CARDS, "Complete: 12 files, 240 kB");
+    browser.wait_for_text(CARDS, "just now");
+}
+
+#[test]
+fn rings_pair_copy_and_restore_from_their_pages() {
+    exclusive(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let home = &start_ring(directory.path(), "home", 38_400, 1);
+        let aunt = &start_ring(directory.path(), "aunt", 38_500, 2);
+        let browser = &Browser::start();
+        let text = "x".repeat(FILE_BYTES);
+        for number in 0..FILES {
+            let file = json!({"bucket": "photos", "key": number.to_string(), "text": text});
+            until("a file is stored", DEADLINE, || {
+                let stored = home.call("put_object", file.clone());
+                stored.map_err(|error| error.to_string())
+            });
+        }
+        pair_and_share(browser, home, aunt);
+        keep_a_copy(browser);
+
+        for number in 1..FILES {
+            let file = json!({"bucket": "photos", "key": number.to_string()});
+            home.call("remove_object", file).unwrap();
+        }
+        browser.click("[aria-label='Copy now: photos']");
+        browser.wait_for_text(CARDS, "Held");
+        check_layout(browser, "held");
+        choose(browser, "Accept removals: photos");
+        browser.click("#sure-go");
+        browser.wait_for_text(CARDS, "Complete: 1 file, 20 kB");
+
+        open(browser, home);
+        browser.wait_for_text(CARDS, "Complete: 1 file, 20 kB");
+        choose(browser, "Restore: aunt");
+        browser.fill("#field-to", "rescued");
+        browser.click("#field-old");
+        browser.save_form();
+        browser.wait_for_text(CARDS, "Restored: 11 files, 220 kB");
+
+        choose(browser, "Settings: aunt");
+        browser.click("#form-remove");
+        browser.click("#sure-go");
+        browser.wait("no sites", "!document.querySelector('.site')");
+        browser.assert_console_clean();
+    });
+}
