@@ -14,6 +14,7 @@ pub mod machine;
 pub mod s3;
 pub mod secret;
 pub mod session;
+pub mod site;
 pub mod store;
 
 use bytes::{Bytes, BytesMut};
@@ -86,6 +87,8 @@ pub const TARGETS: &[Target] = &[
     ("discovery", machine::discovery),
     ("messaging", machine::messaging),
     ("board", board::board),
+    ("site_message", site::message),
+    ("site_link", site::link),
 ];
 
 /// Beacons, messages and whispers of ZRE peers.

@@ -119,7 +119,8 @@ fn busy_key_beyond_the_first_range_is_copied() {
     let outcome = pass_with(&mut world, |world| {
         if world.now().since(last) >= world.latency / 2 {
             last = world.now();
-            world.source.put("lamp/busy", &[1]);
+            // Every fourth value of the source has the same type.
+            (0..4).for_each(|_| world.source.put("lamp/busy", &[1]));
         }
     });
     assert_eq!(outcome, Outcome::Whole);

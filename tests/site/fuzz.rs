@@ -210,7 +210,7 @@ fn run(name: &str, target: fn(&[u8]), inputs: &Inputs, rounds: usize) {
         for _ in 0..rng.random_range(1..4) {
             mutate(&mut input, pick(&mut rng), &mut rng);
         }
-        if round % 8 == 0 {
+        if round.is_multiple_of(8) {
             input.truncate(rng.random_range(0..=input.len()));
             input.extend((0..rng.random_range(0..200)).map(|_| rng.random::<u8>()));
         }

@@ -324,7 +324,7 @@ fn memory_stays_bounded_against_a_side_that_never_reads() {
     }
     let mut served = 0;
     for number in 0..(CALLS_MAX + BULK_REQUESTS_MAX) as u32 {
-        let request = if number % 4 == 0 {
+        let request = if number.is_multiple_of(4) {
             read(BLOCK_BYTES)
         } else {
             call(1)

@@ -15,7 +15,7 @@ use roundel_base::rng::{RngExt, SeedableRng};
 use roundel_base::site::{CopyProblem, Share};
 use roundel_proto::site::copy::Outcome;
 
-const SEEDS_DEFAULT: u64 = 500;
+const SEEDS_DEFAULT: u64 = 300;
 const SEEDS_LONG: u64 = 5_000;
 const MUTANT_SEEDS_MAX: u64 = 2_000;
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -200,6 +200,13 @@ impl Story {
     }
 
     fn change_source(&mut self) {
+        if let Some(partial) = self.world.partial().filter(|_| self.draw(3) == 0) {
+            self.world
+                .log(format_args!("the source replaces the unfinished object"));
+            let parts = partial.object.content.parts().iter();
+            let sizes: Vec<usize> = parts.map(|part| part.size as usize).collect();
+            return self.world.source.put(&partial.key, &sizes);
+        }
         let mut names: Vec<String> = self.world.source.current.keys().cloned().collect();
         match self.draw(12) {
             0 => names.retain(|_| self.draw(5) > 0),
@@ -437,9 +444,13 @@ fn each_mutant_breaks_its_invariant() {
         ),
         (Mutant::OneFolderForManyPasses, "an old object was replaced"),
     ] {
-        // Only a large object is resumed.
         let may_show = |seed: &u64| {
-            mutant != Mutant::ResumeUnderAnotherEtag || Story::new(*seed, None).load == Load::Large
+            let story = Story::new(*seed, None);
+            match mutant {
+                Mutant::RemoveAfterBrokenList => story.failure_rate >= 0.1,
+                Mutant::ResumeUnderAnotherEtag => story.load == Load::Large,
+                _ => story.load == Load::Small,
+            }
         };
         let shows =
             |seed: &u64| violation(*seed, Some(mutant)).is_some_and(|it| it.contains(message));

@@ -108,6 +108,8 @@ pub struct World {
     pub is_logged: bool,
     oracle: Oracle,
     passes: u64,
+    /// The server has lied, so stored blocks may be wrong.
+    has_lied: bool,
     /// The end of the content that has arrived of each large object, by key and entity tag.
     arrived: BTreeMap<(String, String), u64>,
 }
@@ -154,6 +156,7 @@ impl World {
             is_logged: false,
             oracle: Oracle::default(),
             passes: 0,
+            has_lied: false,
             arrived: BTreeMap::new(),
         }
     }
@@ -209,6 +212,7 @@ impl World {
             (outcome, memory)
         };
         self.passes += 1;
+        self.has_lied |= self.server.lie.is_some();
         keeper.running = Some(Running {
             task: Box::pin(task),
             pass: Pass {
@@ -229,15 +233,20 @@ impl World {
         }
     }
 
+    /// Returns the record of the copy's unfinished object.
+    pub fn partial(&self) -> Option<Partial> {
+        let (store, record) = (self.ring.store(), key::partial(&bucket("home.copy")));
+        store.value(&record).and_then(Partial::from_value)
+    }
+
     fn mutate(&self, plan: &mut Plan) {
-        let (mut store, record) = (self.ring.store(), key::partial(&bucket("home.copy")));
-        let partial = store.value(&record).and_then(Partial::from_value);
-        match (self.mutant, &mut plan.rules, partial) {
+        match (self.mutant, &mut plan.rules, self.partial()) {
             (Some(Mutant::SkipRingId), Some(rules), _) => rules.ring = ClusterId([0; 16]),
             (Some(Mutant::ResumeUnderAnotherEtag), _, Some(mut partial)) => {
                 if let Some(current) = self.source.current.get(&partial.key) {
                     partial.etag = current.etag.clone();
-                    store.set(&record, Some(partial.to_value()));
+                    let record = key::partial(&bucket("home.copy"));
+                    self.ring.store().set(&record, Some(partial.to_value()));
                 }
             }
             _ => {}
@@ -352,7 +361,7 @@ impl World {
         if let Request::Read { key, offset, .. } = &request {
             self.log(format_args!("read {key:.40} at {offset}"));
             let is_first = running.reads.insert((key.clone(), *offset));
-            let is_honest = self.server.lie.is_none() && self.source.history.contains_key(key);
+            let is_honest = !self.has_lied && self.source.history.contains_key(key);
             assert!(
                 is_first || !is_honest,
                 "{key} was fetched twice in one pass"
@@ -416,8 +425,13 @@ impl World {
     /// Stops the passes for so long that their holds expire.
     pub fn stall(&mut self) {
         self.log(format_args!("the boards stall"));
-        self.wait(2 * FREEING_DELAY);
+        self.cut();
         self.lose_unstored_blocks();
+        let end = self.now() + 2 * FREEING_DELAY;
+        self.clock.get().time = end;
+        // A ring frees nothing while a board stalls, so the calls under way take effect first.
+        self.step();
+        self.wait(Duration::ZERO);
     }
 
     /// Allows for the two blocks that may have arrived while a third was being stored.

@@ -1,0 +1,5 @@
+//! Fuzzes `message` of `site.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::site::message(bytes));
