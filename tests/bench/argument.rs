@@ -57,6 +57,8 @@ pub struct Args {
     pub bench: bool,
     #[command(flatten)]
     pub files: FileArgs,
+    #[command(flatten)]
+    pub sites: SiteArgs,
 }
 
 /// Sizes and programs of the rows on files.
@@ -97,4 +99,30 @@ pub struct FileArgs {
     #[arg(long, value_name = "S", default_value_t = 600,
         value_parser = clap::value_parser!(u64).range(30..=86_400))]
     pub tombstone_age_s: u64,
+}
+
+/// Sizes of the rows on sites.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Sites")]
+pub struct SiteArgs {
+    /// The number of objects of 2 MB that row 70 copies. Each takes about ten seconds.
+    #[arg(long, value_name = "N", default_value_t = 8,
+        value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    pub site_photos: u64,
+    /// The size of the object in row 71.
+    #[arg(long, value_name = "MB", default_value_t = 100,
+        value_parser = clap::value_parser!(u64).range(30..=5_000))]
+    pub site_object_mb: u64,
+    /// The number of equal objects in row 72.
+    #[arg(long, value_name = "N", default_value_t = 10_000,
+        value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub site_objects: u64,
+    /// How long each series of calls in row 73 lasts. A second has about ten calls.
+    #[arg(long, value_name = "S", default_value_t = 60,
+        value_parser = clap::value_parser!(u64).range(10..=3_000))]
+    pub site_call_seconds: u64,
+    /// Force this congestion control on every connection over the line [default: CUBIC, as in
+    /// Linux, unless the program selects another].
+    #[arg(long, value_name = "NAME", value_parser = ["cubic", "bbr", "reno"])]
+    pub congestion_control: Option<String>,
 }

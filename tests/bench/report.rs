@@ -285,6 +285,7 @@ fn versions(binary: &Path) -> Vec<String> {
         ("etcd", "etcd".as_ref(), "--version"),
         ("redis", "redis-server".as_ref(), "--version"),
         ("serf", "serf".as_ref(), "version"),
+        ("rclone", "rclone".as_ref(), "version"),
     ];
     // Each program prints its version in its own format: take the first word that starts with a
     // digit.
@@ -293,7 +294,7 @@ fn versions(binary: &Path) -> Vec<String> {
         let text = String::from_utf8(output.stdout).ok()?;
         let mut words = text
             .split_whitespace()
-            .map(|word| word.trim_start_matches("v="));
+            .map(|word| word.trim_start_matches(['v', '=']));
         let found = words.find(|word| word.starts_with(|c: char| c.is_ascii_digit()))?;
         Some(format!("{name} {found}"))
     };

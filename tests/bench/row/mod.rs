@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::argument::{Args, FileArgs};
+use crate::argument::{Args, FileArgs, SiteArgs};
 use crate::fault::Fault;
 use crate::figure::Figure;
 use crate::goal::Goal;
@@ -28,6 +28,7 @@ mod parse;
 mod put;
 mod script;
 mod share;
+mod site;
 mod size;
 mod start;
 mod strong;
@@ -86,6 +87,11 @@ pub const ROWS: &[Row] = &[
     count::MANY_KEYS,
     count::ONE_KEY,
     growth::ROW,
+    site::copy::FIRST_ROW,
+    site::copy::CUT_ROW,
+    site::copy::PASS_ROW,
+    site::link::CALLS_ROW,
+    site::link::IDLE_ROW,
 ];
 
 /// Settings and working directory shared by all rows.
@@ -104,6 +110,8 @@ pub struct Context {
     pub bench_exe: PathBuf,
     /// Sizes and programs of the rows on files.
     pub files: FileArgs,
+    /// Sizes of the rows on sites.
+    pub sites: SiteArgs,
     /// Number of syncs that slow storage has delayed so far.
     pub delayed_syncs: AtomicU64,
     data: TempDir,
@@ -129,6 +137,7 @@ impl Context {
                 .map_err(|error| Fault::from(error).context(args.binary.display()))?,
             bench_exe: std::env::current_exe()?,
             files: args.files.clone(),
+            sites: args.sites.clone(),
             delayed_syncs: AtomicU64::new(0),
             data,
         })
