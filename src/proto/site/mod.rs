@@ -3,7 +3,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`link`] | the state machine of one link: requests, priorities, the rate, pings |
-//! | [`collection`] | a bucket or a prefix of keys as a list of objects; answers a copy's requests |
+//! | [`collection`] | a bucket or a key prefix as a list of objects; answers a copy's requests |
 //! | [`copy`] | a pass, which brings a copy up to date or restores one |
 //!
 //! `wire/site` has the messages. `service/site` pairs rings and checks rights, and `runtime/site`

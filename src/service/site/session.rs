@@ -100,7 +100,7 @@ impl<B: Backend> Service<B> {
                 self.learn(&site, link, peer).await;
             }
             self.sleep(HELLO_PAUSE_MIN).await;
-            let changed = async { drop(race(program.changed(), wait(&mut news)).await) };
+            let changed = race(program.changed(), wait(&mut news));
             race(changed, self.sleep(HELLO_INTERVAL)).await;
         }
         link.close();

@@ -19,6 +19,8 @@ pub const HEADS_BYTES_MAX: usize = 128 * 1_024;
 pub const DESCRIPTION_BYTES_MAX: usize = 96 * 1_024;
 /// Bytes of an object: as much as 10,000 parts of 5 GiB.
 const SIZE_MAX: u64 = 1 << 46;
+/// The latest time of an object: the start of the year 9999, which every date format can show.
+const TIME_MS_MAX: u64 = 253_370_764_800_000;
 /// Bytes of an entity tag.
 const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of the longest checksum.
@@ -131,9 +133,11 @@ impl Description {
     /// Returns whether a client of this ring could have stored such an object. Its metadata becomes
     /// the header fields of responses.
     fn is_valid(&self) -> bool {
+        let is_token =
+            |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9') || b"!#$%&'*+-.^_`|~".contains(&it);
         let is_field = |(name, value): &(String, String)| {
             is_stored_field(name)
-                && name.bytes().all(|it| it.is_ascii_graphic() && it != b':')
+                && name.bytes().all(is_token)
                 && !value.bytes().any(|it| it.is_ascii_control() && it != b'\t')
         };
         let metadata_bytes = self.metadata.iter().map(|it| it.0.len() + it.1.len());
@@ -146,6 +150,7 @@ impl Description {
             && (self.checksum.iter()).all(|it| it.digest.len() <= DIGEST_BYTES_MAX)
             && self.parts.len() <= PARTS_MAX.into()
             && has_valid_parts
+            && self.time_ms <= TIME_MS_MAX
             && self.etag.len() <= ETAG_BYTES_MAX
     }
 }

@@ -88,6 +88,7 @@ fn description_cannot_add_header_fields_or_parts() {
     assert!(!decodes(|it| it.metadata[0].0 = "set-cookie".into()));
     assert!(!decodes(|it| it.metadata[0].0 = "x-amz-meta-a\r\nb".into()));
     assert!(!decodes(|it| it.metadata[0].1 = "a\r\nset-cookie: b".into()));
+    assert!(!decodes(|it| it.time_ms = u64::MAX));
     assert!(!decodes(|it| it.parts.reverse()));
     assert!(!decodes(|it| it.parts = vec![u64::MAX, (6 << 20) + 1]));
 }
