@@ -102,6 +102,15 @@ fn keep_a_copy(home: &Daemon, aunt: &Daemon) {
     assert_eq!(state["sites"][0]["copies"][0]["max_bytes"], 1 << 20);
 }
 
+fn restore_a_replaced_file(home: &Daemon, aunt: &Daemon) {
+    assert_eq!(run(home, "cp - ring:photos/a.txt", "mountain").code, 0);
+    check(aunt, "site keep home photos --now", 0, "keeping");
+    wait_for(aunt, "cp ring:home.photos/a.txt -", "mountain");
+    let restored = "restored 1 file (5 B) from aunt to ring:photos.old";
+    check(home, "site restore aunt photos --old", 0, restored);
+    check(home, "ls -r ring:photos.old", 0, "/a.txt");
+}
+
 #[test]
 fn two_rings_pair_copy_call_and_restore() {
     isolated(|| {
@@ -121,11 +130,21 @@ fn two_rings_pair_copy_call_and_restore() {
         check(home, "site restore aunt diary", 3, "diary");
         check(home, "rm ring:photos/a.txt", 0, "removed");
         let restored = "restored 1 file (5 B) from aunt to ring:photos";
-        check(home, "site restore aunt photos", 0, restored);
+        check(home, "site restore aunt", 0, restored);
         check(home, "cp ring:photos/a.txt -", 0, "beach");
+        check(
+            home,
+            "site restore aunt photos --stop",
+            0,
+            "stopped restoring",
+        );
+        check(home, "site restore uncle", 3, "uncle");
+        restore_a_replaced_file(home, aunt);
+        let script = r#"job ring.call("echo",[],{dest:"@aunt"})"#;
+        check(home, script, 1, "neither a site nor a script");
 
         check(aunt, "site remove home --json", 0, r#"{"name":"home"}"#);
         wait_for(home, "site", "aunt: no link");
-        check(aunt, "cp ring:home.photos/a.txt -", 0, "beach");
+        check(aunt, "cp ring:home.photos/a.txt -", 0, "mountain");
     });
 }

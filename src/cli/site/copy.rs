@@ -34,7 +34,7 @@ pub(super) struct Args {
     /// Continue a copy that is held because over half of it would be removed or replaced.
     #[arg(long)]
     accept_removals: bool,
-    /// Stop copying, or cancel a restore. The files stay, in an ordinary bucket.
+    /// Stop copying. The files stay, in an ordinary bucket.
     #[arg(long, conflicts_with_all = ["max", "bucket", "keep_days", "now", "accept_removals"])]
     stop: bool,
     #[command(flatten)]

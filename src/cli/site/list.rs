@@ -125,7 +125,7 @@ fn show_incoming(site: &Site, out: &mut Out) -> io::Result<()> {
     for share in without_copy(&site.offered, &site.copies) {
         let line = escaped(&format!("{share} from {name}: offered, but not kept here"));
         writeln!(out, "  {line}")?;
-        let command = site.keep_command(share, "--max SIZE");
+        let command = site.command("keep", share, "--max SIZE");
         detail(&format!("to keep a copy: {command}"), out)?;
     }
     Ok(())

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::state::{CopyState, Site};
 use super::{call, report, sites};
@@ -27,43 +27,97 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 The target must be empty. A new ring must first be paired anew, under the old one's name:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION --name home
-  home$ roundel site restore aunt photos
+  home$ roundel site restore aunt
 
-The restore continues if you interrupt this command. To cancel it, run `roundel site keep SITE \
-SHARE --stop`.")]
+The restore continues if you interrupt this command. To cancel it, add --stop.")]
 pub(super) struct Args {
     /// The site that keeps the copy.
     site: String,
-    /// What this ring shared: the name of a bucket, or keys:PREFIX.
-    share: String,
+    /// What this ring shared: the name of a bucket, or keys:PREFIX [default: all that the site
+    /// keeps].
+    share: Option<String>,
     /// Restore into this bucket [default: the share's own].
-    #[arg(long, value_name = "BUCKET")]
+    #[arg(long, value_name = "BUCKET", requires = "share")]
     to: Option<String>,
     /// Restore the removed and replaced files instead, in folders that are named by date.
-    #[arg(long)]
+    #[arg(long, requires = "share")]
     old: bool,
     /// Return at once. `roundel site` shows the progress.
     #[arg(long)]
     no_wait: bool,
+    /// Cancel a restore. What has arrived stays.
+    #[arg(long, requires = "share", conflicts_with_all = ["to", "old", "no_wait"])]
+    stop: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
-/// Starts the restore and, unless told otherwise, waits for its end.
+/// Starts the restores and, unless told otherwise, waits for their ends.
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
-    let Args { site, share, .. } = args;
-    let old = args.old.then_some(true);
-    let params = json!({"site": site, "share": share, "to": args.to, "old": old});
-    let mut result = call(board, "_restore_copy", params).await?;
+    let shares = match &args.share {
+        Some(share) => vec![share.clone()],
+        None => kept_shares(board, &args.site).await?,
+    };
+    // All are started first, so that an interruption of this command stops none of them.
+    let (mut started, mut refused) = (Vec::new(), Ok(()));
+    for share in &shares {
+        let params = json!({"site": args.site, "share": share, "to": args.to,
+            "old": args.old.then_some(true), "stop": args.stop.then_some(true)});
+        match call(board, "_restore_copy", params).await {
+            Ok(result) => started.push((share, result)),
+            Err(failure) => {
+                if let Err(earlier) = std::mem::replace(&mut refused, Err(failure)) {
+                    earlier.report(args.client.json);
+                }
+            }
+        }
+    }
+    for (share, result) in started {
+        finish(board, args, (share, result), out).await?;
+    }
+    refused
+}
+
+/// Returns the shares of which a site keeps a copy.
+async fn kept_shares(board: &mut Client, name: &str) -> Result<Vec<String>, Failure> {
+    let site = sites(board)
+        .await?
+        .sites
+        .into_iter()
+        .find(|site| site.name == name);
+    let shares = site.into_iter().flat_map(|site| site.remote_copies);
+    let shares: Vec<String> = shares.map(|copy| copy.share).collect();
+    let what = format!(
+        "no site {} that keeps copies of this ring is linked",
+        escaped(name)
+    );
+    let next = "`roundel site` shows the sites, their links and their copies";
+    match shares.is_empty() {
+        true => Err(Failure::new(Kind::NotFound, what, next)),
+        false => Ok(shares),
+    }
+}
+
+/// Waits for one restore if the arguments ask for that, and prints its result.
+async fn finish(
+    board: &mut Client,
+    args: &Args,
+    (share, mut result): (&String, Value),
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let site = &args.site;
     let target = match result["bucket"].as_str() {
         Some(bucket) => format!("ring:{bucket}"),
         None => share.clone(),
     };
-    if args.no_wait {
+    if args.stop {
+        let text = format!("stopped restoring {target} from {site}; what has arrived stays");
+        return report(&result, &text, &args.client, out);
+    } else if args.no_wait {
         let text = format!("restoring {target} from {site}; `roundel site` shows the progress");
         return report(&result, &text, &args.client, out);
     }
-    let copy = wait(board, args).await?;
+    let copy = wait(board, args, share).await?;
     if let Some(members) = result.as_object_mut() {
         members.insert("objects".to_owned(), copy.objects.into());
         members.insert("bytes".to_owned(), copy.bytes.into());
@@ -73,14 +127,14 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
 }
 
 /// Polls until the restore is done. An interrupted link only delays it.
-async fn wait(board: &mut Client, args: &Args) -> Result<CopyState, Failure> {
+async fn wait(board: &mut Client, args: &Args, share: &str) -> Result<CopyState, Failure> {
     let mut watch = Watch::default();
     let mut replied_at = Instant::now();
     loop {
         match sites(board).await {
             Ok(state) => {
                 replied_at = Instant::now();
-                let (site, copy) = find(&state.sites, args)?;
+                let (site, copy) = find(&state.sites, &args.site, share)?;
                 if copy.done {
                     return Ok(copy.clone());
                 }
@@ -98,9 +152,13 @@ async fn wait(board: &mut Client, args: &Args) -> Result<CopyState, Failure> {
     }
 }
 
-fn find<'a>(sites: &'a [Site], args: &Args) -> Result<(&'a Site, &'a CopyState), Failure> {
-    let is_ours = |copy: &&CopyState| copy.restore && copy.share == args.share;
-    let site = sites.iter().find(|site| site.name == args.site);
+fn find<'a>(
+    sites: &'a [Site],
+    name: &str,
+    share: &str,
+) -> Result<(&'a Site, &'a CopyState), Failure> {
+    let is_ours = |copy: &&CopyState| copy.restore && copy.share == share;
+    let site = sites.iter().find(|site| site.name == name);
     let found = site.and_then(|site| Some((site, site.copies.iter().find(is_ours)?)));
     let next = "what has arrived stays; to start again, empty the target or use --to BUCKET";
     found.ok_or_else(|| Failure::new(Kind::Failed, "the restore was cancelled", next))
@@ -134,7 +192,7 @@ impl Watch {
         let what = format!("the restore cannot finish: {problem}");
         let next = format!(
             "the ring keeps trying, and `roundel site` shows it; to cancel it, run `{}`",
-            site.keep_command(&copy.share, "--stop")
+            site.command("restore", &copy.share, "--stop")
         );
         Err(Failure::new(Kind::Failed, escaped(&what), escaped(&next)))
     }

@@ -63,15 +63,15 @@ pub(super) struct CopyState {
 }
 
 impl Site {
-    /// Returns the `roundel site keep` command for a share. Another ring may have chosen the
+    /// Returns a `roundel site` command for a share. Another ring may have chosen the
     /// share's name, so it is quoted unless a shell takes it literally.
-    pub(super) fn keep_command(&self, share: &str, options: &str) -> String {
+    pub(super) fn command(&self, verb: &str, share: &str, options: &str) -> String {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
         let share = match share.chars().all(is_plain) {
             true => share.to_owned(),
             false => format!("'{}'", share.replace('\'', r"'\''")),
         };
-        format!("roundel site keep {} {share} {options}", self.name)
+        format!("roundel site {verb} {} {share} {options}", self.name)
     }
 }
 

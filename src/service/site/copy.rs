@@ -33,7 +33,7 @@ impl<B: Backend> Service<B> {
     ) -> Result<Value, Failure> {
         let (site, share) = self.site_and_share(args)?;
         if flag(args, "stop")? {
-            return self.stop_copy(&site, &share, context).await;
+            return self.stop_copy(&site, &share, false, context).await;
         }
         let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
         let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
@@ -189,17 +189,18 @@ impl<B: Backend> Service<B> {
         Ok(heads.is_empty())
     }
 
-    /// Ends a running restore, or else the copy, or else removes a finished restore from the list.
+    /// Ends a copy or a restore. A finished restore is only removed from the list.
     async fn stop_copy(
         &self,
         site: &Site,
         share: &Share,
+        is_restore: bool,
         context: &CallContext,
     ) -> Result<Value, Failure> {
         let sites = self.sites();
-        let [copy, restore] = [false, true].map(|it| sites.copy(&site.name, share, it));
-        let reason = "there is no such copy or restore; see `roundel site list`";
-        let copy = restore.filter(|it| !it.done).or(copy).or(restore);
+        let kind = if is_restore { "restore" } else { "copy" };
+        let reason = format!("there is no such {kind}; see `roundel site list`");
+        let copy = sites.copy(&site.name, share, is_restore);
         let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
         self.define(vec![(copy.slot(), None)], context).await?;
         self.release_copy(copy, context).await;
@@ -224,6 +225,9 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<Value, Failure> {
         let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
+        if flag(args, "stop")? {
+            return self.stop_copy(&site, &share, true, context).await;
+        }
         let target = match (args.bucket("to")?, &share) {
             (Some(bucket), _) => Some(Share::Bucket(bucket)),
             (None, Share::Bucket(bucket)) if is_old => old_bucket(bucket).map(Share::Bucket),
@@ -240,7 +244,7 @@ impl<B: Backend> Service<B> {
             Some(it) if (&it.origin, &it.target) == (&origin, &target) => return Ok(describe(it)),
             Some(_) => {
                 let reason = "this copy is being restored; wait for that, or end it with `roundel \
-                              site keep SITE SHARE --stop`";
+                              site restore SITE SHARE --stop`";
                 return Err(Failure::params(reason));
             }
             None => self.refresh_sites().await,

@@ -24,6 +24,8 @@ use crate::{Backend, Failure, Service};
 
 /// The lifetime of an invitation: a week.
 pub(super) const INVITATION_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
+/// The time in which a new ticket reaches the server, so that its invitation works at once.
+const TICKET_DELAY: Duration = Duration::from_secs(1);
 /// The cluster name of a ring whose owner has chosen none.
 const CLUSTER_DEFAULT: &str = "roundel";
 /// The name that such a ring suggests for itself.
@@ -91,6 +93,9 @@ impl<B: Backend> Service<B> {
         let site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
         changes.push(self.site_change(&site, context)?);
         self.define(changes, context).await?;
+        if ticket.is_some() {
+            self.sleep(TICKET_DELAY).await;
+        }
         Ok(
             json!({"name": site.name, "invitation": invitation.to_text(),
             "expires_s": INVITATION_TIME_MAX.as_secs()}),
@@ -238,31 +243,16 @@ impl<B: Backend> Service<B> {
             return Verdict::Unknown;
         }
         let _editing = self.shared.sites.editing.lock().await;
-        let Some(
-            site @ Site {
-                route: Route::Invited { time_ms, .. },
-                ..
-            },
-        ) = self.site(pairing)
-        else {
+        let Some(site) = self.site(pairing) else {
             return Verdict::Unknown;
         };
-        match self
-            .ring_time_ms()
-            .await
-            .map(|now| now.saturating_sub(time_ms))
-        {
-            // The first verdict may have been lost.
-            _ if site.boards.contains(&board) => Verdict::Accepted,
-            _ if site.is_paired() => Verdict::Used,
-            None => Verdict::Unavailable,
-            Some(age_ms) if Duration::from_millis(age_ms) > INVITATION_TIME_MAX => Verdict::Expired,
-            Some(_) => {
-                let context = Caller::Site(Scope::Read).into();
-                let stored = self.store_site_boards(&site, boards, &context).await;
-                stored.map_or(Verdict::Unavailable, |()| Verdict::Accepted)
-            }
+        let verdict = judge_join(&site, board, self.ring_time_ms().await);
+        if verdict != Verdict::Accepted || site.is_paired() {
+            return verdict;
         }
+        let context = Caller::Site(Scope::Read).into();
+        let stored = self.store_site_boards(&site, boards, &context).await;
+        stored.map_or(Verdict::Unavailable, |()| Verdict::Accepted)
     }
 
     pub(super) async fn store_site_boards(
@@ -287,5 +277,43 @@ impl<B: Backend> Service<B> {
             &SiteBoards { pairing, boards },
             context,
         )
+    }
+}
+
+/// Judges a board that knows the secret of a site's invitation. `now_ms` is the ring's clock.
+fn judge_join(site: &Site, board: Id, now_ms: Option<u64>) -> Verdict {
+    let Route::Invited { time_ms, .. } = site.route else {
+        return Verdict::Unknown;
+    };
+    match now_ms.map(|now_ms| Duration::from_millis(now_ms.saturating_sub(time_ms))) {
+        // The first verdict may have been lost.
+        _ if site.boards.contains(&board) => Verdict::Accepted,
+        _ if site.is_paired() => Verdict::Used,
+        None => Verdict::Unavailable,
+        Some(age) if age > INVITATION_TIME_MAX => Verdict::Expired,
+        Some(_) => Verdict::Accepted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invitation_admits_one_ring_within_a_week() {
+        let route = Route::Invited {
+            time_ms: 1_000,
+            addresses: Vec::new(),
+            through: None,
+        };
+        let name = SiteName::new("aunt").unwrap();
+        let mut site = Site::paired(name, Id::of(b"secret"), route, None);
+        let (aunt, other, end_ms) = (Id::of(b"a"), Id::of(b"b"), 1_000 + 7 * 86_400_000);
+        assert_eq!(judge_join(&site, aunt, Some(end_ms)), Verdict::Accepted);
+        assert_eq!(judge_join(&site, aunt, Some(end_ms + 1)), Verdict::Expired);
+        assert_eq!(judge_join(&site, aunt, None), Verdict::Unavailable);
+        site.boards = vec![aunt];
+        assert_eq!(judge_join(&site, aunt, Some(end_ms + 1)), Verdict::Accepted);
+        assert_eq!(judge_join(&site, other, Some(end_ms)), Verdict::Used);
     }
 }

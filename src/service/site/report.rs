@@ -245,7 +245,9 @@ fn incomplete(
         None => "has never been complete".to_owned(),
     };
     match problem {
-        Some(problem) => Some(format!("{subject} {since}. {problem}")),
+        Some(problem) => Some(format!(
+            "{subject} is not being completed. {problem} It {since}."
+        )),
         None => is_stale.then(|| format!("{subject} {since}. See `roundel site list`.")),
     }
 }

@@ -199,7 +199,7 @@ export const acceptRemovals = (site, { share, bucket, keep_days: days }) => ask(
  * @param {Copy} copy
  */
 export const stop = (site, { share, restore: isRestore }) => ask(`Stop ${isRestore ? 'restoring' : 'copying'} ${shareText(share)}?`,
-  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call('_set_copy', { site, share, stop: true }));
+  ['What has arrived stays here, but is no longer updated.'], 'Stop', () => call(isRestore ? '_restore_copy' : '_set_copy', { site, share, stop: true }));
 
 /**
  * @param {string} site

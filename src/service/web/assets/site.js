@@ -121,14 +121,11 @@ function outgoing({ name, linked, shares, copies, remote_copies: remote }) {
     const missing = linked ? `Shared, but the owner of ${name} has not chosen to keep a copy yet.` : 'Shared. Its copy is shown while there is a link.';
     return { title, copy, note: copy ? '' : missing, actions: [['Stop sharing…', () => form.withdraw(name, share)]] };
   });
-  /** @param {Copy} restore Dismissing it would stop a copy of the site's share with the same name. */
-  const isAmbiguous = ({ share }) => copies.some((it) => !it.restore && it.share === share);
   return rows.concat(copies.filter((it) => it.restore).map((copy) => ({
     title: `Restore of ${form.shareText(copy.share)}`,
     copy,
     note: copy.bucket ? `Into the bucket ${copy.bucket}.` : '',
-    actions: !copy.done ? [['Stop…', () => form.stop(name, copy)]]
-      : isAmbiguous(copy) ? [] : [['Dismiss', () => change(name, copy, { stop: true })]],
+    actions: [copy.done ? ['Dismiss', () => change(name, copy, { stop: true })] : ['Stop…', () => form.stop(name, copy)]],
   })));
 }
 
@@ -157,8 +154,8 @@ function incoming({ name, offered, copies }) {
  * @param {Copy} copy
  * @param {object} params
  */
-function change(site, { share }, params) {
-  return call('_set_copy', { site, share, ...params }).then(load, (error) => report('site-fault', error.message));
+function change(site, { share, restore }, params) {
+  return call(restore ? '_restore_copy' : '_set_copy', { site, share, ...params }).then(load, (error) => report('site-fault', error.message));
 }
 
 /**
