@@ -4,6 +4,7 @@
 mod call;
 mod copy;
 pub mod home;
+mod lying;
 mod pairing;
 mod resume;
 mod server;
