@@ -112,6 +112,7 @@
 //! | foreign peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
+//! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
@@ -150,6 +151,8 @@
 //!   once, unless a put or remove of its key ends the value.
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
 //!   board has shown that no record and no transfer refers to it.
+//! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
+//!   of the old objects, where it stays for its days.
 //! - A store changes to format 3 only when its ring is raised, and never while an update is on
 //!   trial.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
