@@ -9,27 +9,30 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 
 /// The JSON type of each parameter, by name. A name means the same in every method, except for
 /// those in [`TYPE_EXCEPTIONS`].
-const TYPES: [(&str, &str); 7] = [
+const TYPES: [(&str, &str); 8] = [
     (
         "string",
-        "access_key after at base64 bucket bytes_base64 certificate code cond consistency count \
-         delimiter dest enc encoding event fingerprint grant group head_base64 id key kind label \
-         lang language method mode name node origin password peer prefix scope secret split \
-         sponsoring_node src text to type url user usn value_base64 zone",
+        "access_key after allow as at base64 bucket bytes_base64 certificate code cond \
+         consistency count delimiter dest enc encoding event fingerprint grant group head_base64 \
+         id invitation key kind label lang language method mode name node origin password peer \
+         prefix scope secret share site split sponsoring_node src text through to type unshare \
+         url user usn value_base64 zone",
     ),
     (
         "integer",
-        "by duration expires_s held lease limit number offset since timeout ttl_s wait_s wrap",
+        "by duration expires_s held keep_days lease limit max_bytes number offset rate_kib since \
+         timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",
-        "downgrade dry each exact expired last loop on parallel paused public replace retry \
-         sweep triggers",
+        "accept_removals downgrade dry each exact expired last local loop now old on parallel \
+         paused public replace retry serve stop sweep triggers",
     ),
     (
         "array",
-        "aliases devices elements else fields if methods routes then timers",
+        "aliases carry devices elements else fields if methods routes then timers",
     ),
+    ("string array", "reach"),
     ("object", "headers"),
     ("string null", "expect"),
     (

@@ -245,9 +245,7 @@ fn incomplete(
         None => "has never been complete".to_owned(),
     };
     match problem {
-        Some(problem) => Some(format!(
-            "{subject} is not being completed. {problem} It {since}."
-        )),
+        Some(problem) => Some(format!("{subject} is incomplete. {problem} It {since}.")),
         None => is_stale.then(|| format!("{subject} {since}. See `roundel site list`.")),
     }
 }
