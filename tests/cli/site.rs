@@ -108,7 +108,7 @@ fn restore_waits_for_a_link_and_fails_with_the_problem_of_the_copy() {
 }
 
 #[test]
-fn revoking_a_board_advises_to_pair_the_sites_anew() {
+fn revoking_a_board_advises_to_pair_the_sites_again() {
     for has_sites in [true, false] {
         let fake = FakeBoard::new(move |method, _| match method {
             "get_cluster_state" => result(cluster_state()),

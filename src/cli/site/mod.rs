@@ -110,7 +110,7 @@ pub(crate) async fn revocation_advice(board: &mut Client) -> Option<String> {
     let names: Vec<_> = sites.iter().map(|site| escaped(&site.name)).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "this ring's sites ({}) may still accept the revoked board. Pair each anew: `roundel \
+            "this ring's sites ({}) may still accept the revoked board. Pair each again: `roundel \
              site invite NAME` on one side, and `roundel site add INVITATION --name NAME` on the \
              other",
             names.join(", ")

@@ -22,7 +22,7 @@ const INPUT_BYTES_MAX: u64 = 64 * 1_024;
 #[command(after_help = "\
 The ring that can be reached from outside makes the invitation. If neither can, both pair with a \
 third ring that serves them (`roundel site set --serve`). Inviting a name that exists pairs that \
-site anew, and keeps its rights and copies.")]
+site again, and keeps its rights and copies.")]
 #[command(group = clap::ArgGroup::new("way").required(true))]
 pub(super) struct InviteArgs {
     /// Your name for the other ring: up to 16 lower-case letters, digits and hyphens.
@@ -46,7 +46,7 @@ pub(super) struct AddArgs {
     /// The text from `roundel site invite`, or `-` to read it from standard input.
     invitation: String,
     /// Your name for the other ring [default: the one in the invitation]. Required to pair an
-    /// existing site anew.
+    /// existing site again.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     #[command(flatten)]

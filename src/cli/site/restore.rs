@@ -24,7 +24,7 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 /// Arguments of `roundel site restore`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The target must be empty. A new ring must first be paired anew, under the old one's name:
+The target must be empty. A new ring must first be paired again, under the old one's name:
   home$ roundel site invite aunt --reach home.example.net
   aunt$ roundel site add INVITATION --name home
   home$ roundel site restore aunt

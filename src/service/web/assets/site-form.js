@@ -70,7 +70,7 @@ function positive(text, what) {
 
 /**
  * @param {State} state
- * @param {Site} [site] The site to pair anew.
+ * @param {Site} [site] The site to pair again.
  */
 export function invite({ port, sites }, site) {
   const servers = sites.filter((it) => it.paired && it.name !== site?.name);
@@ -88,7 +88,7 @@ export function invite({ port, sites }, site) {
       { name: 'as', label: 'This ring’s name at the other side', isOptional: true, hint: 'If empty, the cluster name or `home`.' }],
     async submit({ name, through, reach, as }) {
       if (!site && sites.some((it) => it.paired && it.name === name.trim())) {
-        throw new Failure('A site has this name already. Choose another, or use “Pair anew” beside that site.');
+        throw new Failure('A site has this name already. Choose another, or use “Pair again” beside that site.');
       }
       const way = through ? { through } : { reach: listOf(reach) };
       const made = await call('_invite_site', { name: name.trim(), ...way, as: as.trim() || undefined });
@@ -101,10 +101,10 @@ export function invite({ port, sites }, site) {
   });
 }
 
-/** @param {Site} [site] The site to pair anew. */
+/** @param {Site} [site] The site to pair again. */
 export function add(site) {
   edit({
-    title: site ? `Pair anew with ${site.name}` : 'Paste an invitation',
+    title: site ? `Pair again with ${site.name}` : 'Paste an invitation',
     word: 'Pair',
     fields: [
       { name: 'invitation', label: 'Invitation', type: 'lines', hint: 'It begins with `roundel-site-1:`. Pairing can take 20 seconds.' },

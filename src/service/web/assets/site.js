@@ -84,7 +84,7 @@ function card(name) {
     make('div', { class: 'head' }, make('h2', { id: `${id}_title` }, name), make('p', { class: 'state', id: `${id}_link`, role: 'status' })),
     make('div', { id: `${id}_state` }),
     make('div', { class: 'pager' }, act('Settings…', form.configure, 'plain'),
-      act('Pair anew…', (site) => (site.invited ? form.invite(state, site) : form.add(site)), 'plain')),
+      act('Pair again…', (site) => (site.invited ? form.invite(state, site) : form.add(site)), 'plain')),
     make('div', { class: 'columns even' },
       column('Your data there', 'out', make('div', { class: 'pager' }, act('Share…', form.share, null),
         act('Restore…', (site) => form.restore(name, site.remote_copies[0]?.share ?? ''), 'plain'))),
