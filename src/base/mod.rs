@@ -18,6 +18,7 @@ pub mod merge;
 pub mod mount;
 pub mod object;
 pub mod owner;
+pub mod pace;
 pub mod pointer;
 pub mod problem;
 pub mod program;

@@ -3,6 +3,7 @@
 
 pub mod conditional;
 pub mod control;
+pub mod council;
 pub mod decube;
 pub mod description;
 pub mod device;

@@ -58,6 +58,7 @@ const PIECE: u8 = 0x35;
 const FAILED: u8 = 0x36;
 const CALLED: u8 = 0x37;
 const SHOUT: u8 = 0x38;
+const COUNCIL: u8 = 0x39;
 const VERDICT: u8 = 0x3a;
 
 /// The first message of the side that dialled.
@@ -111,6 +112,8 @@ pub struct Hello {
     pub ticket_key: Option<Id>,
     /// The sender's copies of the receiver's shares.
     pub copies: Vec<(Share, CopyStatus)>,
+    /// The id of the council that the sender belongs to, or has asked to join.
+    pub council: Option<Id>,
 }
 
 impl Hello {
@@ -243,6 +246,8 @@ pub enum Message {
     Called(Id),
     /// A ZRE shout, with its group and content.
     Shout(String, Bytes),
+    /// An encoded message of [`crate::council`].
+    Council(Bytes),
     /// The receiver has sent a frame of this type, which the sender does not know.
     Unsupported(u8),
     /// A frame of this type, from a later release. It is never sent.
@@ -278,6 +283,7 @@ impl Message {
             Message::Failed(number, refusal) => encode(FAILED, &(number, refusal)),
             Message::Called(token) => encode(CALLED, token),
             Message::Shout(group, content) => encode(SHOUT, &(group, content)),
+            Message::Council(bytes) => encode(COUNCIL, bytes),
             Message::Unsupported(kind) => encode(UNSUPPORTED, kind),
             Message::Unknown(kind) => encode(*kind, &()),
         }
@@ -317,6 +323,7 @@ impl Message {
             FAILED => decode(payload).map(|(number, refusal)| Message::Failed(number, refusal)),
             CALLED => decode(payload).map(Message::Called),
             SHOUT => decode(payload).map(|(group, content)| Message::Shout(group, content)),
+            COUNCIL => decode(payload).map(Message::Council),
             UNSUPPORTED => decode(payload).map(Message::Unsupported),
             _ => Some(Message::Unknown(kind)),
         }

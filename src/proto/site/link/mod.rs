@@ -2,26 +2,27 @@
 //!
 //! A link waits for the other side's hello, and then carries requests in both directions until it
 //! fails. A response travels in pieces. Frames are sent in this order: control frames and requests,
-//! the responses to calls, and last the responses of copies, which are paced. A call therefore
-//! waits for one piece at most.
+//! the messages of a council, the responses to calls, and last the responses of copies, which are
+//! paced. A call or a vote therefore waits for one piece at most.
 //!
 //! The other side may lie, so everything that it can make this side hold is bounded: open requests,
 //! their bytes, unsent responses, and the rate of shouts. Input that an honest site never sends
 //! ends the link.
 
 mod liveness;
-mod pace;
+
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-pub use pace::Pace;
+
 
 use liveness::{Check, Liveness};
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::pace::Pace;
 use roundel_base::site::{RATE_KIB_MIN, TEXT_BYTES_MAX};
 use roundel_base::time::Time;
 use roundel_wire::site::{
@@ -38,6 +39,8 @@ const CALL_BYTES_MAX: usize = 2 * limit::MESSAGE_BYTES_MAX;
 const BULK_BYTES_LOW: usize = 128 * 1_024;
 /// Shouts and calls of visitors are dropped while this many bytes are unsent.
 const NOTICE_BYTES_MAX: usize = 64 * 1_024;
+/// Messages of a council are dropped while this many bytes of them are unsent.
+const COUNCIL_BYTES_MAX: usize = 256 * 1_024;
 /// Shouts and calls of visitors that are accepted in a second.
 const NOTICES_PER_SECOND_MAX: u64 = 50;
 
@@ -54,6 +57,8 @@ pub enum Event {
     Called(Id),
     /// A ZRE shout, with its group and content.
     Shout(String, Bytes),
+    /// A message of a council.
+    Council(Bytes),
 }
 
 /// The reason why a link ends.
@@ -106,6 +111,8 @@ pub struct Link {
     signals: Vec<Message>,
     /// Encoded calls, shouts and calls of visitors.
     frames: VecDeque<Bytes>,
+    /// Encoded messages of a council.
+    council_frames: VecDeque<Bytes>,
     last_number: u32,
     sent: BTreeMap<u32, Sent>,
     /// Requests of copies that wait for a free slot or for the rate.
@@ -133,6 +140,7 @@ impl Link {
             unsent_hello: Some(Box::new(hello)),
             signals: Vec::new(),
             frames: VecDeque::new(),
+            council_frames: VecDeque::new(),
             last_number: 0,
             sent: BTreeMap::new(),
             unsent_bulk: VecDeque::new(),
@@ -217,6 +225,13 @@ impl Link {
         self.notify(Message::Called(token))
     }
 
+    /// Sends a message of a council, unless the link is congested. The council repeats lost ones.
+    pub fn send_council(&mut self, bytes: Bytes) {
+        if self.council_bytes() < COUNCIL_BYTES_MAX {
+            (self.council_frames).push_back(Message::Council(bytes).encode());
+        }
+    }
+
     fn notify(&mut self, message: Message) -> bool {
         let has_room = self.frame_bytes() < NOTICE_BYTES_MAX;
         if has_room {
@@ -270,6 +285,7 @@ impl Link {
                 self.sent.remove(&number).ok_or(UNREQUESTED)?;
                 self.events.push_back(Event::Response(number, Err(refusal)));
             }
+            Message::Council(bytes) => self.events.push_back(Event::Council(bytes)),
             Message::Called(token) => self.handle_notice(now, Event::Called(token)),
             Message::Shout(group, content) => self.handle_notice(now, Event::Shout(group, content)),
         }
@@ -381,7 +397,7 @@ impl Link {
         if let Some(signal) = self.signals.pop() {
             return Some(signal.encode());
         }
-        if let Some(frame) = self.frames.pop_front() {
+        if let Some(frame) = (self.frames.pop_front()).or_else(|| self.council_frames.pop_front()) {
             return Some(frame);
         }
         if self.request_time().is_some_and(|at| at <= now)
@@ -442,6 +458,7 @@ impl Link {
         let received = self.sent.values().map(|it| it.response.len());
         self.input.len()
             + self.frame_bytes()
+            + self.council_bytes()
             + received.sum::<usize>()
             + unsent_bytes(&self.call_responses)
             + unsent_bytes(&self.bulk_responses)
@@ -458,6 +475,10 @@ impl Link {
             .values()
             .filter(|it| it.is_bulk == is_bulk)
             .count()
+    }
+
+    fn council_bytes(&self) -> usize {
+        self.council_frames.iter().map(Bytes::len).sum()
     }
 
     fn frame_bytes(&self) -> usize {

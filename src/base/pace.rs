@@ -1,8 +1,8 @@
-//! A token bucket in virtual time, for the rates of a link.
+//! A token bucket in virtual time, for the rates of links and of a council.
 
 use std::time::Duration;
 
-use roundel_base::time::Time;
+use crate::time::Time;
 
 /// Spreads units, such as bytes, over time.
 #[derive(Clone, Copy, Debug)]

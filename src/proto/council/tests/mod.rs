@@ -1,0 +1,1 @@
+//! Seeded worlds of councils with faults and liars.

@@ -1,0 +1,1 @@
+//! Round trips and limits of the council's messages.
