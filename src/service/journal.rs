@@ -20,7 +20,7 @@ use roundel_base::text::counted;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
-pub(super) const EVENTS: [&str; 26] = [
+pub(super) const EVENTS: [&str; 27] = [
     "founded",
     "joined",
     "merged",
@@ -47,6 +47,7 @@ pub(super) const EVENTS: [&str; 26] = [
     "message_executed",
     "log_occurred",
     "site",
+    "council",
 ];
 
 /// The number of characters of a key that an entry shows.

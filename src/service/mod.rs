@@ -21,7 +21,7 @@
 //! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
 //! | `etcd` | etcd's v3 API over the strong keys |
 //! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
-//! | [`site`] | other rings: pairing, rights, calls and copies |
+//! | [`site`] | other rings: pairing, rights, calls, copies and the council |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -287,11 +287,9 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(self.names_unknown());
                 let unreadable = self.definitions_unreadable(&overview.outdated);
                 overview.health.troubles.extend(unreadable);
-                let of_sites = self.site_problems().into_iter();
-                overview
-                    .health
-                    .troubles
-                    .extend(of_sites.map(|(_, text)| HealthProblem::Site(text)));
+                let of_sites = self.site_problems().into_iter().map(|(_, text)| text);
+                let of_sites = of_sites.chain(self.council_problems());
+                (overview.health.troubles).extend(of_sites.map(HealthProblem::Site));
                 Ok(overview)
             }
             _ => Err(CallError::Internal("the board returned no overview".into())),

@@ -36,6 +36,7 @@ pub fn hello(rate_kib: u32) -> Hello {
         serves: false,
         ticket_key: None,
         copies: Vec::new(),
+        council: None,
     }
 }
 
@@ -213,7 +214,7 @@ impl Driver {
                     let (_, bytes_max) = self.open.swap_remove(index.expect("an open request"));
                     assert!(response.map_or(0, |it| it.len()) <= bytes_max);
                 }
-                Event::Hello | Event::Called(_) | Event::Shout(..) => {}
+                Event::Hello | Event::Called(_) | Event::Shout(..) | Event::Council(_) => {}
             }
         }
     }

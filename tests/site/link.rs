@@ -276,7 +276,7 @@ fn malformed_or_oversized_message_ends_the_link() {
 #[test]
 fn unknown_frame_is_answered_and_the_link_goes_on() {
     let mut link = linked(true, 8, 8);
-    let (kind, payload) = (0x39, zeros(100));
+    let (kind, payload) = (0x3b, zeros(100));
     link.handle_bytes(START, &Frame { kind, payload }.encode())
         .unwrap();
     assert_eq!(sent(&mut link, START), [Message::Unsupported(kind)]);
@@ -337,12 +337,13 @@ fn memory_stays_bounded_against_a_side_that_never_reads() {
             served += usize::from(request.is_bulk());
             link.respond(number, Ok(zeros(request.response_bytes_max())));
         }
+        link.send_council(zeros(PIECE_BYTES_MAX));
         link.shout("a", zeros(PIECE_BYTES_MAX));
         let _ = link.request(call(if number < 4 { large } else { 1 }));
     }
     for _ in 0..10_000 {
         receive(&mut link, Message::Ping).unwrap();
-        receive(&mut link, Message::Unknown(0x39)).unwrap();
+        receive(&mut link, Message::Unknown(0x3b)).unwrap();
     }
     let unfinished = Message::Request(99, call(large)).encode();
     link.handle_bytes(START, &unfinished[..large]).unwrap();

@@ -69,6 +69,8 @@ pub enum Kind {
     SiteBoards,
     /// A copy of a site's share, or a restore from a site.
     Copy,
+    /// The council that the ring belongs to.
+    Council,
 }
 
 /// The credential with which a definition was made.

@@ -255,7 +255,10 @@ impl Council {
         let status = Status {
             head: self.ledger.as_ref().map(|it| it.head()),
             is_member,
-            links: is_member.then(|| self.linked_members()).unwrap_or_default(),
+            links: match is_member {
+                true => self.linked_members(),
+                false => Vec::new(),
+            },
             wants_reply,
         };
         self.send(to, &Message::Status(status));

@@ -87,7 +87,7 @@ pub struct Motion {
 pub(super) struct Members {
     pub(super) accounts: BTreeMap<SiteName, Account>,
     pub(super) motions: Vec<Motion>,
-    amendments: u32,
+    pub(super) amendments: u32,
 }
 
 /// An entry with its hash.
@@ -144,6 +144,15 @@ impl State {
         let members = Id::of(&[&[0, 1][..], &encode(&self.members)].concat());
         let entries = self.entries.values().map(|leaf| leaf.hash);
         entries.chain([members]).collect()
+    }
+
+    /// Returns whether the members match the charter and its number of amendments, as
+    /// [`State::apply`] assumes. A lying quorum can sign any state.
+    pub(super) fn is_consistent(&self, amendments: usize) -> bool {
+        let names = self.charter.seats.iter().map(|seat| &seat.name);
+        (1..=SEATS_MAX).contains(&names.len())
+            && names.eq(self.members.accounts.keys())
+            && self.members.amendments as usize == amendments
     }
 
     /// Returns whether a change is the next one of a member.
@@ -320,6 +329,9 @@ impl Transition {
     }
 
     fn set_keys(&mut self, site: &SiteName, keys: &[Octets]) -> Outcome {
+        if self.state.charter.seat(site).is_some_and(|it| it.keys == keys) {
+            return Outcome::Done;
+        }
         let members = &mut self.state.members;
         let has_room = (members.amendments as usize) < AMENDMENTS_MAX;
         match members.accounts.get_mut(site) {

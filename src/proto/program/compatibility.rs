@@ -39,7 +39,8 @@ fn known_members(kind: Kind) -> &'static str {
         | Kind::PublicBucket
         | Kind::Site
         | Kind::SiteBoards
-        | Kind::Copy => "",
+        | Kind::Copy
+        | Kind::Council => "",
     }
 }
 

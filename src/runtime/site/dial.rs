@@ -15,6 +15,7 @@ use super::greeting::{self, within};
 use super::tls::{Secured, SiteTls};
 use roundel_base::id::Id;
 use roundel_script::BoxFuture;
+use roundel_security::identity::Identity;
 use roundel_service::site::{Destination, Dialer};
 use roundel_wire::site::{Address, Greeting, VISIT, VISIT_JOINED, Verdict};
 
@@ -81,6 +82,10 @@ impl Connector {
 }
 
 impl Dialer for Connector {
+    fn identity(&self) -> Option<Identity> {
+        Identity::from_pkcs8(&self.settings.document).ok()
+    }
+
     fn port(&self) -> u16 {
         self.settings.listen.port()
     }

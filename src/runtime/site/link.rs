@@ -50,7 +50,7 @@ pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connect
                 None
             }
             Ok(_) => {
-                Some("it no longer knows this ring or this board; pair the two anew".to_owned())
+                Some("it no longer knows this ring or this board; pair the two again".to_owned())
             }
             Err(error) => Some(error),
         };
@@ -185,6 +185,7 @@ impl<B: Backend> Driver<'_, B> {
                     .spawn(async move { service.repeat_shout(&link, group, content).await });
             }
             Event::Called(token) => self.answer_visitor(token),
+            Event::Council(frame) => service.receive_council_frame(&link, frame),
             Event::Shout(..) | Event::Hello | Event::Response(..) => {}
         }
     }

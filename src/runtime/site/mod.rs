@@ -40,6 +40,7 @@ pub struct Settings {
 enum Duty {
     Monitor,
     Listen,
+    Council(roundel_base::id::Id),
     /// A changed address restarts the task, which ends its pause.
     Dial(roundel_base::id::Id, Vec<String>),
 }
@@ -63,6 +64,7 @@ async fn supervise<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
             .collect();
         duties.extend(service.has_sites().then_some(Duty::Monitor));
         duties.extend(service.expects_sites().then_some(Duty::Listen));
+        duties.extend(service.council_id().map(Duty::Council));
         running.retain(|duty, _| duties.contains(duty));
         for duty in duties {
             running.entry(duty).or_insert_with_key(|duty| {
@@ -70,6 +72,7 @@ async fn supervise<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
                     (service.clone(), connector.clone(), JoinSet::new());
                 match *duty {
                     Duty::Monitor => set.spawn(async move { service.monitor_sites().await }),
+                    Duty::Council(id) => set.spawn(async move { service.run_council(id).await }),
                     Duty::Listen => set.spawn(listen::run(service, connector)),
                     Duty::Dial(pairing, _) => set.spawn(link::keep(service, connector, pairing)),
                 };

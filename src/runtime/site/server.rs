@@ -15,8 +15,8 @@ use tokio::time::{sleep, timeout};
 
 use super::greeting::within;
 use roundel_base::id::Id;
-use roundel_base::sync::lock;
 use roundel_base::pace::Pace;
+use roundel_base::sync::lock;
 use roundel_service::{Backend, Service};
 use roundel_wire::site::{PIECE_BYTES_MAX, VISIT_JOINED, VISIT_REFUSED};
 

@@ -11,7 +11,7 @@ use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::request::Step;
 
 use super::etcd;
-use crate::method::Outcome;
+
 use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ticket};
 use crate::{Backend, Service, race};
 
@@ -109,7 +109,7 @@ impl<B: Backend> Service<B> {
 
     /// Runs a script without the request's work permit. Scripts have limits of their own, and a
     /// slow one must not delay puts and gets.
-    pub(crate) async fn without_permit(&self, run: impl Future<Output = Outcome>) -> Outcome {
+    pub(crate) async fn without_permit<T>(&self, run: impl Future<Output = T>) -> T {
         let Some(ticket) = &self.ticket else {
             return run.await;
         };

@@ -381,7 +381,7 @@ fn unknown_parameter(method: &Method, params: &[Param], name: &str) -> Failure {
 
 /// Reads a number of seconds whose range a constructor in `base/strong/bounds` checks. Any value
 /// other than a whole number becomes `u64::MAX`, so that it is refused with the same message.
-pub(super) fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
+pub(crate) fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
     let value = args.raw(name).filter(|value| !value.is_null())?;
     Some(value.as_u64().unwrap_or(u64::MAX))
 }

@@ -134,7 +134,7 @@ pub(super) const METHODS: &[Method] = &[
 ];
 
 /// Returns the value of a put, from exactly one of `value` and `value_base64`.
-fn value(args: &Args<'_>) -> Result<Value, Failure> {
+pub(crate) fn value(args: &Args<'_>) -> Result<Value, Failure> {
     let value = match (args.raw("value"), args.base64("value_base64")?) {
         (Some(json), None) => Value::Json(Bytes::copy_from_slice(json.text().as_bytes())),
         (None, Some(bytes)) => Value::Binary(bytes),

@@ -8,6 +8,7 @@
 
 mod argument;
 mod bucket;
+mod council;
 mod credential;
 mod file;
 mod key;
@@ -32,7 +33,9 @@ use std::pin::Pin;
 use serde_json::value::RawValue;
 
 pub use argument::Args;
-pub(crate) use bucket::{check_value_size, page_result};
+pub(crate) use argument::seconds;
+pub(crate) use bucket::{check_value_size, page_result, value as put_value};
+pub use council::CouncilMethod;
 pub use file::FileMethod;
 pub(crate) use label::{Label, labels};
 pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
@@ -111,6 +114,8 @@ pub enum Run {
     File(FileMethod),
     /// The method concerns sites; `service/site` implements it.
     Site(SiteMethod),
+    /// The method concerns the council; `service/site/council` implements it.
+    Council(CouncilMethod),
 }
 
 /// The pending result of a method.
@@ -190,6 +195,7 @@ impl Table {
             strong::METHODS,
             file::METHODS,
             site::METHODS,
+            council::METHODS,
             state::METHODS,
             key::METHODS,
             update::METHODS,

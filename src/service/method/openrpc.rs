@@ -12,21 +12,21 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 const TYPES: [(&str, &str); 8] = [
     (
         "string",
-        "access_key after allow as at base64 bucket bytes_base64 certificate code cond \
-         consistency count delimiter dest enc encoding event fingerprint grant group head_base64 \
-         id invitation key kind label lang language method mode name node origin password peer \
-         prefix scope secret share site split sponsoring_node src text through to type unshare \
-         url user usn value_base64 zone",
+        "access_key admit after allow as at base64 bucket bytes_base64 certificate code cond \
+         consistency count delimiter dest dismiss enc encoding event fingerprint grant group \
+         head_base64 id invitation key kind label lang language method mode name node origin \
+         password peer prefix scope secret share site split sponsoring_node src text through to \
+         type unshare url user usn value_base64 zone",
     ),
     (
         "integer",
-        "by duration expires_s held keep_days lease limit max_bytes number offset rate_kib since \
-         timeout ttl_s wait_s wrap",
+        "agree by duration expires_s held keep_days lease limit max_bytes number offset rate_kib \
+         since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",
-        "accept_removals downgrade dry each exact expired last local loop now old on parallel \
-         paused public replace retry serve stop sweep triggers",
+        "accept_removals downgrade dry each exact expired force last local loop now old on \
+         parallel paused public replace resume retry serve stop sweep triggers",
     ),
     (
         "array",
@@ -41,7 +41,9 @@ const TYPES: [(&str, &str); 8] = [
     ),
 ];
 /// Method, parameter and type.
-const TYPE_EXCEPTIONS: [(&str, &str, &str); 5] = [
+const TYPE_EXCEPTIONS: [(&str, &str, &str); 7] = [
+    ("put_entry", "expect", "integer null"),
+    ("remove_entry", "expect", "integer null"),
     ("get_node_events", "after", "integer"),
     ("get_messages", "after", "integer"),
     ("get_script_log", "after", "integer"),

@@ -351,7 +351,7 @@ impl Catalog {
                     let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
                     catalog.hooks.extend(hook);
                 }
-                Kind::Label | Kind::Site | Kind::SiteBoards | Kind::Copy => {}
+                Kind::Label | Kind::Site | Kind::SiteBoards | Kind::Copy | Kind::Council => {}
                 Kind::S3Key => catalog.s3_keys.extend(read(text).and_then(S3Key::entry)),
                 Kind::PublicBucket => {
                     let name = read(text).map(|it: PublicBucket| BucketName::new(&it.bucket));

@@ -104,7 +104,8 @@ impl<B: Backend> Service<B> {
             | Kind::PublicBucket
             | Kind::Site
             | Kind::SiteBoards
-            | Kind::Copy => None,
+            | Kind::Copy
+            | Kind::Council => None,
         };
         name.map(|name| name.chars().take(64).collect())
     }

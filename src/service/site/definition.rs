@@ -15,6 +15,7 @@ use roundel_base::program::{Kind, Program, Slot};
 use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_wire::site::{Address, Origin};
 
+use super::council::Membership;
 use crate::program::slot;
 
 /// The owner's settings of a site.
@@ -165,6 +166,8 @@ pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
 pub(super) struct Sites {
     pub(super) sites: BTreeMap<SiteName, Site>,
     pub(super) copies: Vec<SiteCopy>,
+    /// The councils, oldest first. The ring takes part in the first.
+    pub(super) councils: Vec<Membership>,
 }
 
 impl Sites {
@@ -185,7 +188,14 @@ impl Sites {
         }
         let copies = texts(Kind::Copy).filter_map(|it| serde_json::from_str::<SiteCopy>(it).ok());
         let copies = copies.filter(|it| sites.contains_key(&it.site)).collect();
-        Sites { sites, copies }
+        let councils = texts(Kind::Council).filter_map(|it| serde_json::from_str(it).ok());
+        let mut councils: Vec<Membership> = councils.collect();
+        councils.sort();
+        Sites {
+            sites,
+            copies,
+            councils,
+        }
     }
 
     pub(super) fn by_pairing(&self, pairing: Id) -> Option<&Site> {

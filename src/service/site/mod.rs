@@ -15,9 +15,11 @@
 //! | `state` | the links and the status of copies on this board |
 //! | `view` | what this board knows of all links of its ring; which board dials |
 //! | `report` | the result of `get_sites`, and the problems for `status` |
+//! | `council` | the keys on which several sites agree |
 
 mod copier;
 mod copy;
+mod council;
 mod definition;
 mod link;
 mod method;

@@ -102,7 +102,7 @@ impl<B: Backend> Service<B> {
         )
     }
 
-    fn suggested_name(&self) -> SiteName {
+    pub(super) fn suggested_name(&self) -> SiteName {
         let cluster = Some(self.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
         let name = cluster.and_then(|name| SiteName::new(name).ok());
         name.unwrap_or_else(|| SiteName::new(NAME_DEFAULT).expect("the default name is valid"))

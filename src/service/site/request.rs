@@ -138,7 +138,7 @@ impl<B: Backend> Service<B> {
         outcome
     }
 
-    fn no_link(&self, site: &Site) -> Failure {
+    pub(super) fn no_link(&self, site: &Site) -> Failure {
         let now = self.now().time;
         let seen = self.with_pairing(site.pairing, |it| it.seen);
         let data = serde_json::json!({

@@ -15,6 +15,7 @@ use roundel_proto::site::link::Link;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Address, Hello, VERSION};
 
+use super::council::Membership;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::zre::ZreRequest;
@@ -156,10 +157,11 @@ impl<B: Backend> Service<B> {
             serves: site.serve,
             ticket_key: site.ticket_key,
             copies: copies.collect(),
+            council: sites.councils.first().map(Membership::id),
         })
     }
 
-    fn site_links(&self) -> Vec<Arc<SiteLink>> {
+    pub(super) fn site_links(&self) -> Vec<Arc<SiteLink>> {
         let pairings = &self.site_tables().pairings;
         (pairings.values().filter_map(|it| it.open_link().cloned())).collect()
     }

@@ -10,8 +10,10 @@ use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::site::copy::Memory;
 use roundel_script::BoxFuture;
+use roundel_security::identity::Identity;
 use roundel_wire::site::{Address, Greeting, Hello, Verdict};
 
+use super::council::CouncilState;
 use super::definition::Sites;
 use super::link::SiteLink;
 use crate::{Backend, Service};
@@ -32,6 +34,9 @@ pub trait Dialer: Send + Sync {
     /// Returns the port on which this board listens for sites.
     fn port(&self) -> u16;
 
+    /// Returns the identity with which this board signs for its site.
+    fn identity(&self) -> Option<Identity>;
+
     /// Connects, sends a greeting and returns its verdict, or the reason why that failed.
     fn greet(&self, to: Destination, greeting: Greeting) -> BoxFuture<'_, Result<Verdict, String>>;
 }
@@ -44,6 +49,7 @@ pub(crate) struct SiteState {
     dialer: OnceLock<Arc<dyn Dialer>>,
     /// Serialises this board's changes of sites, each of which reads a definition first.
     pub(super) editing: tokio::sync::Mutex<()>,
+    pub(super) council: CouncilState,
 }
 
 /// The volatile state of all pairings and copies.

@@ -68,7 +68,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns the online boards of the ring, including this one.
-    async fn online_boards(&self) -> BTreeSet<Id> {
+    pub(super) async fn online_boards(&self) -> BTreeSet<Id> {
         let overview = self.overview().await.ok();
         let members = overview.iter().flat_map(|overview| &overview.members);
         let online = members.filter(|it| it.alive && it.standing.belongs());

@@ -116,6 +116,7 @@ proptest! {
             serves: true,
             ticket_key: Some(id),
             copies: vec![(share, CopyStatus { bytes: offset, ..CopyStatus::default() })],
+            council: Some(Id::of(&bytes)),
         };
         let (key, after) = (text.clone(), Some(text.clone()));
         let requests = [
@@ -133,9 +134,10 @@ proptest! {
             Message::Piece { number, is_last: true, bytes: bytes.clone() },
             Message::Failed(number, Refusal::Unavailable(text.clone())),
             Message::Called(id),
+            Message::Council(bytes.clone()),
             Message::Shout(text, bytes),
-            Message::Unsupported(0x39),
-            Message::Unknown(0x39),
+            Message::Unsupported(0x3b),
+            Message::Unknown(0x3b),
         ];
         for message in messages.into_iter().chain(requests.map(|it| Message::Request(number, it))) {
             let mut buffer = BytesMut::from(&message.encode()[..]);

@@ -213,15 +213,17 @@ impl State {
         }
     }
 
-    /// Returns a page of the keys below a prefix, starting after `after`.
+    /// Returns a page of the keys below a prefix, starting after `after`. It has own keys if and
+    /// only if `after` is one, which no client can name.
     pub fn page(&self, prefix: &str, after: Option<&Key>, bytes_max: usize) -> WatchPage {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.items.range::<Key, _>((from, Bound::Unbounded));
         let mut bytes = 0;
         let mut items: Vec<(Key, Option<Value>, Revision)> = Vec::new();
         let mut next = None;
-        for (key, item) in rest.filter(|(key, _)| !key.is_own() && key.as_str().starts_with(prefix))
-        {
+        let is_own = after.is_some_and(Key::is_own);
+        let is_listed = |key: &Key| key.is_own() == is_own && key.as_str().starts_with(prefix);
+        for (key, item) in rest.filter(|(key, _)| is_listed(key)) {
             bytes += item.bytes(key);
             if bytes > bytes_max && !items.is_empty() {
                 next = items.last().map(|(key, _, _)| key.clone());

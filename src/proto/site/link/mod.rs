@@ -11,13 +11,10 @@
 
 mod liveness;
 
-
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-
-
 
 use liveness::{Check, Liveness};
 use roundel_base::id::Id;

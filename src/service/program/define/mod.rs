@@ -69,6 +69,17 @@ pub(super) const ADDED: &[&str] = &[
     "remove_site",
     "set_copy",
     "restore_copy",
+    "put_entry",
+    "remove_entry",
+    "get_entry",
+    "list_entries",
+    "watch_entries",
+    "get_proof",
+    "get_council",
+    "found_council",
+    "join_council",
+    "leave_council",
+    "move_council",
 ];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
@@ -106,7 +117,8 @@ pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
         | Kind::PublicBucket
         | Kind::Site
         | Kind::SiteBoards
-        | Kind::Copy => Namespace::Setting,
+        | Kind::Copy
+        | Kind::Council => Namespace::Setting,
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
     };
     let prefix = match kind {
@@ -118,6 +130,7 @@ pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
         Kind::Site => "site/",
         Kind::SiteBoards => "site-boards/",
         Kind::Copy => "copy/",
+        Kind::Council => "council/",
         _ => "",
     };
     Slot {
@@ -150,7 +163,8 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, 
         | Kind::PublicBucket
         | Kind::Site
         | Kind::SiteBoards
-        | Kind::Copy => Err(Failure::params(
+        | Kind::Copy
+        | Kind::Council => Err(Failure::params(
             "credentials, labels and buckets have their own methods; use those",
         )),
     }

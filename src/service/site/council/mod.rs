@@ -1,0 +1,62 @@
+//! The ring's part in a council: its methods, and the tasks that run `proto/council`.
+//!
+//! A definition of the program names the council, so every board knows of it. One board *drives*:
+//! it runs the state machine, and stores its rows in the strong keys. The other boards pass it the
+//! frames of their links and the queries of their clients. Clients wait at their own board.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `state` | the definition, and the council's state on this board |
+//! | `exchange` | the requests between the boards of the ring |
+//! | `driver` | chooses the driving board, and runs the machine there |
+//! | `store` | the machine's rows in the strong keys |
+//! | `seat` | keeps the keys of the ring's seat current |
+//! | `report` | the result of `get_council`, and the problems for `status` |
+//! | `entry`, `membership` | the JSON-RPC methods |
+//! | `decision` | waits for a change to be decided, and explains its outcome |
+
+mod decision;
+mod driver;
+mod entry;
+mod exchange;
+mod membership;
+mod report;
+mod seat;
+mod state;
+mod store;
+
+pub(super) use state::{CouncilState, Membership};
+
+use roundel_script::BoxFuture;
+
+use crate::context::CallContext;
+use crate::method::{Args, CouncilMethod, Outcome};
+use crate::program::to_json;
+use crate::{Backend, Failure, Service};
+
+impl<B: Backend> Service<B> {
+    /// Runs a method of `method/council`. Boxed, so that the futures of other calls stay small.
+    pub(crate) fn run_council_method<'a>(
+        &'a self,
+        op: CouncilMethod,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move {
+            match op {
+                CouncilMethod::GetEntry => self.get_entry(args, context).await,
+                CouncilMethod::ListEntries => self.list_entries(args, context).await,
+                CouncilMethod::WatchEntries => self.watch_entries(args).await,
+                CouncilMethod::GetProof => self.get_proof(args).await,
+                CouncilMethod::GetCouncil => self.get_council().await,
+                _ if context.dry.is_some() => Err(Failure::params(
+                    "a change of the council has no dry run; run it for real",
+                )),
+                CouncilMethod::PutEntry | CouncilMethod::RemoveEntry => {
+                    self.write_entry(args, op == CouncilMethod::PutEntry).await
+                }
+                _ => to_json(&self.change_membership(op, args, context).await?),
+            }
+        })
+    }
+}
