@@ -149,17 +149,15 @@ pub enum Unavailability {
     NoQuorum(Box<QuorumTimeout>),
     /// The ring cannot be raised, because the boards of these names do not answer.
     #[error(
-        "the first use of files, merged values or etcd's API upgrades the storage format, for \
-         which every board must be online. Offline: {}. Reconnect them, or remove them with \
-         `roundel nodes --forget ID`",
+        "the first use of this feature upgrades the storage format, for which every board must be \
+         online. Offline: {}. Reconnect them, or remove them with `roundel nodes --forget ID`",
         .0.join(", ")
     )]
     RaiseNeedsBoards(Vec<String>),
     /// The ring cannot be raised, because the board of this name is not ready.
     #[error(
-        "the first use of files, merged values or etcd's API upgrades the storage format, but {0} \
-         runs an older release or is still testing an update; update it, or wait until its update \
-         is confirmed"
+        "the first use of this feature upgrades the storage format, but {0} runs an older release \
+         or is still testing an update; update it, or wait until its update is confirmed"
     )]
     RaiseNeedsUpdate(String),
     /// This board is not raised, and cannot rule out that other boards have files.
