@@ -2,7 +2,7 @@
 //!
 //! An honest site passes on only what it has verified. A message that fails a check is therefore
 //! the fault of the link's sender, who is then ignored for a while. Single messages are kept for
-//! the previous, the current and the next round; a later round needs more than a third of the sites.
+//! the previous, the current and the next round; a later one needs more than a third of the sites.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -18,6 +18,7 @@ use roundel_wire::council::{
 
 use super::record::EVIDENCE;
 use super::safety::{Rule, is_enforced};
+use super::verifier::witnesses;
 use super::voting::signed_proposal;
 use super::{Council, Ledger};
 
@@ -66,7 +67,7 @@ impl Council {
         }
     }
 
-    /// Returns the ledger if this site votes at that height. A later height means that it is behind.
+    /// Returns the ledger if this site votes at that height. At a later height it is behind.
     fn voting_at(&mut self, from: Id, height: u64) -> Option<Arc<Ledger>> {
         let (ledger, _) = self.seated()?;
         if height > self.record.ballot.height {
@@ -173,8 +174,8 @@ impl Council {
             return (votes.iter()).try_for_each(|vote| self.check_late(|_| vote.clone()));
         };
         let seats: BTreeSet<u8> = votes.iter().map(|vote| vote.seat).collect();
-        let is_opening =
-            round > self.record.ballot.round && 3 * seats.len() > ledger.charter().seats.len();
+        let is_opening = round > self.record.ballot.round
+            && seats.len() >= witnesses(ledger.charter().seats.len());
         if !self.window().contains(&round) && !is_opening {
             return Ok(());
         }

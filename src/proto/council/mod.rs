@@ -45,6 +45,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 pub use ledger::Ledger;
 pub use outbox::Transmit;
 pub use proof::{ProofError, verify_proof};
@@ -96,6 +98,8 @@ pub struct Council {
     /// The charters among incomplete rows. A snapshot must continue them.
     chain: Option<Arc<Chain>>,
     record: Record,
+    /// The record as it was loaded or last written.
+    written_record: Bytes,
     /// The evidence against each site, with the height at which it was found.
     evidence: BTreeMap<SiteName, (u64, Evidence)>,
     stored: Option<Arc<Ledger>>,
@@ -149,6 +153,7 @@ impl Council {
             now,
             ledger: None,
             chain,
+            written_record: encode(&record),
             record,
             evidence: row::read(rows, EVIDENCE).unwrap_or_default(),
             stored: ledger.clone(),
@@ -186,18 +191,16 @@ impl Council {
             Progress::Decided(it) if it.height > stored => Progress::Waiting(since.unwrap_or(0)),
             // The block may yet be lost, so the client's number must not pass it.
             Progress::Waiting(serial) if serial > stored => {
-                Progress::Waiting(since.unwrap_or_else(|| self.stored_serial()))
+                (since.or_else(|| self.stored_serial())).map_or(Progress::NoSeat, Progress::Waiting)
             }
             progress => progress,
         }
     }
 
-    fn stored_serial(&self) -> u64 {
-        let (ledger, name) = (self.stored.as_ref(), self.record.name.as_ref());
-        let account = ledger
-            .zip(name)
-            .and_then(|(it, name)| it.state.members.accounts.get(name));
-        account.map_or(0, |it| it.serial)
+    /// Returns this site's next serial number, once its seat is stored.
+    fn stored_serial(&self) -> Option<u64> {
+        let accounts = &self.stored.as_ref()?.state.members.accounts;
+        Some(accounts.get(self.record.name.as_ref()?)?.serial)
     }
 
     /// Lets this site vote again after a lost record or a fork, at the owner's request.
@@ -248,7 +251,11 @@ impl Council {
         }
         self.storing = self.ledger.clone();
         let record = encode(&self.record);
-        Some(Write { record, rows })
+        Some(Write {
+            previous_record: std::mem::replace(&mut self.written_record, record.clone()),
+            record,
+            rows,
+        })
     }
 
     /// Handles the success of all transactions of the last write.

@@ -8,7 +8,7 @@ use roundel_base::site::SiteName;
 use roundel_wire::council::{Certified, Charter, Kind, Proposal, Signed, SignedChange, encode};
 
 use super::ledger::Ledger;
-use super::row::{Rows, read};
+use super::row::{Rows, read, take_head};
 
 /// The name of the record's row. Every write expects the version that this row had last.
 pub const RECORD: &str = "r";
@@ -82,6 +82,7 @@ impl Record {
 /// A change of the stored rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
+    pub(super) previous_record: Bytes,
     pub(super) record: Bytes,
     pub(super) rows: Rows,
 }
@@ -90,34 +91,44 @@ impl Write {
     /// Returns the first write of the site that founds a council with this charter.
     pub fn found(first: Charter, epoch: Id) -> Self {
         let name = first.seats.first().map(|seat| seat.name.clone());
-        Write {
-            record: encode(&Record::new(epoch, name)),
-            rows: Ledger::founded(first).changed_rows(None),
-        }
+        let rows = Ledger::founded(first).changed_rows(None);
+        Write::first(&Record::new(epoch, name), rows)
     }
 
     /// Returns the first write of a site that asks to join a council.
     pub fn join(epoch: Id) -> Self {
+        Write::first(&Record::new(epoch, None), Rows::new())
+    }
+
+    fn first(record: &Record, rows: Rows) -> Self {
         Write {
-            record: encode(&Record::new(epoch, None)),
-            rows: Rows::new(),
+            previous_record: encode(record),
+            record: encode(record),
+            rows,
         }
     }
 
     /// Splits the write into transactions of about `bytes_max`, each of which includes the record.
     /// If only some are stored, the root no longer matches, and the site fetches a snapshot.
+    ///
+    /// Only the last one has the new record, the head and the latest amendment. The others may
+    /// still need this site's vote for that block, which it could not give from a later height.
     pub fn transactions(&self, bytes_max: usize) -> Vec<Rows> {
-        let record = || Rows::from([(RECORD.to_owned(), Some(self.record.clone()))]);
+        let mut rows = self.rows.clone();
+        let mut last = take_head(&mut rows);
+        last.insert(RECORD.to_owned(), Some(self.record.clone()));
+        let record = || Rows::from([(RECORD.to_owned(), Some(self.previous_record.clone()))]);
         let (mut all, mut current, mut bytes) = (Vec::new(), record(), 0);
-        for (name, value) in &self.rows {
+        for (name, value) in rows {
+            // The host adds a prefix to each name.
+            bytes += 128 + name.len() + value.as_ref().map_or(0, Bytes::len);
+            current.insert(name, value);
             if bytes >= bytes_max {
                 all.push(std::mem::replace(&mut current, record()));
                 bytes = 0;
             }
-            // The host adds a prefix to each name.
-            bytes += 128 + name.len() + value.as_ref().map_or(0, Bytes::len);
-            current.insert(name.clone(), value.clone());
         }
+        current.extend(last);
         all.push(current);
         all
     }

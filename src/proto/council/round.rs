@@ -10,7 +10,7 @@ use std::time::Duration;
 use malachite_driver::{Driver, Input, Output};
 use malachite_types::{
     Context as _, LinearTimeouts, NilOrVal, PolkaCertificate, Round as Number, SignedMessage,
-    ThresholdParams, Timeout, Validity, VoteType,
+    ThresholdParam, ThresholdParams, Timeout, Validity, VoteType,
 };
 
 use roundel_base::id::Id;
@@ -20,6 +20,7 @@ use roundel_wire::council::{Certified, Kind, Signed};
 use super::context::{Context, Height, Position, Seats, Value, proposer};
 use super::record::Ballot;
 use super::safety::{Rule, is_enforced};
+use super::verifier::witnesses;
 
 /// A request of the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,13 +48,15 @@ impl Round {
     /// Starts the ballot's round, after the steps that are already signed. `valid` is the block
     /// with the latest quorum of prevotes.
     pub(super) fn new(seats: usize, seat: u8, ballot: &Ballot, valid: Option<&Certified>) -> Self {
+        let honest = ThresholdParam::new(witnesses(seats) as u64 - 1, seats as u64);
         let (seats, height) = (
             Seats((0..seats as u8).map(Position).collect()),
             Height(ballot.height),
         );
-        let mut thresholds = ThresholdParams::default();
+        let quorum = ThresholdParam::TWO_F_PLUS_ONE;
+        let mut thresholds = ThresholdParams { quorum, honest };
         if !is_enforced(Rule::TwoThirds) {
-            thresholds.quorum = thresholds.honest;
+            thresholds.quorum = ThresholdParam::F_PLUS_ONE;
         }
         let mut round = Round {
             driver: Driver::new(Context, height, seats, Position(seat), thresholds),

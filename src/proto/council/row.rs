@@ -28,6 +28,7 @@ use super::verifier::{Chain, Verifier};
 
 const FIRST: &str = "f";
 const HEAD: &str = "h";
+const AMENDMENT: char = 'a';
 const ENTRY: char = 'e';
 /// Rows of a snapshot.
 const ROWS_MAX: usize = 2 + AMENDMENTS_MAX + SEATS_MAX * ENTRIES_MAX;
@@ -40,7 +41,7 @@ type Head = (Option<Certified>, Members);
 type EntryRow = (SiteName, u64, bool, Octets);
 
 fn amendment_name(index: usize) -> String {
-    format!("a{index:03}")
+    format!("{AMENDMENT}{index:03}")
 }
 
 fn entry_row(it: &Entry, has_value: bool) -> (String, Option<Bytes>) {
@@ -51,6 +52,13 @@ fn entry_row(it: &Entry, has_value: bool) -> (String, Option<Bytes>) {
 /// Decodes a row that exists and has a value.
 pub(super) fn read<T: serde::de::DeserializeOwned>(rows: &Rows, name: &str) -> Option<T> {
     decode(rows.get(name)?.as_ref()?)
+}
+
+/// Removes the head and the latest amendment from the rows, and returns them.
+pub(super) fn take_head(rows: &mut Rows) -> Rows {
+    let amendment = rows.keys().rfind(|it| it.starts_with(AMENDMENT)).cloned();
+    let names = amendment.as_deref().into_iter().chain([HEAD]);
+    names.filter_map(|name| rows.remove_entry(name)).collect()
 }
 
 impl Chain {
@@ -139,6 +147,7 @@ impl Ledger {
         };
         let matches = header.height >= chain.height()
             && header.next_charter == state.charter.hash()
+            && state.is_possible(chain.charters.amendments.len())
             && (header.root == root(&state.leaves()) || !is_enforced(Rule::RootChecked));
         matches.then_some(Ledger {
             chain,

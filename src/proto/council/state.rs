@@ -9,10 +9,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
+use roundel_base::item::Key;
 use roundel_base::site::SiteName;
 use roundel_wire::council::{
     AMENDMENTS_MAX, Action, Change, Charter, ENTRIES_MAX, ENTRY_BYTES_MAX, Entry,
-    OWN_AMENDMENTS_MAX, Octets, SEATS_MAX, Seat, Subject, encode,
+    OWN_AMENDMENTS_MAX, Octets, SEATS_MAX, Seat, Subject, VALUE_BYTES_MAX, encode,
 };
 
 use super::verifier::quorum;
@@ -146,13 +147,14 @@ impl State {
         entries.chain([members]).collect()
     }
 
-    /// Returns whether the members match the charter and its number of amendments, as
-    /// [`State::apply`] assumes. A lying quorum can sign any state.
-    pub(super) fn is_consistent(&self, amendments: usize) -> bool {
-        let names = self.charter.seats.iter().map(|seat| &seat.name);
-        (1..=SEATS_MAX).contains(&names.len())
-            && names.eq(self.members.accounts.keys())
-            && self.members.amendments as usize == amendments
+    /// Returns whether changes can have led to this state. A quorum that lies can sign any root,
+    /// and a newcomer's only source may be such a quorum.
+    pub(super) fn is_possible(&self, amendments: usize) -> bool {
+        let (seats, members) = (self.charter.seats.iter(), &self.members);
+        let is_valid = |it: &Entry| Key::new(&it.key).is_ok() && it.value.len() <= VALUE_BYTES_MAX;
+        seats.map(|seat| &seat.name).eq(members.accounts.keys())
+            && members.amendments as usize == amendments
+            && self.entries.values().all(|leaf| is_valid(&leaf.entry))
     }
 
     /// Returns whether a change is the next one of a member.
@@ -329,7 +331,8 @@ impl Transition {
     }
 
     fn set_keys(&mut self, site: &SiteName, keys: &[Octets]) -> Outcome {
-        if self.state.charter.seat(site).is_some_and(|it| it.keys == keys) {
+        let seat = self.state.charter.seat(site);
+        if seat.is_some_and(|it| it.keys == keys) {
             return Outcome::Done;
         }
         let members = &mut self.state.members;

@@ -2,7 +2,8 @@
 
 use roundel_base::id::Id;
 use roundel_wire::council::{
-    Amendment, Certificate, Charter, Charters, Header, Kind, Seat, SignedChange, Statement,
+    Amendment, Certificate, Charter, Charters, Header, Kind, SEATS_MAX, Seat, SignedChange,
+    Statement,
 };
 
 use super::safety::{Rule, is_enforced};
@@ -16,6 +17,12 @@ pub fn quorum(seats: usize) -> usize {
         true => seats * 2 / 3 + 1,
         false => (seats / 2).max(1),
     }
+}
+
+/// Returns the number of sites whose votes make this one begin a height or skip to a round: more
+/// than a third, so that one is honest. One site never suffices, so it cannot cause writes at will.
+pub(super) fn witnesses(seats: usize) -> usize {
+    (seats / 3 + 1).max(2)
 }
 
 /// Checks the signatures of one council.
@@ -112,6 +119,7 @@ impl Chain {
         let is_certified =
             |it: &Verifier| it.certifies(signers, Kind::Vote, block, &amendment.certificate);
         let follows = block.height > self.height()
+            && (1..=SEATS_MAX).contains(&next.seats.len())
             && block.next_charter == next.hash()
             && verifier.is_none_or(is_certified);
         if follows {

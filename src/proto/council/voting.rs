@@ -14,6 +14,7 @@ use roundel_wire::council::{
 use super::context::proposer;
 use super::record::{Ballot, EVIDENCE};
 use super::round::{Effect, Round};
+use super::verifier::witnesses;
 use super::{Council, Decision, Ledger, quorum};
 
 /// The time that each change of a site counts: 600 an hour.
@@ -57,7 +58,7 @@ impl Council {
     /// A height begins for a change within its site's rate, or once an honest site has begun it.
     fn should_begin(&self, ledger: &Ledger) -> bool {
         let is_begun =
-            |round| 3 * self.tally.voters(round, None).len() > ledger.charter().seats.len();
+            |round| self.tally.voters(round, None).len() >= witnesses(ledger.charter().seats.len());
         self.begin_time().is_some_and(|at| at <= self.now)
             || self.record.ballot.round > 0
             || !self.record.ballot.votes.is_empty()
@@ -75,7 +76,7 @@ impl Council {
         self.paces.get(site).map_or(Time::ZERO, Pace::ready_at)
     }
 
-    /// Returns the change of the site that was served longest ago, preferring those within the rate.
+    /// Returns the change of the site that was served longest ago, preferring one within the rate.
     fn next_change(&self) -> Option<&SignedChange> {
         let is_early = |it: &Change| self.ready_at(&it.site) > self.now;
         (self.pool.values()).min_by_key(|it| (is_early(&it.change), it.change.serial))
@@ -121,7 +122,7 @@ impl Council {
 
     fn enter_round(&mut self, ledger: &Ledger, seat: u8, round: u32) {
         let mut opening = self.tally.voters(round, None);
-        if 3 * opening.len() <= ledger.charter().seats.len() {
+        if opening.len() < witnesses(ledger.charter().seats.len()) {
             opening = self.tally.voters(round - 1, Some(Kind::Vote));
         }
         if !opening.is_empty() {

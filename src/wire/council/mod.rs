@@ -39,6 +39,8 @@ pub const ENTRY_BYTES_MAX: usize = 128 * 1_024;
 pub const AMENDMENTS_MAX: usize = 512;
 /// Times that a site may replace its boards without a motion.
 pub const OWN_AMENDMENTS_MAX: u8 = 16;
+/// The last round of a height. It leaves room to count on, whatever round liars skip to.
+pub const ROUND_MAX: u32 = u32::MAX / 2;
 /// Bytes of each part of a snapshot but the last.
 pub const PART_BYTES: usize = 32 * 1_024;
 /// Bytes of a snapshot: all amendments and all entries.
@@ -100,6 +102,7 @@ impl Proposal {
         let is_earlier = |it: &Certificate| it.round < self.round && it.is_valid();
         self.block.is_valid()
             && self.signature.is_signature()
+            && self.round <= ROUND_MAX
             && self.prevotes.iter().all(is_earlier)
     }
 }
@@ -174,6 +177,7 @@ impl Message {
                     && votes.iter().all(|it| {
                         matches!(it.statement.kind, Kind::PreVote | Kind::Vote)
                             && it.signature.is_signature()
+                            && it.statement.round <= ROUND_MAX
                             && step(it) == step(&votes[0])
                     })
             }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Octets, SEATS_MAX};
+use super::{Octets, ROUND_MAX, SEATS_MAX};
 use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 
@@ -113,7 +113,9 @@ pub struct Certificate {
 
 impl Certificate {
     pub(super) fn is_valid(&self) -> bool {
-        self.votes.len() <= SEATS_MAX && self.votes.iter().all(|it| it.signature.is_signature())
+        self.round <= ROUND_MAX
+            && self.votes.len() <= SEATS_MAX
+            && self.votes.iter().all(|it| it.signature.is_signature())
     }
 }
 
