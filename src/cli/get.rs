@@ -5,6 +5,7 @@ use std::io::Write;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::client::args::{ClientArgs, Consistency};
 use super::client::rpc::RpcError;
@@ -61,10 +62,24 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if reply.degraded {
         super::output::out::note("a replica is offline, so this value may be out of date");
     }
-    let bytes = match (&reply.value, &reply.value_base64) {
+    let (json, base64) = (reply.value.as_deref(), reply.value_base64.as_deref());
+    print_value(json, base64, args.raw, "get", client.address(), out)
+}
+
+/// Prints the value that the board at `from` has sent as JSON or in base64. `verb` names the
+/// command in an error.
+pub(super) fn print_value(
+    json: Option<&RawValue>,
+    base64: Option<&str>,
+    raw: bool,
+    verb: &str,
+    from: std::net::SocketAddr,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let bytes = match (json, base64) {
         (Some(json), None) => {
             let json = json.get();
-            if !args.raw {
+            if !raw {
                 return Ok(writeln!(out, "{json}")?);
             }
             match serde_json::from_str::<String>(json) {
@@ -72,20 +87,20 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
                 Err(_) => json.as_bytes().to_vec(),
             }
         }
-        (None, Some(text)) => decode(text, client.address())?,
-        _ => return Err(malformed_reply(client.address()).into()),
+        (None, Some(text)) => decode(text, from)?,
+        _ => return Err(malformed_reply(from).into()),
     };
-    if !args.raw && out.is_terminal && !is_text(&bytes) {
+    if !raw && out.is_terminal && !is_text(&bytes) {
         return Err(Failure::new(
             Kind::Failed,
             format!(
                 "the value is binary ({})",
                 counted(bytes.len() as u64, "byte")
             ),
-            "write it to a file: roundel get --raw KEY > FILE",
+            format!("write it to a file: roundel {verb} --raw KEY > FILE"),
         ));
     }
-    match args.raw {
+    match raw {
         true => out.write_raw(&bytes)?,
         false => out.write_all(&bytes)?,
     }
@@ -107,7 +122,7 @@ fn malformed_reply(address: std::net::SocketAddr) -> RpcError {
 }
 
 /// Puts JSON on one line. This is safe because line breaks only occur between tokens.
-fn one_line(json: &str) -> String {
+pub(super) fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 

@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use serde_json::value::RawValue;
+
 use super::client::args::ClientArgs;
 use super::client::item::TypedItem;
 use super::client::pages::{Method, Pages};
@@ -85,15 +87,19 @@ fn on_one_line(json: &str) -> String {
     line
 }
 
-/// Formats key and value on one line. A binary value is shown as its length.
-fn format_item(item: &TypedItem, width: Option<usize>) -> String {
-    let value = match (&item.value, &item.value_base64) {
-        (Some(json), _) => on_one_line(json.get()),
+/// Formats a value on one line, with control characters escaped. Bytes are shown as their number.
+pub(super) fn format_value(json: Option<&RawValue>, base64: Option<&str>) -> String {
+    match (json, base64) {
+        (Some(json), _) => escaped(&on_one_line(json.get())),
         (None, Some(text)) => format!("<{}>", counted(decoded_len(text) as u64, "byte")),
         (None, None) => String::new(),
-    };
+    }
+}
+
+/// Formats key and value on one line.
+fn format_item(item: &TypedItem, width: Option<usize>) -> String {
     let key = escaped(&item.key);
-    let value = escaped(&value);
+    let value = format_value(item.value.as_deref(), item.value_base64.as_deref());
     match width {
         None => format!("{key}\t{value}"),
         Some(width) => {

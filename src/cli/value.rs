@@ -41,15 +41,26 @@ pub enum EncodedValue {
 /// A usage error if JSON is required and the text is not JSON; a general failure if a file is
 /// unreadable or too large.
 pub fn read(argument: &str, options: ReadOptions) -> Result<EncodedValue, Failure> {
+    read_within(argument, options, limit::VALUE_BYTES_MAX)
+}
+
+/// Like [`read`], with another size limit for a file or standard input.
+pub(crate) fn read_within(
+    argument: &str,
+    options: ReadOptions,
+    bytes_max: usize,
+) -> Result<EncodedValue, Failure> {
     if options.string {
         return Ok(text(argument));
     }
     let bytes = match argument.strip_prefix('@') {
         Some(path) => {
             let file = std::fs::File::open(path).map_err(|error| unreadable(path, &error))?;
-            read_bounded(path, file)?
+            read_bounded(path, file, bytes_max)?
         }
-        None if argument == "-" => read_bounded("standard input", std::io::stdin().lock())?,
+        None if argument == "-" => {
+            read_bounded("standard input", std::io::stdin().lock(), bytes_max)?
+        }
         None => return parse_literal(argument, options),
     };
     if !options.json {
@@ -98,17 +109,17 @@ fn unreadable(name: &str, error: &std::io::Error) -> Failure {
     )
 }
 
-fn read_bounded(name: &str, from: impl Read) -> Result<Vec<u8>, Failure> {
+fn read_bounded(name: &str, from: impl Read, bytes_max: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    from.take(limit::VALUE_BYTES_MAX as u64 + 1)
+    from.take(bytes_max as u64 + 1)
         .read_to_end(&mut bytes)
         .map_err(|error| unreadable(name, &error))?;
-    if bytes.len() > limit::VALUE_BYTES_MAX {
+    if bytes.len() > bytes_max {
         return Err(Failure::new(
             Kind::Failed,
             format!(
                 "{name} is too large: a value can be at most {} KiB",
-                limit::VALUE_BYTES_MAX / 1_024
+                bytes_max / 1_024
             ),
             "split the data across several keys",
         ));

@@ -1,6 +1,5 @@
 //! `roundel watch`: prints the changes of strong keys under a prefix, or runs a command for each.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::pin::pin;
 use std::process::Stdio;
@@ -8,12 +7,11 @@ use std::process::Stdio;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use nix::sys::signal::Signal;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde::Serialize;
 use tokio::io::AsyncWriteExt;
 
 use super::client::args::ClientArgs;
-use super::client::fleet::Fleet;
+use super::client::feed::{Feed, Watched};
 use super::client::shape::Item;
 use super::failure::Failure;
 use super::output::out::{Out, escaped, note};
@@ -48,85 +46,23 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-#[derive(Debug, Deserialize)]
-struct WatchPage {
-    /// An item without a value has been removed.
-    items: Vec<Item>,
-    since: u64,
-    /// The items are a page of a full listing, not changes.
-    whole: bool,
-    next: Option<String>,
-}
+impl Watched for Item {
+    const METHOD: &str = "watch_items";
 
-/// The key versions that have been reported so far. A watcher that has fallen behind receives a
-/// full listing, and derives the changes by comparing it with these.
-#[derive(Debug, Default)]
-struct Reported {
-    versions: BTreeMap<String, Option<String>>,
-    /// The keys seen so far in the pages of a full listing.
-    listed: BTreeSet<String>,
-}
-
-impl Reported {
-    /// Records a page and returns the items that have changed.
-    fn changes(&mut self, page: WatchPage) -> Vec<Item> {
-        let mut items = page.items;
-        if page.whole {
-            self.listed.extend(items.iter().map(|it| it.key.clone()));
+    fn removal(key: String, since: u64) -> Self {
+        Item {
+            key,
+            version: Some(Version::from(Revision(since)).to_string()),
+            ..Item::default()
         }
-        if page.whole && page.next.is_none() {
-            let listed = std::mem::take(&mut self.listed);
-            let removed = self.versions.keys().filter(|key| !listed.contains(*key));
-            items.extend(removed.map(|key| Item {
-                key: key.clone(),
-                version: Some(Version::from(Revision(page.since)).to_string()),
-                ..Item::default()
-            }));
-        }
-        items.retain(|item| {
-            let before = match is_removed(item) {
-                true => self.versions.remove(&item.key),
-                false => self.versions.insert(item.key.clone(), item.version.clone()),
-            };
-            is_removed(item) || before.as_ref() != Some(&item.version)
-        });
-        items
     }
-}
 
-/// A stream of changes to the watched keys, with failover between boards.
-struct Feed<'a> {
-    args: &'a Args,
-    fleet: Fleet,
-    since: Option<u64>,
-    after: Option<String>,
-    /// Whether requests set `exact`. An older board refuses that, and is sent only the prefix.
-    is_exact: bool,
-    reported: Reported,
-}
+    fn key(&self) -> &str {
+        &self.key
+    }
 
-impl Feed<'_> {
-    /// Waits for the next reply and returns the changes in it.
-    async fn next(&mut self) -> Result<Vec<Item>, Failure> {
-        let prefix = &self.args.prefix;
-        loop {
-            let mut params = json!({"prefix": prefix, "since": self.since, "after": self.after});
-            if self.is_exact {
-                params["exact"] = true.into();
-            }
-            match self.fleet.poll::<WatchPage>(params).await {
-                Ok(mut page) => {
-                    (self.since, self.after) = (Some(page.since), page.next.clone());
-                    page.items
-                        .retain(|it| !self.args.exact || it.key == *prefix);
-                    return Ok(self.reported.changes(page));
-                }
-                Err(failure) if failure.is_transient() => self.fleet.recover(&failure).await,
-                // Retry without `exact`. If that parameter was not the cause, the error repeats.
-                Err(_) if self.is_exact => self.is_exact = false,
-                Err(failure) => return Err(failure),
-            }
-        }
+    fn live_version(&self) -> Option<String> {
+        (!is_removed(self)).then(|| self.version.clone().unwrap_or_default())
     }
 }
 
@@ -156,14 +92,7 @@ fn value_bytes(item: &Item) -> Vec<u8> {
 /// # Errors
 /// Fails if no board is found, a call fails, or the command cannot be run.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let mut feed = Feed {
-        args: &args,
-        fleet: Fleet::connect_until(&args.client, None).await?,
-        since: None,
-        after: None,
-        is_exact: args.exact,
-        reported: Reported::default(),
-    };
+    let mut feed = Feed::<Item>::connect(&args.client, &args.prefix, args.exact).await?;
     if args.command.is_empty() {
         loop {
             for item in feed.next().await? {

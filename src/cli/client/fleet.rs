@@ -180,9 +180,10 @@ impl Fleet {
         self.hedge(method, [params, params], HEDGE_INTERVAL).await
     }
 
-    /// Calls `watch_items` with a short wait, so that a board that has failed is soon noticed.
+    /// Calls a watch method with a short wait, so that a board that has failed is soon noticed.
     pub(crate) async fn poll<T: DeserializeOwned + Send + 'static>(
         &mut self,
+        method: &'static str,
         params: Value,
     ) -> Result<T, Failure> {
         self.refresh().await;
@@ -191,7 +192,7 @@ impl Fleet {
         let (mut own, mut others) = (params.clone(), params);
         (own["wait_s"], others["wait_s"]) = (wait_s.into(), 0.into());
         let overdue = Duration::from_secs(wait_s) + POLL_MARGIN;
-        self.hedge("watch_items", [&own, &others], overdue).await
+        self.hedge(method, [&own, &others], overdue).await
     }
 
     /// Sends `params[0]` to the current board and, after `overdue`, `params[1]` to the others.
@@ -299,7 +300,10 @@ impl Fleet {
         let (mut since, mut has_failed) = (None, false);
         loop {
             match self
-                .poll(json!({"prefix": PROBE_PREFIX, "since": since}))
+                .poll(
+                    "watch_items",
+                    json!({"prefix": PROBE_PREFIX, "since": since}),
+                )
                 .await
             {
                 Ok(_) if has_failed || self.client.address() != current => return,

@@ -4,11 +4,12 @@
 //! |---|---|
 //! | [`args`], [`target`] | the shared arguments; the board that they select |
 //! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
-//! | [`fleet`] | failover to another board of the ring |
+//! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
 pub mod args;
 pub mod credential;
+pub(crate) mod feed;
 pub mod fleet;
 pub(crate) mod item;
 pub mod pages;

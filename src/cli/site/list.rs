@@ -167,7 +167,8 @@ fn detail(text: &str, out: &mut Out) -> io::Result<()> {
     writeln!(out, "    {}", escaped(text))
 }
 
-fn ago(seconds: u64) -> String {
+/// Formats the age of an event: "2 h 0 min ago".
+pub(crate) fn ago(seconds: u64) -> String {
     match seconds {
         0 => "just now".to_owned(),
         _ => format!("{} ago", format_ms(seconds.saturating_mul(1_000))),

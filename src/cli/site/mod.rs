@@ -21,6 +21,8 @@ use crate::output::out::{Out, escaped};
 use roundel_wire::jsonrpc::Code;
 use state::Sites;
 
+pub(crate) use list::ago;
+
 const GET_SITES: &str = "_get_sites";
 
 /// Arguments of `roundel site`.
@@ -132,7 +134,12 @@ async fn call(board: &mut Client, method: &str, mut params: Value) -> Result<Val
 }
 
 /// Prints a method's result as JSON, or else the text that describes it.
-fn report(result: &Value, text: &str, client: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
+pub(crate) fn report(
+    result: &Value,
+    text: &str,
+    client: &ClientArgs,
+    out: &mut Out,
+) -> Result<(), Failure> {
     match client.json {
         true => writeln!(out, "{result}")?,
         false => writeln!(out, "{}", escaped(text))?,
