@@ -10,7 +10,7 @@ use clap::Command;
 use super::failure::Failure;
 
 /// The headings of the help with their verbs. Every verb is in exactly one group.
-const GROUPS: [(&str, &[&str]); 10] = [
+const GROUPS: [(&str, &[&str]); 11] = [
     ("Get started", &["run", "demo"]),
     ("Keys and values", &["put", "get", "remove", "scan", "list"]),
     (
@@ -20,6 +20,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ("Files", &["cp", "ls", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
     ("Backup", &["backup", "export", "import", "site"]),
+    ("Agreement between sites", &["council"]),
     (
         "Monitoring and diagnosis",
         &[

@@ -20,6 +20,7 @@ pub mod bench;
 pub mod call;
 pub mod client;
 pub mod completions;
+mod council;
 pub mod demo;
 pub mod doctor;
 pub mod export;
@@ -154,6 +155,8 @@ enum Verb {
     Import(import::Args),
     /// Pair with a ring at another place, and keep off-site copies.
     Site(site::Args),
+    /// Agree on keys with other sites, and prove their values.
+    Council(council::Args),
     /// List ZRE (Zyre) peers, or send messages to them.
     Zre(zre::Args),
     /// Read the ring's message log, or send messages to it.
@@ -277,6 +280,7 @@ impl Verb {
             Verb::Relay(args) => args.json(),
             Verb::Key(args) => args.json(),
             Verb::Site(args) => args.json(),
+            Verb::Council(args) => args.json(),
             Verb::Run(args) => args.json,
             Verb::Completions(_) | Verb::Man(_) => false,
         }
@@ -336,6 +340,7 @@ impl Verb {
                 Verb::Demo(args) => demo::run(args, out).await,
                 Verb::Key(args) => key::run(&args, out).await,
                 Verb::Site(args) => site::run(&args, out).await,
+                Verb::Council(args) => council::run(&args, out).await,
                 Verb::Zre(args) => zre::run(args, out).await,
                 Verb::Relay(args) => relay::run(args, out).await,
                 Verb::Run(_) | Verb::Completions(_) | Verb::Man(_) => {

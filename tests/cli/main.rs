@@ -5,6 +5,7 @@
 //! (`fake.rs`). No test searches the network: each one names its board with `--node`.
 
 mod bench;
+mod council;
 mod export;
 mod fake;
 mod help;

@@ -9,6 +9,7 @@ mod access;
 mod backup;
 mod boundary;
 mod copy;
+mod council;
 mod datagram;
 mod decube;
 mod delay;
