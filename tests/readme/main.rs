@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 33] = [
+const PAGES: [(&str, &str); 34] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -53,6 +53,7 @@ const PAGES: [(&str, &str); 33] = [
     page!("files"),
     page!("s3"),
     page!("sites"),
+    page!("council"),
     page!("recipes"),
     page!("merged-values"),
     page!("strong-keys"),
