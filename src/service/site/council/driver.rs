@@ -23,8 +23,9 @@ use crate::{Backend, Failure, Service, race};
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The first and the longest pause after the rows could not be loaded or stored.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(16));
-/// Interval at which incomplete rows are read again: a merged ring's may still be arriving.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
+/// The first and the longest pause before incomplete rows are read again: those of a merged ring
+/// may still be arriving.
+const RELOAD_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(120));
 
 /// Clears this board's state when its task ends or is aborted.
 struct Cleanup<'a, B: Backend>(&'a Service<B>, fn(&mut Tables));
@@ -167,8 +168,10 @@ impl<B: Backend> Service<B> {
                 .flatten()
                 .is_none()
         };
+        let mut pause = RELOAD_PAUSES.0;
         while incomplete.is_some() && lacks_ledger() {
-            self.sleep(RELOAD_INTERVAL).await;
+            self.sleep(pause).await;
+            pause = (2 * pause).min(RELOAD_PAUSES.1);
             let loaded = self.load_rows(Some(council)).await.ok();
             if loaded.is_some() && loaded != incomplete && lacks_ledger() {
                 return;

@@ -12,7 +12,8 @@ use crate::method::unexpected_reply;
 use crate::{Backend, Failure, Service};
 
 const PREFIX: &str = "sg";
-/// Bytes of one transaction. The removal of all keys of a site fits into one.
+/// Bytes of one transaction. A block must fit into one, even if it removes all keys of a site:
+/// if every site were interrupted within the same block, none would have a state.
 const TRANSACTION_BYTES: usize = 384 * 1_024;
 /// Keys that one transaction of a cleanup removes.
 const REMOVALS_MAX: usize = 256;
