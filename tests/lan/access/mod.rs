@@ -69,14 +69,15 @@ const NEEDS: [(Scope, &str); 3] = [
          find_ring_predecessor echo get_node_events get_node_config get_node_state \
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
-         get_file_state get_sites",
+         get_file_state get_sites get_entry list_entries watch_entries get_proof get_council",
     ),
     (
         Scope::Write,
         "put remove whisper shout log_message transact take_lock renew_lease end_lease \
          post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry \
          put_object copy_object remove_object share_object set_bucket remove_bucket \
-         add_count add_elements remove_elements set_fields remove_fields",
+         add_count add_elements remove_elements set_fields remove_fields \
+         put_entry remove_entry",
     ),
     (
         Scope::Admin,
@@ -88,7 +89,8 @@ const NEEDS: [(Scope, &str); 3] = [
          remove_route set_alias remove_alias set_device remove_device set_program get_program \
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
          export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key \
-         invite_site add_site set_site set_copy restore_copy remove_site",
+         invite_site add_site set_site set_copy restore_copy remove_site \
+         found_council join_council leave_council move_council",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
