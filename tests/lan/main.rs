@@ -10,6 +10,7 @@ mod backup;
 mod campaign;
 mod card;
 mod corruption;
+mod council;
 mod credential;
 mod decube;
 mod diskless;

@@ -20,7 +20,7 @@ use crate::ROUNDEL;
 
 /// Sends messages, and returns those that arrive until the board closes the connection or three
 /// seconds have passed.
-fn exchange(home: &Home, messages: &[Message]) -> Vec<Message> {
+pub fn exchange(home: &Home, messages: &[Message]) -> Vec<Message> {
     let frames: Vec<Bytes> = messages.iter().map(Message::encode).collect();
     fs::write(home.laptop_path("frames"), frames.concat()).unwrap();
     let to = SocketAddr::new(home.nodes[0].endpoint().ip(), SITE_PORT);
@@ -32,8 +32,9 @@ fn exchange(home: &Home, messages: &[Message]) -> Vec<Message> {
     std::iter::from_fn(|| Message::take(&mut response).unwrap()).collect()
 }
 
-/// Pairs the laptop as the site `liar`. Returns the messages that open a link.
-fn pair(home: &Home) -> Vec<Message> {
+/// Pairs the laptop as the site `liar`. Returns the messages that open a link. The
+/// laptop keeps its key pair in `key.pem` and `public.der`.
+pub fn pair(home: &Home) -> Vec<Message> {
     home.shell(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=liar \
              -keyout key.pem -out certificate.pem
@@ -52,6 +53,7 @@ fn pair(home: &Home) -> Vec<Message> {
         serves: false,
         ticket_key: None,
         copies: Vec::new(),
+        council: None,
     };
     let join = Message::Greeting(Greeting::Join { secret, boards });
     assert_eq!(

@@ -4,7 +4,7 @@
 mod call;
 mod copy;
 pub mod home;
-mod lying;
+pub mod lying;
 mod pairing;
 mod resume;
 mod server;
