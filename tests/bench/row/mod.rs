@@ -92,6 +92,7 @@ pub const ROWS: &[Row] = &[
     site::copy::PASS_ROW,
     site::link::CALLS_ROW,
     site::link::IDLE_ROW,
+    site::council::ROW,
 ];
 
 /// Settings and working directory shared by all rows.

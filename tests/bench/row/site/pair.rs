@@ -40,7 +40,8 @@ pub struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    fn start(lab: &'a Lab, host: usize, name: &str) -> Result<Self, Fault> {
+    /// Starts the ring `name` on a host of the lab.
+    pub fn start(lab: &'a Lab, host: usize, name: &str) -> Result<Self, Fault> {
         let options = StartOptions {
             cluster: name,
             ..StartOptions::on(host)
