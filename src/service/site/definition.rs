@@ -1,4 +1,4 @@
-//! Sites and copies as the program stores them, in JSON.
+//! Sites, copies and councils as the program stores them, in JSON.
 //!
 //! A site has two definitions: the owner's settings, and the boards that the site has reported. The
 //! boards count only for the pairing in the settings, so news from a site never undoes its removal
@@ -15,7 +15,6 @@ use roundel_base::program::{Kind, Program, Slot};
 use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_wire::site::{Address, Origin};
 
-use super::council::Membership;
 use crate::program::slot;
 
 /// The owner's settings of a site.
@@ -159,6 +158,17 @@ impl SiteCopy {
 /// Returns the name of the bucket of a copy's old objects, unless it would be too long.
 pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
     BucketName::new(&format!("{bucket}.old")).ok()
+}
+
+/// The ring's membership of a council, as the program stores it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Membership {
+    /// The time of founding or joining. Of two memberships, after rings have merged, the older
+    /// one counts.
+    pub(super) time_ms: u64,
+    pub(super) id: Id,
+    /// The boards that sign for the ring, or that it has applied with.
+    pub(super) boards: Vec<Id>,
 }
 
 /// All sites and copies of a ring.

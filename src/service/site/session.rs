@@ -15,7 +15,6 @@ use roundel_proto::site::link::Link;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Address, Hello, VERSION};
 
-use super::council::Membership;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::zre::ZreRequest;
@@ -157,7 +156,7 @@ impl<B: Backend> Service<B> {
             serves: site.serve,
             ticket_key: site.ticket_key,
             copies: copies.collect(),
-            council: sites.councils.first().map(Membership::id),
+            council: sites.councils.first().map(|it| it.id),
         })
     }
 

@@ -1,8 +1,8 @@
-//! The charter, which lists the members of a council, and the chain of its amendments.
+//! The charter, which lists the members of a council.
 
 use serde::{Deserialize, Serialize};
 
-use super::{AMENDMENTS_MAX, Certificate, Header, Octets, are_keys, put_sized};
+use super::{Octets, put_sized};
 use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 
@@ -62,39 +62,5 @@ impl Charter {
         }
         let previous = self.hash();
         Charter { previous, seats }
-    }
-}
-
-/// A decided change of the charter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Amendment {
-    /// The argument of [`Charter::amended`].
-    pub seat: Seat,
-    /// The block that has made the change.
-    pub block: Header,
-    /// The votes for that block, under the old charter.
-    pub certificate: Certificate,
-}
-
-/// The first charter, and amendments in their order.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Charters {
-    /// The first charter.
-    pub first: Charter,
-    /// The amendments.
-    pub amendments: Vec<Amendment>,
-}
-
-impl Charters {
-    /// Returns whether all parts are within their limits.
-    pub fn is_valid(&self) -> bool {
-        let is_valid = |it: &Amendment| {
-            (it.seat.keys.is_empty() || are_keys(&it.seat.keys)) && it.certificate.is_valid()
-        };
-        matches!(&self.first.seats[..], [founder] if are_keys(&founder.keys))
-            && self.amendments.len() <= AMENDMENTS_MAX
-            && self.amendments.iter().all(is_valid)
     }
 }

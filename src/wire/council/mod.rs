@@ -4,6 +4,7 @@
 //! proof hashes or signs has a fixed big-endian layout instead, which `docs/council.md` defines.
 //! This module checks sizes only; `proto/council` checks signatures.
 
+mod amendment;
 mod block;
 mod charter;
 mod octets;
@@ -16,8 +17,9 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use amendment::{Amendment, Charters};
 pub use block::{Action, Block, Certified, Change, Entry, Header, SignedChange, Subject};
-pub use charter::{Amendment, Charter, Charters, Seat};
+pub use charter::{Charter, Seat};
 pub use octets::Octets;
 pub use proof::{PathStep, Proof};
 pub use statement::{Certificate, Evidence, Kind, Signed, Statement, Vote};

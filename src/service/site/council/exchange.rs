@@ -16,7 +16,7 @@ use roundel_proto::council::{Progress, Submission};
 use roundel_security::identity::Signer;
 use roundel_wire::council::{Octets, Proof, decode, encode};
 
-use super::entry::{Page, Selection};
+use super::page::{Page, Selection};
 use super::state::{Driving, Links};
 use crate::site::SiteLink;
 use crate::{Backend, Service};

@@ -13,10 +13,10 @@ use roundel_wire::jsonrpc::Code;
 
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
-use super::state::Membership;
 use crate::context::CallContext;
 use crate::method::{Args, CouncilMethod, unexpected_reply};
 use crate::program::{flag, slot};
+use crate::site::definition::Membership;
 use crate::site::method::site_name;
 use crate::{Backend, Failure, Service};
 

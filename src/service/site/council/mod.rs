@@ -6,7 +6,8 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `state` | the definition, and the council's state on this board |
+//! | `state` | the council's state on this board |
+//! | `page` | selects entries for a read or a watch, and renders them |
 //! | `exchange` | the requests between the boards of the ring |
 //! | `driver` | chooses the driving board, and runs the machine there |
 //! | `store` | the machine's rows in the strong keys |
@@ -20,12 +21,13 @@ mod driver;
 mod entry;
 mod exchange;
 mod membership;
+mod page;
 mod report;
 mod seat;
 mod state;
 mod store;
 
-pub(super) use state::{CouncilState, Membership};
+pub(super) use state::CouncilState;
 
 use roundel_script::BoxFuture;
 

@@ -10,9 +10,9 @@ use roundel_wire::council::{Action, Octets, SEAT_KEYS_MAX};
 
 use super::driver::CHECK_INTERVAL;
 use super::exchange::{Answer, Request};
-use super::state::Membership;
 use crate::context::CallContext;
 use crate::program::slot;
+use crate::site::definition::Membership;
 use crate::{Backend, Failure, Service};
 
 /// The time for which the boards must stay the same before the seat follows them, because it may

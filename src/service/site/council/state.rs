@@ -1,11 +1,11 @@
-//! The definition of the ring's council, and its state on one board.
+//! The state of the ring's council on one board.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+
 use tokio::sync::watch;
 
 use roundel_base::id::Id;
@@ -13,6 +13,7 @@ use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::council::{Council, Ledger};
 
+use crate::site::definition::Membership;
 use crate::site::session::wait;
 use crate::{Backend, Failure, Service, race};
 
@@ -23,23 +24,6 @@ const QUEUE_BYTES_MAX: usize = 256 * 1_024;
 const FRAME_OVERHEAD_BYTES: usize = 64;
 /// Removed keys that are kept for watches.
 const REMOVALS_MAX: usize = 1_024;
-
-/// The ring's membership of a council, as the program stores it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::site) struct Membership {
-    /// The time of founding or joining. Of two memberships, after rings have merged, the older
-    /// one counts.
-    pub(super) time_ms: u64,
-    pub(super) id: Id,
-    /// The boards that sign for the ring, or that it has applied with.
-    pub(super) boards: Vec<Id>,
-}
-
-impl Membership {
-    pub(in crate::site) fn id(&self) -> Id {
-        self.id
-    }
-}
 
 /// Frames, each with its pairing.
 #[derive(Default)]
