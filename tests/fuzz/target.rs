@@ -6,6 +6,7 @@
 //! descriptions have no target, because roundel only writes them.
 
 pub mod board;
+pub mod council;
 pub mod decube;
 pub mod device;
 pub mod etcd;
@@ -89,6 +90,8 @@ pub const TARGETS: &[Target] = &[
     ("board", board::board),
     ("site_message", site::message),
     ("site_link", site::link),
+    ("council_machine", council::machine),
+    ("council_proof", council::proof),
 ];
 
 /// Beacons, messages and whispers of ZRE peers.

@@ -17,7 +17,7 @@ use roundel_wire::site::{
     Refusal, Request,
 };
 
-type Inputs = Vec<(&'static str, Vec<u8>)>;
+pub type Inputs = Vec<(&'static str, Vec<u8>)>;
 
 /// Returns a message's type and payload.
 fn unframed(message: &Message) -> Vec<u8> {
@@ -185,7 +185,7 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
     }
 }
 
-fn run(name: &str, target: fn(&[u8]), inputs: &Inputs, rounds: usize) {
+pub fn run(name: &str, target: fn(&[u8]), inputs: &Inputs, rounds: usize) {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/corpus");
     for (file, input) in inputs {
         let path = corpus.join(name).join(file);

@@ -10,11 +10,15 @@
 //! | `oracle` | checks each write of a pass |
 //! | `seed` | draws a world and its faults from a seed; the mutants |
 //! | `copy`, `link`, `fuzz` | tests of single cases, and of the fuzz targets |
+//! | `council` | runs the fuzz targets of the council, whose worlds are unit tests |
 
+#[path = "../fuzz/council.rs"]
+mod council_target;
 #[path = "../fuzz/site.rs"]
 mod target;
 
 mod copy;
+mod council;
 mod fuzz;
 mod line;
 mod link;

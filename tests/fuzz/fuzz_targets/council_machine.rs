@@ -1,0 +1,5 @@
+//! Fuzzes `machine` of `council.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::council::machine(bytes));
