@@ -216,3 +216,21 @@ fn large_waiting_calls_are_limited_with_and_without_async_responses() {
     assert_served(&lab, to);
     assert!(nodes[0].is_running() && resident_bytes(&nodes[0]).1 < MEMORY_MAX / 2);
 }
+
+#[test]
+fn watches_of_a_council_count_as_waiting_calls_and_a_change_wakes_them() {
+    let lab = lab("council-waits");
+    give_key(&lab, 0, 1);
+    let nodes = ring::form(&lab, 0..1);
+    let (node, to) = (&nodes[0], nodes[0].endpoint());
+    let at_board = |method, params| node.call(method, params).expect(method);
+    at_board("found_council", json!({}));
+    let since = at_board("put_entry", json!({"key": "a", "value": 1}))["version"].take();
+    let watch = request("watch_entries", json!({"since": since, "wait_s": 60})).to_string();
+    let watches = vec![(1, post(to, "/rpc", "", &watch)); WAITS_PER_SOURCE_MAX + 4];
+    let mut pending = send_all(&lab, to, watches);
+    expect(&mut pending, REFUSAL, 4);
+    assert_served(&lab, to);
+    at_board("put_entry", json!({"key": "a", "value": "changed"}));
+    expect(&mut pending, "\"changed\"", WAITS_PER_SOURCE_MAX);
+}

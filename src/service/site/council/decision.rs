@@ -44,9 +44,17 @@ impl<B: Backend> Service<B> {
         Ok(self.ask_board(driver, council, Request::Query(query)).await)
     }
 
-    /// Waits for a change of the stored state, without holding the request's permit.
-    pub(super) async fn await_change(&self, changes: &mut watch::Receiver<()>, time_max: Duration) {
-        self.without_permit(self.wait_for(changes, time_max)).await;
+    /// Waits for a change of the stored state, as one of the client's waiting calls.
+    pub(super) async fn await_change(
+        &self,
+        changes: &mut watch::Receiver<()>,
+        time_max: Duration,
+    ) -> Result<(), Failure> {
+        let wait = async {
+            self.wait_for(changes, time_max).await;
+            Ok(())
+        };
+        self.run_waiting(wait).await
     }
 
     /// Returns the driving board's answer.
@@ -57,7 +65,7 @@ impl<B: Backend> Service<B> {
                 Answer::Unavailable(cause) if self.now().time.since(began) >= QUERY_TIME_MAX => {
                     return Err(Failure::new(Code::Unavailable, unavailable(&cause)));
                 }
-                Answer::Unavailable(_) => self.await_change(&mut changes, RETRY_PAUSE).await,
+                Answer::Unavailable(_) => self.await_change(&mut changes, RETRY_PAUSE).await?,
                 answer => return Ok(answer),
             }
         }
@@ -66,6 +74,8 @@ impl<B: Backend> Service<B> {
     /// Has the council decide a valid change. A change that it refuses is an error.
     pub(super) async fn decide(&self, action: Action) -> Result<Decision, Failure> {
         let (began, mut changes) = (self.now().time, self.council_state().changes.subscribe());
+        // A client that may not wait is refused before its change is submitted.
+        self.run_waiting(async { Ok::<_, Failure>(()) }).await?;
         let mut submission = Submission {
             ticket: self.rng().random(),
             action,
@@ -102,7 +112,7 @@ impl<B: Backend> Service<B> {
                 return Err(undecided(&reason, is_submitted, &absent));
             }
             self.await_change(&mut changes, left.min(POLL_INTERVAL))
-                .await;
+                .await?;
         }
     }
 }

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use roundel_base::access::Scope;
-
+use roundel_base::access::{Caller, Scope};
 use roundel_base::item::Value;
 use roundel_base::limit;
-
 use roundel_base::strong::bounds;
 use roundel_proto::council;
 use roundel_wire::council::{Action, Octets, VALUE_BYTES_MAX};
@@ -23,6 +21,8 @@ use crate::{Backend, Failure, Service};
 
 /// Interval at which a watch reads again, in case a notice of the driving board was lost.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+/// A forwarded watch ends before its sender times out, and so does not outlast its client's charge.
+const FORWARDED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The largest height that JSON numbers hold exactly.
 const HEIGHT_MAX: u64 = (1 << 53) - 1;
 
@@ -118,14 +118,17 @@ impl<B: Backend> Service<B> {
     }
 
     /// Implements `watch_entries`.
-    pub(super) async fn watch_entries(&self, args: &Args<'_>) -> Outcome {
+    pub(super) async fn watch_entries(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         let (mut selection, since) = (selection(args)?, args.number("since", 0, HEIGHT_MAX)?);
         let is_further_page = !selection.after.is_empty();
         selection.since = since.filter(|_| !is_further_page);
-        let (began, wait) = (
+        let (began, mut wait) = (
             self.now().time,
             bounds::watch_wait(seconds(args, "wait_s"))?,
         );
+        if matches!(context.caller, Caller::Relayed(_)) {
+            wait = wait.min(FORWARDED_WAIT_MAX);
+        }
         let mut changes = self.council_state().changes.subscribe();
         loop {
             let page = self.read_entries(selection.clone()).await?;
@@ -136,7 +139,7 @@ impl<B: Backend> Service<B> {
             }
             selection.since = Some(page.height);
             self.await_change(&mut changes, left.min(WATCH_INTERVAL))
-                .await;
+                .await?;
         }
     }
 

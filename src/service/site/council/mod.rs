@@ -48,7 +48,7 @@ impl<B: Backend> Service<B> {
             match op {
                 CouncilMethod::GetEntry => self.get_entry(args, context).await,
                 CouncilMethod::ListEntries => self.list_entries(args, context).await,
-                CouncilMethod::WatchEntries => self.watch_entries(args).await,
+                CouncilMethod::WatchEntries => self.watch_entries(args, context).await,
                 CouncilMethod::GetProof => self.get_proof(args).await,
                 CouncilMethod::GetCouncil => self.get_council().await,
                 _ if context.dry.is_some() => Err(Failure::params(
