@@ -18,7 +18,7 @@ pub struct Member {
     pub is_linked: bool,
     /// The last time at which one of its messages arrived.
     pub heard: Option<Time>,
-    /// It has not voted at the height that is being decided.
+    /// The site has not voted at the height that is being decided.
     pub is_absent: bool,
     /// The proof that it has signed two messages for one step.
     pub evidence: Option<Evidence>,

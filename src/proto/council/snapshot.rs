@@ -1,6 +1,6 @@
 //! Catching up: a site that is more than one block behind fetches a snapshot, part by part.
 //!
-//! It asks the sites that are ahead in turn, and goes on voting meanwhile, because any of them may
+//! The site asks those that are ahead in turn. It keeps voting meanwhile, because any of them may
 //! lie about its height. Nothing is stored before the whole snapshot is verified.
 
 use std::ops::Bound;

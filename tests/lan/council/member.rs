@@ -1,4 +1,4 @@
-//! What the owner of a member site does: running `roundel council`, and forming a council.
+//! Runs `roundel council` at a member site, and forms a council.
 
 use std::sync::mpsc::Receiver;
 
