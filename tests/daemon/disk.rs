@@ -4,6 +4,8 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{isolated, run};
@@ -89,5 +91,27 @@ fn put_on_full_disk_reports_reason() {
         assert_eq!(error["data"]["outcome"], "not_written", "{error}");
         let reason = error["data"]["reason"].as_str().unwrap_or_default();
         assert!(reason.contains("the disk is nearly full"), "{error}");
+    });
+}
+
+#[test]
+fn status_follows_a_disk_that_another_program_fills_and_frees() {
+    with_card(|daemon, ballast| {
+        let wait_for_problem = |is_expected: bool| {
+            until("the status follows the disk", DEADLINE, || {
+                let stats = daemon.call("get_node_stats", json!({})).unwrap();
+                let problems = stats["problems"].to_string();
+                let is_shown = problems.contains("disk is nearly full");
+                (is_shown == is_expected).then_some(()).ok_or(problems)
+            });
+        };
+        // Outlast the measurement after the start and the age of its sample, so that no write
+        // succeeds on the full disk.
+        thread::sleep(Duration::from_secs(4));
+        fill(ballast, CARD_MIB - 96 + 4);
+        put(daemon, "a").unwrap_err();
+        wait_for_problem(true);
+        fs::remove_file(ballast).unwrap();
+        wait_for_problem(false);
     });
 }

@@ -6,6 +6,8 @@ use crate::id::Id;
 
 const ADVICE: &str = "reconnect the offline boards, or remove any that are permanently lost \
      with `roundel nodes --forget ID`";
+/// A voter whose disk is full or failing looks the same as a slow one.
+const RETRY: &str = "try again, and see `roundel status` if this continues";
 
 /// The state of the voters when a call on strong keys timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,10 +77,13 @@ impl fmt::Display for QuorumTimeout {
                  offline board. Offline: {names}; {ADVICE}"
             ),
             QuorumTimeoutCause::Bootstrapping => {
-                f.write_str("the boards are electing a leader for strong keys; try again")
+                write!(
+                    f,
+                    "the boards are electing a leader for strong keys; {RETRY}"
+                )
             }
             QuorumTimeoutCause::NoAnswer => {
-                f.write_str("the voters for strong keys did not answer; try again")
+                write!(f, "the voters for strong keys did not answer; {RETRY}")
             }
             QuorumTimeoutCause::CastingVoteOffline => write!(
                 f,

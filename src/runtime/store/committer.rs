@@ -54,7 +54,7 @@ pub(super) struct Committer {
     /// Set if the store stopped on a full disk: the time of the last check for free space.
     stopped_full: Option<Instant>,
     measured: Option<Instant>,
-    /// Something was written since the last measurement.
+    /// Something was written since the last measurement, or that found the disk nearly full.
     measure_due: bool,
     /// The journal was found damaged when the database was last opened.
     rolled_back: bool,
@@ -195,7 +195,11 @@ impl Committer {
                 .and_then(|()| self.check_format(&batch))
             {
                 Ok(()) => admitted.push((id, batch)),
-                Err(error) => self.reply(StoreReply::Stored(id, Err(error))),
+                Err(error) => {
+                    // Another program may have filled the disk.
+                    self.measure_due |= matches!(error, StoreError::Full { .. });
+                    self.reply(StoreReply::Stored(id, Err(error)));
+                }
             }
         }
         self.gather_delay = Duration::ZERO;
@@ -537,7 +541,6 @@ impl Committer {
             self.measure_due = true;
             return;
         }
-        self.measure_due = false;
         self.measured = Some(Instant::now());
         let db = read_lock(&self.shared.db);
         let [.., large_bytes] = lock(&self.shared.counts).totals();
@@ -545,6 +548,8 @@ impl Committer {
         drop(db);
         let free_bytes = self.space.free_bytes().unwrap_or(0);
         let put_bytes_min = self.space.put_bytes_min().unwrap_or(0);
+        // The problem must disappear when the owner frees space, even if nothing is written.
+        self.measure_due = free_bytes < put_bytes_min;
         let mut status = self.shared.status();
         (status.disk_bytes, status.free_bytes) = (disk_bytes, free_bytes);
         status.put_bytes_min = put_bytes_min;
