@@ -1,6 +1,7 @@
 //! A council of one site on a real board: entries, limits, proofs and restarts.
 
 use std::fs;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use roundel::security::key::ClusterKey;
@@ -273,6 +274,33 @@ fn council_survives_a_kill_and_writes_nothing_while_idle() {
             let now = revision();
             (now == before).then_some(()).ok_or(format!("at {now}"))
         });
+    });
+}
+
+#[test]
+fn full_strong_keys_are_reported_and_a_change_waits_for_space() {
+    keyed(|board| {
+        found(board);
+        let mut count = 0;
+        for bytes in [500_000, 30_000, 2_000] {
+            let fill = |n| json!({"key": format!("strong/{n}"), "value": text_of(bytes)});
+            count = (count..count + 20)
+                .find(|n| board.call("put", fill(*n)).is_err())
+                .unwrap();
+        }
+        thread::scope(|scope| {
+            let waiting = scope.spawn(|| put(board, "k", text_of(VALUE_BYTES_MAX)));
+            until_true("the status names the cause", DEADLINE, || {
+                let printed = check(board, "status", 0, "");
+                printed.contains("counts as offline") && printed.contains("strong keys are full")
+            });
+            check(board, "get k", 3, "no such key");
+            board.call("remove", json!({"key": "strong/0"})).unwrap();
+            let version = waiting.join().unwrap().unwrap();
+            let entry = board.call("get_entry", json!({"key": "k"})).unwrap();
+            assert_eq!(entry["version"], version);
+        });
+        assert!(!check(board, "status", 0, "").contains("problem"));
     });
 }
 
