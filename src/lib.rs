@@ -76,6 +76,7 @@
 //! | L1 | [`telemetry`] | process-wide counters | their readers |
 //! | L1 | [`config`] | the configuration and its validation | files, the environment |
 //! | L2 | [`proto`] | the state machines | sockets, files, clocks, entropy |
+//! | L2 | [`council`] | the state machine of agreement between sites | the same |
 //! | L2 | [`script`] | script jobs, and the trait that runs them | the purpose of a job |
 //! | L3 | [`service`] | methods, access control, error codes | transports |
 //! | L4 | [`runtime`] | sockets, files, clocks, threads | the meaning of messages |
@@ -113,6 +114,7 @@
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
 //! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
+//! | the council | `wire/council/`; `council/`; `service/site/council/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
@@ -153,6 +155,8 @@
 //!   board has shown that no record and no transfer refers to it.
 //! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
 //!   of the old objects, where it stays for its days.
+//! - A site sends a vote in a council only after it has stored it, and never signs two messages for
+//!   one step. While fewer than a third of the sites lie, each height has one block.
 //! - A store changes to format 3 only when its ring is raised, and never while an update is on
 //!   trial.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
@@ -169,6 +173,7 @@
 pub use roundel_base as base;
 pub use roundel_cli as cli;
 pub use roundel_config as config;
+pub use roundel_council as council;
 pub use roundel_node as node;
 pub use roundel_proto as proto;
 pub use roundel_runtime as runtime;

@@ -10,7 +10,6 @@ pub mod admission;
 pub mod board;
 pub mod clock;
 pub mod consensus;
-pub mod council;
 pub mod detector;
 pub mod fingerprint;
 pub mod gena;

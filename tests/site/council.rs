@@ -7,7 +7,7 @@ use crate::council_target::{
     self as target, Host, LINK, RESTART, SITES, SUBMIT, Stamp, WAIT, seat,
 };
 use crate::fuzz::run;
-use roundel_proto::council::{Progress, Submission, Verify, verify_proof};
+use roundel_council::{Progress, Submission, Verify, verify_proof};
 use roundel_security::identity::{self, Identity, Signer};
 use roundel_wire::council::{Action, Proof, Seat, Subject, encode};
 

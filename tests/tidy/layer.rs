@@ -6,13 +6,14 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 11] = [
+const LAYERS: [(&str, u32); 12] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
     ("telemetry", 10),
     ("config", 10),
     ("proto", 20),
+    ("council", 20),
     ("script", 25),
     ("service", 30),
     ("runtime", 40),

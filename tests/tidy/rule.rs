@@ -21,13 +21,14 @@ const LONG_FUNCTION_MARK: &str = "// Long function: ";
 const REASON_MIN: usize = 15;
 
 /// Layers that touch no clock, socket, file, thread, process, terminal or entropy.
-const PURE: [&str; 8] = [
+const PURE: [&str; 9] = [
     "base",
     "wire",
     "security",
     "telemetry",
     "config",
     "proto",
+    "council",
     "script",
     "service",
 ];

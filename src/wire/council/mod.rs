@@ -2,7 +2,7 @@
 //!
 //! A [`Message`] is the payload of a site link's council frame, in postcard. Everything that a
 //! proof hashes or signs has a fixed big-endian layout instead, which `docs/council.md` defines.
-//! This module checks sizes only; `proto/council` checks signatures.
+//! This module checks sizes only; `src/council` checks signatures.
 
 mod amendment;
 mod block;

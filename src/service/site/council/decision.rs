@@ -6,7 +6,7 @@ use serde_json::json;
 
 use roundel_base::rng::RngExt;
 use roundel_base::site::SiteName;
-use roundel_proto::council::{Decision, Outcome, Progress, Submission};
+use roundel_council::{Decision, Outcome, Progress, Submission};
 use roundel_wire::council::{AMENDMENTS_MAX, Action, ENTRIES_MAX, ENTRY_BYTES_MAX, SEATS_MAX};
 use roundel_wire::jsonrpc::Code;
 use tokio::sync::watch;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
-use roundel_proto::council::{Config, Council};
+use roundel_council::{Config, Council};
 use roundel_security::identity::{self, Identity};
 
 use super::exchange::{Answer, Request};

@@ -8,7 +8,7 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::strong::bounds;
-use roundel_proto::council;
+use roundel_council as council;
 use roundel_wire::council::{Action, Octets, VALUE_BYTES_MAX};
 use roundel_wire::jsonrpc::Code;
 

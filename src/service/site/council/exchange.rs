@@ -12,7 +12,7 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 use roundel_base::time::Time;
-use roundel_proto::council::{Progress, Submission};
+use roundel_council::{Progress, Submission};
 use roundel_security::identity::Signer;
 use roundel_wire::council::{Octets, Proof, decode, encode};
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use roundel_base::id::Id;
 use roundel_base::program::Kind;
 use roundel_base::site::SiteName;
-use roundel_proto::council::{Outcome, Write};
+use roundel_council::{Outcome, Write};
 use roundel_wire::council::{Action, Charter, Octets, Seat, Subject};
 use roundel_wire::jsonrpc::Code;
 

@@ -1,4 +1,4 @@
-//! The ring's part in a council: its methods, and the tasks that run `proto/council`.
+//! The ring's part in a council: its methods, and the tasks that run `src/council`.
 //!
 //! A definition of the program names the council, so every board knows of it. One board *drives*:
 //! it runs the state machine, and stores its rows in the strong keys. The other boards pass it the

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::site::SiteName;
-use roundel_proto::council::Ledger;
+use roundel_council::Ledger;
 use roundel_wire::council::{Entry, Octets};
 use roundel_wire::jsonrpc::Json;
 

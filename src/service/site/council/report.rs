@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use roundel_base::id::Id;
 use roundel_base::time::Time;
-use roundel_proto::council::{Council, Ledger, Member, Motion, Problem, quorum};
+use roundel_council::{Council, Ledger, Member, Motion, Problem, quorum};
 use roundel_wire::council::Subject;
 
 use super::exchange::{Answer, Query};

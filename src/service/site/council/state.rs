@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
-use roundel_proto::council::{Council, Ledger};
+use roundel_council::{Council, Ledger};
 
 use crate::site::definition::Membership;
 use crate::site::session::wait;

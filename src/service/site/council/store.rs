@@ -6,7 +6,7 @@ use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
-use roundel_proto::council::{RECORD, Rows, Write};
+use roundel_council::{RECORD, Rows, Write};
 
 use crate::method::unexpected_reply;
 use crate::{Backend, Failure, Service};

@@ -10,9 +10,9 @@ use roundel_wire::council::{
 
 use super::key::{name, number, verify};
 use super::model::Model;
-use crate::council::proof::check;
-use crate::council::verifier::Verifier;
-use crate::council::{Decision, Ledger, Outcome};
+use crate::proof::check;
+use crate::verifier::Verifier;
+use crate::{Decision, Ledger, Outcome};
 
 /// A site, and a height, a round and the number of a kind.
 type Step = (usize, (u64, u32, u8));

@@ -12,8 +12,8 @@ use roundel_wire::council::{Action, Subject, VALUE_BYTES_MAX};
 use super::key::{Key, name, seat};
 use super::liar::{LIES, Lie};
 use super::world::{Event, Faults, World};
-use crate::council::safety::{BROKEN, Rule};
-use crate::council::{RECORD, Rows};
+use crate::safety::{BROKEN, Rule};
+use crate::{RECORD, Rows};
 
 /// The seconds for which faults occur.
 const FAULT_TIME_S: u64 = 50;
@@ -272,7 +272,7 @@ fn worlds_keep_the_invariants() {
         if let Some(failure) = run(seed, None, replayed.is_some()) {
             panic!(
                 "{failure}\nreplay: ROUNDEL_COUNCIL_SEED={seed} \
-                 cargo test -p roundel-proto --lib council::tests::seed::worlds -- --nocapture"
+                 cargo test -p roundel-council tests::seed::worlds -- --nocapture"
             );
         }
     }

@@ -4,7 +4,7 @@ use roundel_base::rng::RngExt;
 use roundel_wire::council::Action;
 
 use super::world::World;
-use crate::council::{Progress, Submission};
+use crate::{Progress, Submission};
 
 pub(super) struct Client {
     pub(super) site: usize,

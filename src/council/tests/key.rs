@@ -8,7 +8,7 @@ use roundel_base::site::SiteName;
 use roundel_security::identity::Signer;
 use roundel_wire::council::{Octets, Seat, Statement};
 
-use crate::council::verifier::Verifier;
+use crate::verifier::Verifier;
 
 /// The key of a board: the number of its site, and its number within the site.
 #[derive(Clone, Copy, Debug)]

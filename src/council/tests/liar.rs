@@ -11,8 +11,8 @@ use roundel_wire::council::{
 
 use super::key::{Key, name, number, seat};
 use super::world::{World, pairing};
-use crate::council::Ledger;
-use crate::council::state::insert;
+use crate::Ledger;
+use crate::state::insert;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lie {

@@ -1,5 +1,6 @@
-//! The council: Byzantine fault tolerant agreement between sites, by Tendermint (Buchman, Kwon and
-//! Milosevic, 2018).
+//! L2: Byzantine fault tolerant agreement between sites, by Tendermint (Buchman, Kwon and
+//! Milosevic, 2018). It shares nothing with the state machines of a ring, and is a crate of its own
+//! so that it can be optimised for size.
 //!
 //! One board of each site runs a [`Council`]. It is idle until a valid change waits. It then runs
 //! the rounds of one height, each with Propose, PreVote and Vote, until a quorum has voted for a

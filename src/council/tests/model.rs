@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roundel_base::site::SiteName;
 use roundel_wire::council::{Action, Change, Entry, Octets, Seat, Subject};
 
-use crate::council::Outcome;
+use crate::Outcome;
 
 #[derive(Clone, Debug)]
 struct Motion {

@@ -4,9 +4,9 @@ use roundel_base::id::Id;
 use roundel_wire::council::{Action, Change, Charter, PathStep, Subject};
 
 use super::key::{name, seat};
-use crate::council::Outcome;
-use crate::council::proof::{path, root};
-use crate::council::state::State;
+use crate::Outcome;
+use crate::proof::{path, root};
+use crate::state::State;
 
 fn council(sites: usize) -> State {
     let mut state = State::founded(Charter {

@@ -14,12 +14,12 @@ use roundel_wire::council::{
 
 use super::key::{name, seat};
 use super::liar::fetch;
-use crate::council::proof::{check, root};
-use crate::council::record::{Ballot, EVIDENCE, Record};
-use crate::council::row::Snapshot;
-use crate::council::state::{Account, Receipt, State, insert};
-use crate::council::verifier::{Chain, Verifier};
-use crate::council::{Ledger, Motion, Outcome, ProofError, RECORD, Rows, Write};
+use crate::proof::{check, root};
+use crate::record::{Ballot, EVIDENCE, Record};
+use crate::row::Snapshot;
+use crate::state::{Account, Receipt, State, insert};
+use crate::verifier::{Chain, Verifier};
+use crate::{Ledger, Motion, Outcome, ProofError, RECORD, Rows, Write};
 
 /// The bytes that the host adds to the name of each row.
 const PREFIX_BYTES: usize = 66;

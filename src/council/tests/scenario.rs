@@ -8,7 +8,7 @@ use roundel_wire::council::{Action, Kind, Message, ROUND_MAX, VALUE_BYTES_MAX};
 use super::key::name;
 use super::liar::{Forger, Lie, fetch};
 use super::world::{World, pairing};
-use crate::council::{Council, Ledger, Problem, Progress, Submission};
+use crate::{Council, Ledger, Problem, Progress, Submission};
 
 /// Returns an idle council in which each site has a link to each other.
 fn mesh(sites: usize) -> World {

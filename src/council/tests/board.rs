@@ -11,7 +11,7 @@ use roundel_wire::council::{Message, SNAPSHOT_BYTES_MAX};
 use super::key::{Key, seat, verify};
 use super::liar::Lie;
 use super::world::{Event, World, pairing};
-use crate::council::{Config, Council, Ledger, Rows, Transmit, Write};
+use crate::{Config, Council, Ledger, Rows, Transmit, Write};
 
 /// The strong keys of a ring.
 #[derive(Clone)]

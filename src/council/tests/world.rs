@@ -15,7 +15,7 @@ use super::client::Client;
 use super::key::{number, seat};
 use super::liar::Lie;
 use super::oracle::Oracle;
-use crate::council::{Council, Problem, Write};
+use crate::{Council, Problem, Write};
 
 /// The probabilities of faults, and the longest delays.
 #[derive(Clone, Copy, Debug, Default)]
