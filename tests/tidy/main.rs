@@ -69,6 +69,11 @@ impl Source {
         path.split(['/', '.']).next().unwrap_or("")
     }
 
+    /// Whether the file is a build script: a crate root of its own, which never runs on a board.
+    pub fn is_build_script(&self) -> bool {
+        self.path == "src/service/web/build.rs"
+    }
+
     /// Names of the inline modules that enclose `offset`.
     pub fn inline_modules(&self, offset: usize) -> Vec<String> {
         let around = |module: &&lexer::Module| module.inline && module.span.contains(&offset);

@@ -209,6 +209,17 @@ fn pure_names_tests_and_upper_layers_are_allowed() {
 }
 
 #[test]
+fn only_the_build_script_may_read_files_in_a_pure_layer() {
+    let (service, reads) = (("service/mod.rs", "mod build;"), "use std::fs;");
+    assert_found(&[service, ("service/build.rs", reads)], "std::fs");
+    assert_clean(&[
+        ("service/mod.rs", ""),
+        ("service/web/build.rs", &format!("mod bundle; {reads}")),
+        ("service/web/bundle.rs", ""),
+    ]);
+}
+
+#[test]
 fn missing_header_is_caught() {
     for text in ["", "// Not a header.\n", "//!\n", "use std::fmt;\n"] {
         let found = findings(vec![Source::new("src/lib.rs", text)]);

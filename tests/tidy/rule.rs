@@ -167,7 +167,7 @@ pub fn unwrap(source: &Source) -> Vec<String> {
 }
 
 pub fn purity(source: &Source) -> Vec<String> {
-    if !PURE.contains(&source.top()) {
+    if !PURE.contains(&source.top()) || source.is_build_script() {
         return Vec::new();
     }
     let mut findings = Vec::new();
@@ -261,6 +261,9 @@ pub fn dead_files(sources: &[Source]) -> Vec<String> {
         .map(|source| (source.path.as_str(), source))
         .collect();
     let is_root = |path: &str| {
+        if by_path[path].is_build_script() {
+            return true;
+        }
         let parts: Vec<_> = path.split('/').collect();
         if let ["src", layer, "mod.rs"] = parts[..] {
             return layer::is_crate(layer);

@@ -1,36 +1,35 @@
 //! Joins the page's JavaScript modules into one file, and strips comments and indentation.
 //!
 //! A board serves each request over its own TLS connection, so one file loads much faster than
-//! twenty. Doing this at the first request keeps the project free of a build step.
+//! thirty.
 //!
 //! The modules use a subset of JavaScript's syntax: an import is one line, `import * as a from` or
 //! `import { a, b as c } from`; an export is a declaration at the start of a line; no string or
 //! comment that follows code spans lines; and a module comes after those that it imports.
 
-use std::fmt::Write;
-
-/// Returns one script that runs these modules, given by file name and text, in order.
-pub(super) fn link(modules: &[(&str, &str)]) -> String {
+/// Returns one script that runs these modules, given by file name and text, in order. Fails if an
+/// import has another syntax, or is not of an earlier module.
+pub(super) fn link(modules: &[(&str, String)]) -> Result<String, String> {
     let mut script = String::from("const modules={};\n");
-    for (name, text) in modules {
+    for (index, (name, text)) in modules.iter().enumerate() {
         let (mut body, mut exports) = (String::new(), Vec::new());
         for line in code_lines(text) {
             let declaration = line.strip_prefix("export ");
             exports.extend(declaration.and_then(declared_name));
-            match line.strip_prefix("import ").and_then(rewrite_import) {
-                Some(binding) => body.push_str(&binding),
-                None => body.push_str(declaration.unwrap_or(line)),
+            let invalid = || format!("{name} must import an earlier module, in one line: {line}");
+            match line.strip_prefix("import ") {
+                Some(import) => {
+                    body += &rewrite_import(import, &modules[..index]).ok_or_else(invalid)?
+                }
+                None => body += declaration.unwrap_or(line),
             }
             body.push('\n');
         }
         let exports = exports.join(",");
-        writeln!(
-            script,
-            "modules['{name}']=(()=>{{\n{body}return{{{exports}}}}})();"
-        )
-        .expect("writing to a String cannot fail");
+        script.extend(["modules['", name, "']=(()=>{\n", &body]);
+        script.extend(["return{", &exports, "}})();\n"]);
     }
-    script
+    Ok(script)
 }
 
 /// Returns a style sheet or a document without its indentation and its lines of comments.
@@ -56,14 +55,15 @@ fn declared_name(declaration: &str) -> Option<&str> {
     words.find(|word| !["async", "function", "function*", "const", "class"].contains(word))
 }
 
-fn rewrite_import(import: &str) -> Option<String> {
+fn rewrite_import(import: &str, earlier: &[(&str, String)]) -> Option<String> {
     let (bindings, file) = import.split_once(" from './")?;
     let bindings = match bindings.strip_prefix("* as ") {
         Some(name) => name.to_owned(),
         None => bindings.replace(" as ", ":").replace(' ', ""),
     };
     let file = file.strip_suffix("';")?;
-    Some(format!("const {bindings}=modules['{file}'];"))
+    let is_earlier = earlier.iter().any(|(name, _)| *name == file);
+    is_earlier.then(|| format!("const {bindings}=modules['{file}'];"))
 }
 
 #[cfg(test)]
@@ -76,10 +76,27 @@ mod tests {
         let second = "import * as m from './a.js';\nimport { a, b as c } from './a.js';\n  \
                       /** @type {X} */ (m).b();\n";
         assert_eq!(
-            link(&[("a.js", first), ("b.js", second)]),
+            link(&[("a.js", first.into()), ("b.js", second.into())]).unwrap(),
             "const modules={};\nmodules['a.js']=(()=>{\nconst a = 1;\nasync function* b() {}\n\
              return{a,b}})();\nmodules['b.js']=(()=>{\nconst m=modules['a.js'];\n\
              const {a,b:c}=modules['a.js'];\n(m).b();\nreturn{}})();\n"
         );
+    }
+
+    #[test]
+    fn import_of_a_later_module_or_in_another_syntax_is_refused() {
+        for import in [
+            "import { c } from './c.js';",
+            "import {\n a } from './a.js';",
+        ] {
+            let modules = [("a.js", ""), ("b.js", import), ("c.js", "")];
+            let error = link(&modules.map(|(name, text)| (name, text.into()))).unwrap_err();
+            assert!(error.starts_with("b.js must import"), "{error}");
+        }
+    }
+
+    #[test]
+    fn comments_and_indentation_are_stripped() {
+        assert_eq!(strip("/* A\n B */\na {\n  b: c;\n\n}"), "a {\nb: c;\n}\n");
     }
 }

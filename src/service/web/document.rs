@@ -17,8 +17,7 @@ use roundel_base::member::RingMode;
 use roundel_base::problem::Problem;
 
 /// The HTML template. Placeholders of the form `{{name}}` are replaced.
-pub(super) static TEMPLATE: LazyLock<String> =
-    LazyLock::new(|| super::bundle::strip(include_str!("assets/page.html")));
+pub(super) static TEMPLATE: LazyLock<String> = LazyLock::new(|| super::embedded::DOCUMENT.text());
 
 /// Renders the document. Without an overview it reports that the board is starting.
 pub(super) fn of(env: &Environment, session: &str, overview: Option<&Overview>) -> String {

@@ -1,23 +1,22 @@
 //! The web page at `/presentation`: its document, its assets and its event feed.
 //!
-//! The assets are hand-written files embedded in the executable. They are joined (`bundle`) and
-//! compressed at the first request, and refer to nothing external. The document contains the state
-//! at the time of the request, so that it is readable without JavaScript. Everything else on the
-//! page comes from the feed (`feed`) and from JSON-RPC.
+//! The assets are hand-written files embedded in the executable. The build script joins and
+//! compresses them, and they refer to nothing external. The document contains the state at the time
+//! of the request, so that it is readable without JavaScript. Everything else on the page comes
+//! from the feed (`feed`) and from JSON-RPC.
 //!
 //! Source: UDA 2.0 §5 (presentation); Content Security Policy Level 3; RFC 9110 §8.8.3, §13.1.2.
 
+// The build script uses it, and Cargo runs no tests of a build script.
+#[cfg(test)]
 mod bundle;
 mod document;
+mod embedded;
 pub mod feed;
 
-use std::io::Read;
 use std::sync::LazyLock;
 
-use bytes::Bytes;
-use flate2::Compression;
-use flate2::bufread::GzEncoder;
-
+use self::embedded::{DOCUMENT, Embedded, FILES};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::{Backend, Service};
 use roundel_base::access::Caller;
@@ -40,53 +39,22 @@ pub struct Asset {
     pub content_type: &'static str,
     /// The file's contents.
     pub text: &'static str,
-    gzipped: Bytes,
+    gzipped: &'static [u8],
     etag: String,
 }
 
-/// Lists files of `assets/` with their contents.
-macro_rules! sources {
-    ($($name:literal)*) => { &[$(($name, include_str!(concat!("assets/", $name)))),*] };
-}
-
-/// The JavaScript modules. Each comes after those that it imports.
-const MODULES: &[(&str, &str)] = sources!(
-    "wire.js" "word.js" "dom.js" "dialog.js" "router.js" "ring.js" "lookup.js" "activity.js"
-    "health.js" "owner.js" "key.js" "space.js" "verdict.js" "board.js" "cards.js" "image.js"
-    "message.js" "run.js" "rule.js" "script.js" "zone.js" "backup.js" "merged.js" "editor.js"
-    "bucket.js" "privacy.js" "access.js" "setup.js" "object.js" "job.js" "upload.js" "change.js"
-    "file.js" "site-form.js" "site.js" "page.js"
-);
-/// The names of the files that are served below [`PRESENTATION_PATH`].
-const ASSET_NAMES: [&str; 4] = ["page.js", "page.css", "plain.css", "roundel.svg"];
-
-/// Built at the first request, so that a board that nobody looks at keeps no copy in memory.
-static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
-    const CSS: &str = "text/css; charset=utf-8";
-    let [script, style, plain, icon] = ASSET_NAMES;
-    let script_text = bundle::link(MODULES).leak();
-    let style_text = bundle::strip(include_str!("assets/page.css")).leak();
-    [
-        Asset::new(script, "text/javascript; charset=utf-8", script_text),
-        Asset::new(style, CSS, style_text),
-        Asset::new(plain, CSS, include_str!("assets/plain.css")),
-        Asset::new(icon, "image/svg+xml", include_str!("assets/roundel.svg")),
-    ]
-});
+/// Decompressed at the first request, so that a board that nobody looks at keeps no copy in memory.
+static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| FILES.each_ref().map(Asset::new));
 
 impl Asset {
-    fn new(name: &'static str, content_type: &'static str, text: &'static str) -> Self {
-        let etag = format!("\"{}\"", Id::of(text.as_bytes()).short());
-        let mut gzipped = Vec::new();
-        GzEncoder::new(text.as_bytes(), Compression::default())
-            .read_to_end(&mut gzipped)
-            .expect("compressing in memory cannot fail");
+    fn new(file: &Embedded) -> Self {
+        let text = file.text().leak();
         Asset {
-            gzipped: gzipped.into(),
-            name,
-            content_type,
+            name: file.name,
+            content_type: file.content_type,
+            etag: format!("\"{}\"", Id::of(text.as_bytes()).short()),
             text,
-            etag,
+            gzipped: file.gzipped,
         }
     }
 
@@ -99,8 +67,9 @@ impl Asset {
         let answer = match (is_cached, is_gzipped) {
             (true, _) => Answer::new(304, "", ""),
             (false, false) => Answer::new(200, self.content_type, self.text),
-            (false, true) => Answer::new(200, self.content_type, self.gzipped.clone())
-                .with("Content-Encoding", "gzip"),
+            (false, true) => {
+                Answer::new(200, self.content_type, self.gzipped).with("Content-Encoding", "gzip")
+            }
         };
         let weakness = if is_gzipped { "W/" } else { "" };
         // Revalidated on each load, so that an updated board serves a consistent set of assets.
@@ -129,7 +98,7 @@ pub fn assets() -> &'static [Asset] {
 pub(crate) fn is_asset(path: &str) -> bool {
     let below = path.strip_prefix(PRESENTATION_PATH);
     let name = below.and_then(|below| below.strip_prefix('/'));
-    name.is_some_and(|name| ASSET_NAMES.contains(&name))
+    name.is_some_and(|name| FILES.iter().any(|file| file.name == name))
 }
 
 /// Returns the document's template, before a board's state is filled in.
@@ -148,7 +117,7 @@ fn with_security_headers(answer: Answer) -> Answer {
 }
 
 fn html(text: String) -> Answer {
-    with_security_headers(Answer::new(200, "text/html; charset=utf-8", text))
+    with_security_headers(Answer::new(200, DOCUMENT.content_type, text))
         .with("Cache-Control", "no-store")
 }
 
@@ -282,17 +251,6 @@ mod tests {
         let quoted = template().split('"');
         for name in quoted.filter_map(|part| part.strip_prefix("/presentation/")) {
             assert!(assets().iter().any(|asset| asset.name == name), "{name}");
-        }
-    }
-
-    #[test]
-    fn modules_come_after_their_imports() {
-        for (index, (name, text)) in MODULES.iter().enumerate() {
-            for import in text.lines().filter(|line| line.starts_with("import ")) {
-                let mut earlier = MODULES[..index].iter();
-                let is_linked = earlier.any(|it| import.ends_with(&format!(" './{}';", it.0)));
-                assert!(is_linked, "{name}: {import}");
-            }
         }
     }
 

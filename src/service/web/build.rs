@@ -1,0 +1,45 @@
+//! The build script: joins and compresses the files of the web page, which makes them a quarter as
+//! large in the executable.
+
+mod bundle;
+
+use std::error::Error;
+use std::io::Write;
+use std::path::Path;
+use std::{env, fs};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+/// The folder of the page's sources, relative to the crate.
+const SOURCES: &str = "web/assets";
+/// The JavaScript modules. Each comes after those that it imports.
+const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
+    health.js owner.js key.js space.js verdict.js board.js cards.js image.js message.js run.js \
+    rule.js script.js zone.js backup.js merged.js editor.js bucket.js privacy.js access.js \
+    setup.js object.js job.js upload.js change.js file.js site-form.js site.js page.js";
+
+fn read(name: &str) -> Result<String, String> {
+    let path = Path::new(SOURCES).join(name);
+    fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed={SOURCES}");
+    let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
+    let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
+    let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
+    for (name, text) in [
+        ("page.js", bundle::link(&modules)?),
+        ("page.css", bundle::strip(&read("page.css")?)),
+        ("page.html", bundle::strip(&read("page.html")?)),
+        ("plain.css", read("plain.css")?),
+        ("roundel.svg", read("roundel.svg")?),
+    ] {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+        encoder.write_all(text.as_bytes())?;
+        let path = Path::new(&output).join(format!("{name}.gz"));
+        fs::write(path, encoder.finish()?)?;
+    }
+    Ok(())
+}
