@@ -62,7 +62,7 @@ fn packages_contain_small_static_binary_of_their_architecture() {
     let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 10_500_000)];
     if wait::is_long() {
         wanted.push(("armhf", "armv7", "ARM, EABI5", 8_100_000));
-        wanted.push(("amd64", "x86_64", "x86-64", 13_100_000));
+        wanted.push(("amd64", "x86_64", "x86-64", 12_800_000));
     }
     for (architecture, name, machine, bytes_max) in wanted {
         let package = build_package(architecture, &guest::binary(name));
