@@ -7,8 +7,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::driver::{Browser, ESCAPE};
 use crate::process::{DEADLINE, Ring};
+use roundel_test_support::browser::{Browser, ESCAPE};
 
 const CAN_WRITE: &str = "!document.getElementById('browse-new').hidden";
 const EDITOR_OPEN: &str = "document.getElementById('editor').open";
@@ -309,7 +309,7 @@ fn substring_search_and_bulk_removal() {
         // Keyboard focus stays in the list.
         let focus = "document.activeElement?.getAttribute('aria-label')";
         browser.wait("the focus", &format!("{focus} === 'Edit LAMP'"));
-        browser.press(&[crate::driver::ENTER]);
+        browser.press(&[roundel_test_support::browser::ENTER]);
         browser.wait("the item", EDITOR_OPEN);
         browser.fill("#editor-value", "2");
         browser.click("#editor-save");

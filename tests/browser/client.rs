@@ -10,9 +10,9 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::process;
 
 use crate::ROUNDEL;
-use crate::driver::Browser;
 use crate::process::DEADLINE;
 use crate::remote::RemoteBoard;
+use roundel_test_support::browser::Browser;
 
 const PASSWORD: &str = "correct horse";
 

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use crate::canned::{CannedBoard, CannedState};
 use crate::client::{create, shell};
-use crate::driver::{Browser, ENTER};
 use crate::process::{Board, Ring};
 use crate::remote::RemoteBoard;
+use roundel_test_support::browser::{Browser, ENTER};
 
 const MARKUP: &str = "<img src=x onerror=window.hit=1>";
 

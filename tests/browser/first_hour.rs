@@ -5,9 +5,9 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::driver::Browser;
 use crate::owner::set_up_lan;
 use crate::process::{DEADLINE, Ring};
+use roundel_test_support::browser::Browser;
 
 const CODE: &str = "0123-4567\r\n";
 const PASSWORD: &str = "correct horse";

@@ -5,8 +5,8 @@ use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::canned::{CannedBoard, CannedState};
-use crate::driver::Browser;
 use crate::process::Ring;
+use roundel_test_support::browser::Browser;
 
 const HOSTILE: &str = "<img src=x onerror=\"window.hit=1\"><script>window.hit=2</script>'&amp;";
 

@@ -5,7 +5,7 @@ use roundel_test_support::namespace::exclusive;
 use serde_json::Value;
 
 use crate::canned::{CannedBoard, CannedState};
-use crate::driver::Browser;
+use roundel_test_support::browser::Browser;
 
 /// Records frame times for three seconds. Returns the median, 95th percentile and maximum in
 /// milliseconds, and the number of frames.

@@ -8,8 +8,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::driver::{Browser, ENTER, TAB};
 use crate::process::{DEADLINE, Ring};
+use roundel_test_support::browser::{Browser, ENTER, TAB};
 
 fn ring_with_items() -> Ring {
     let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);

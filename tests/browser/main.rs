@@ -8,7 +8,6 @@
 mod bucket;
 mod canned;
 mod client;
-mod driver;
 mod file;
 mod first_hour;
 mod hostile;

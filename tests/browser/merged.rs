@@ -5,9 +5,9 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::client::{create, shell};
-use crate::driver::{Browser, ENTER, ESCAPE};
 use crate::layout::{AXE_VIOLATIONS, LOW_CONTRAST, OUT_OF_REACH, axe_source};
 use crate::process::{Board, DEADLINE, Ring};
+use roundel_test_support::browser::{Browser, ENTER, ESCAPE};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 

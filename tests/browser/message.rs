@@ -3,8 +3,8 @@
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
-use crate::driver::Browser;
 use crate::process::Ring;
+use roundel_test_support::browser::Browser;
 
 #[test]
 fn page_shows_message_log_when_enabled() {

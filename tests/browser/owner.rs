@@ -7,8 +7,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::driver::Browser;
 use crate::process::{DEADLINE, Ring};
+use roundel_test_support::browser::Browser;
 
 const KEY: [u8; 32] = [7; 32];
 const PASSWORD: &str = "correct horse";

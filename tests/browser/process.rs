@@ -297,10 +297,3 @@ impl Board {
         answer.unwrap_or(Err(Value::Null))
     }
 }
-
-/// Returns the directory for screenshots, creating it if necessary.
-pub fn artefacts() -> PathBuf {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/browser");
-    fs::create_dir_all(&path).expect("target is ours");
-    path
-}

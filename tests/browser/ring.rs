@@ -10,8 +10,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::driver::Browser;
 use crate::process::{Board, DEADLINE, Ring};
+use roundel_test_support::browser::Browser;
 
 /// A change of the ring must appear on the page within this time.
 const DISPLAY_LAG_MAX: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::driver::{Browser, ESCAPE};
 use crate::process::{Board, DEADLINE, Ring};
+use roundel_test_support::browser::{Browser, ESCAPE};
 
 fn call_until_ok(board: &Board, method: &str, params: Value) -> Value {
     let call = || board.call(method, params.clone());

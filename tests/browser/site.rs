@@ -10,9 +10,9 @@ use roundel_test_support::wait::until;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::driver::Browser;
 use crate::layout::{AXE_VIOLATIONS, LOW_CONTRAST, OUT_OF_REACH, axe_source};
 use crate::process::DEADLINE;
+use roundel_test_support::browser::Browser;
 
 const CARDS: &str = "#site-cards";
 /// At the lowest rate, these files take half a minute.

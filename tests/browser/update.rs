@@ -12,8 +12,8 @@ use roundel::wire::update::{Release, Signed, Update};
 use roundel_test_support::namespace::exclusive;
 use tempfile::TempDir;
 
-use crate::driver::Browser;
 use crate::process::Ring;
+use roundel_test_support::browser::Browser;
 
 const RELEASE: &str = "BOARD=rpi4\nVERSION=0.1.0\nCOMMIT=0000000000000000000000000000000000000000\n\
                        KERNEL=6.1.0-40-arm64\nBUILT=1790000000\n";

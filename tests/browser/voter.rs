@@ -4,8 +4,8 @@ use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::driver::Browser;
 use crate::process::{DEADLINE, Ring};
+use roundel_test_support::browser::Browser;
 
 #[test]
 fn page_lists_voters_and_reports_lost_quorum() {

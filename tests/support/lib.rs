@@ -5,6 +5,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | [`browser`] | Chromium, through chromedriver |
 //! | [`client`] | HTTP and JSON-RPC requests |
 //! | [`daemon`] | starting a board and waiting until it is ready |
 //! | [`file_campaign`] | crashing a ring while clients change files |
@@ -15,6 +16,7 @@
 //! | [`process`] | starting, measuring and ending any child process |
 //! | [`wait`] | waiting for a condition with a deadline |
 
+pub mod browser;
 pub mod client;
 pub mod daemon;
 pub mod file_campaign;

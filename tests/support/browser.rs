@@ -2,19 +2,20 @@
 //! DevTools protocol.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use crate::client::Client;
+use crate::process::bound_command;
+use crate::wait::{until, until_timed};
 use base64::Engine;
-use roundel_test_support::client::Client;
-use roundel_test_support::process::bound_command;
-use roundel_test_support::wait::{until, until_timed};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::process::{DEADLINE, artefacts};
-
+/// The deadline of each wait for the page.
+const DEADLINE: Duration = Duration::from_secs(20);
 const PORT: u16 = 9_515;
 /// Disables DNS lookups, downloads and reporting. The namespace has no route to the outside anyway.
 const ARGUMENTS: [&str; 9] = [
@@ -26,7 +27,7 @@ const ARGUMENTS: [&str; 9] = [
     "--no-proxy-server",
     "--disable-background-networking",
     "--disable-component-update",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 10.0.0.1",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 10.*",
     "--hide-scrollbars",
 ];
 
@@ -303,6 +304,13 @@ impl Drop for Browser {
         let _ = self.driver.kill();
         let _ = self.driver.wait();
     }
+}
+
+/// Returns the directory for screenshots, which it creates.
+pub fn artefacts() -> PathBuf {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/browser");
+    fs::create_dir_all(&path).expect("target is ours");
+    path.canonicalize().expect("it exists")
 }
 
 /// Decodes a base64 screenshot and saves it.
