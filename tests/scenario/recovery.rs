@@ -375,3 +375,17 @@ fn voters_stop_writing_while_a_board_is_offline() {
         }
     }
 }
+
+#[test]
+fn new_board_on_a_lone_boards_store_takes_over_its_strong_keys_unasked() {
+    let (mut world, _) = ring_with_voters(1);
+    world.kill(0);
+    let mut store = world.nodes[0].storage.clone();
+    store.keyring = None;
+    world.insert_fresh_card(0);
+    world.nodes[0].storage = store;
+    world.start(0);
+    world.run_for(SECOND * 30);
+    assert_eq!(voters(&mut world, 0).voters, [world.nodes[0].id]);
+    assert_available(&mut world, 0);
+}

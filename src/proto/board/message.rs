@@ -118,7 +118,11 @@ impl Board {
                 self.files.note_garbage(&mut self.cx);
                 self.routing.note_alive(id)
             }
-            Notice::RingFounded => self.found_ring(),
+            Notice::RingFounded => {
+                // A store that another board wrote holds the strong keys of another ring.
+                self.strong.handle_membership_change(&mut self.cx);
+                self.found_ring();
+            }
             Notice::RingResumed => self.resume_ring(),
             Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
             Notice::RingLeft { orderly } => {
