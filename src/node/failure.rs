@@ -48,7 +48,7 @@ pub enum RunError {
     },
     /// The disk of the data directory is unusable, and no in-memory directory is available either.
     #[error(
-        "{cause}; check the SD card (`dmesg`). Running without storage needs a private directory \
+        "{cause}; check its device (`dmesg`). Running without storage needs a private directory \
          on an in-memory file system, and none is available: {source}"
     )]
     NoMemory {
@@ -79,8 +79,8 @@ pub enum RunError {
     Store(#[from] OpenError),
     /// The store failed twice within a short time.
     #[error(
-        "{0}. This is the second failure in a short time, so the SD card is probably worn out. \
-         Replace it and restart the board"
+        "{0}. This is the second failure in a short time, so the device that holds the store is \
+         probably worn out. Replace it and restart the board"
     )]
     WornOut(OpenError),
     /// Another board runs with a clone of this board's SD card.

@@ -62,8 +62,7 @@ impl Start {
             %reason,
             memory = %memory.display(),
             "no data partition: this board stores no replicas and loses its state when the power \
-             is off; check the SD card (`dmesg`), replace it if it is worn out, and restart the \
-             board"
+             is off; check the device that holds its data (`dmesg`), and restart the board"
         );
         Ok(Start {
             diskless: Some(reason),

@@ -19,6 +19,7 @@ pub mod httpmu;
 pub mod identity;
 pub mod interface;
 pub mod keyring;
+mod machine;
 pub mod mdns;
 #[cfg(any(target_env = "musl", test))]
 mod memory_compare;

@@ -26,6 +26,7 @@
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
 //! | [`update`] | the interface to the installer of image updates |
+//! | [`machine`] | the interface to the image's scripts: hardware, disks and power |
 //! | [`program`] | the owner's scripts, rules, routes, aliases and devices |
 //! | `cause` | the reason why a script runs |
 //! | `registry` | the in-memory key-value map for scripts |
@@ -56,6 +57,7 @@ mod failure;
 mod file;
 pub mod http;
 pub mod journal;
+pub mod machine;
 pub mod method;
 pub mod owner;
 mod principal;

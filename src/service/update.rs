@@ -173,6 +173,10 @@ pub trait Installer: Send + Sync {
     fn image(&self) -> Option<Image>;
     /// Performs the next step of an update. Dropping the future does not undo it.
     fn ask(self: Arc<Self>, ask: UpdateRequest) -> ProgressFuture;
+    /// Returns the computer that runs the image, or `None` if the board was not booted from one.
+    fn machine(&self) -> Option<&dyn crate::machine::Machine> {
+        None
+    }
 }
 
 // Released names, kept for programs that use them.

@@ -118,13 +118,13 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
             limit.remedy()
         ),
         HealthProblem::Diskless(reason) => format!(
-            "This board has no data partition: {reason}. It stores no replicas, and loses \
-             everything, including its identity, when it is powered off. Check the SD card \
-             (`dmesg`), replace it if it is worn out, and restart the board."
+            "This board has no data partition: {reason}. It stores no replicas, and runs under \
+             a temporary identity. Check the device that holds its data (`dmesg`), and restart \
+             the board."
         ),
         HealthProblem::DisklessMember(name) => format!(
-            "{name} runs without a data partition and stores no replicas. Check its SD card, and \
-             run `roundel status` on it for details."
+            "{name} runs without a data partition and stores no replicas. Run `roundel status` \
+             on it for the cause."
         ),
         HealthProblem::Unreached { name, id, endpoint } => format!(
             "{name} ({}) cannot join: it has discovered this board, but is unreachable at \
@@ -245,11 +245,12 @@ fn fixed_text(problem: &HealthProblem) -> &'static str {
         }
         HealthProblem::Damaged { lost: true } => {
             "Part of this board's store was damaged and is lost, because no other board had a \
-             replica. The rest is still available. If this happens again, replace the SD card."
+             replica. The rest is still available. If this happens again, replace the device \
+             that holds the store."
         }
         HealthProblem::Damaged { lost: false } => {
             "Part of this board's store was damaged and is being resynchronised from the other \
-             boards. If this happens again, replace the SD card."
+             boards. If this happens again, replace the device that holds the store."
         }
         other => unreachable!("{other:?} has a sentence of its own"),
     }

@@ -184,7 +184,7 @@ fn unreachable_finding(error: &RpcError) -> Finding {
             "start a board with `roundel run`, or pass --node HOST:PORT if it uses another port"
         }
         RpcError::Silent { .. } | RpcError::Broken { .. } => {
-            "check the board's log; a full or failing SD card is the usual cause"
+            "check the board's log; a full or failing SD card or disk is the usual cause"
         }
         RpcError::OtherBoard { .. } => {
             "run `roundel status` on the board to see its id, and pass that id to --tls"

@@ -437,7 +437,7 @@ impl Committer {
         let reason = match full {
             true => format!("the disk is full ({error}); free some space"),
             false => format!(
-                "commits keep failing ({error}); the SD card may be worn out and need replacing"
+                "commits keep failing ({error}); the store's device may be loose or worn out"
             ),
         };
         // A failed probe poisons the database, but reads still work.

@@ -134,7 +134,7 @@ pub enum OpenError {
     )]
     Foreign(PathBuf),
     /// The storage is read-only.
-    #[error("{} is on read-only storage; check the SD card (`dmesg`) and replace it if it is worn \
+    #[error("{} is on read-only storage; check its device (`dmesg`) and replace it if it is worn \
         out",
         .0.display())]
     ReadOnlyMedium(PathBuf),
@@ -149,14 +149,14 @@ pub enum OpenError {
     /// The journal turned out to be damaged while the store was running, so the store has rolled
     /// back.
     #[error(
-        "the journal of the store in {} was damaged while the board was running; check the SD card \
+        "the journal of the store in {} was damaged while the board was running; check its device \
          (`dmesg`). After a restart the board resynchronises from the other boards",
         .0.display()
     )]
     FellBack(PathBuf),
     /// Part of the database could not be read while the store was running.
     #[error(
-        "part of the store in {} cannot be read ({reason}); check the SD card (`dmesg`). After a \
+        "part of the store in {} cannot be read ({reason}); check its device (`dmesg`). After a \
          restart the board keeps the readable data and restores the rest from the other boards",
         .path.display()
     )]

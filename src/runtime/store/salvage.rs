@@ -74,8 +74,8 @@ pub(super) fn run_if_requested(path: &Path) -> bool {
             tracing::warn!(
                 reason,
                 lost,
-                "part of the store was unreadable, so it was rebuilt from the rest; replace the SD \
-                 card if this happens again"
+                "part of the store was unreadable, so it was rebuilt from the rest; replace its \
+                 device if this happens again"
             );
             lost
         }
@@ -86,7 +86,7 @@ pub(super) fn run_if_requested(path: &Path) -> bool {
                 reason,
                 %error,
                 "part of the store is unreadable and rebuilding it failed; free some space or \
-                 replace the SD card, then restart this board"
+                 replace its device, then restart this board"
             );
             false
         }

@@ -120,7 +120,7 @@ fn detect_lost_writes(db: &Db, path: &Path, last: Option<u64>) -> fjall::Result<
     tracing::warn!(
         target: TARGET,
         reason,
-        "the store has lost writes; check the SD card (`dmesg`)"
+        "the store has lost writes; check its device (`dmesg`)"
     );
     record_damage(path, reason).map_err(Into::into)
 }
@@ -169,7 +169,7 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
         tracing::warn!(
             target: TARGET,
             damage,
-            "the store's journal is damaged; check the SD card (`dmesg`)"
+            "the store's journal is damaged; check its device (`dmesg`)"
         );
     }
     if report.torn_bytes > 0 {

@@ -19,10 +19,12 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::store::{STORE_FORMAT_UNRAISED, format_in_use};
+use crate::machine::System;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::identity;
+use roundel_service::machine::Machine;
 use roundel_service::update::{
     Image, Installer, LastUpdate, ProgressFuture, Refused, UpdateRequest, UploadProgress,
 };
@@ -119,6 +121,7 @@ struct Upload {
 /// Receives the image updates of one board.
 pub struct Images {
     root: PathBuf,
+    system: System,
     running: Option<RunningImage>,
     /// The directory for staged updates. `None` if the board has no storage.
     directory: Option<PathBuf>,
@@ -131,6 +134,7 @@ impl Images {
     pub fn new(root: &Path, directory: Option<&Path>) -> Arc<Self> {
         Arc::new(Images {
             root: root.to_owned(),
+            system: System(root.to_owned()),
             running: RunningImage::read(root),
             directory: directory.map(Path::to_owned),
             upload: Mutex::default(),
@@ -215,6 +219,10 @@ impl Images {
 }
 
 impl Installer for Images {
+    fn machine(&self) -> Option<&dyn Machine> {
+        self.running.is_some().then_some(&self.system)
+    }
+
     fn image(&self) -> Option<Image> {
         let image = self.running.as_ref()?.image.clone();
         Some(Image {

@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use roundel_base::call::{NodeState, Overview};
+use roundel_base::call::{HealthProblem, NodeState, Overview};
 use roundel_base::limit;
 
 use crate::exchange::Answer;
@@ -17,7 +17,7 @@ struct Health<'a> {
     live: bool,
     ready: bool,
     state: &'a str,
-    /// The number of problems found at startup.
+    /// The number of problems found at startup, and of current ones of the disks and the store.
     problems: usize,
     store: &'a str,
     /// The number of online boards in the ring, including this one.
@@ -39,11 +39,14 @@ impl<B: Backend> Service<B> {
         });
         let ready =
             state == NodeState::Active && matches!(store, "open" | "read-only" | "diskless");
+        let troubles = overview.iter().flat_map(|it| &it.health.troubles);
+        let of_store = troubles
+            .filter(|it| matches!(it, HealthProblem::Store { .. } | HealthProblem::Diskless(_)));
         let health = Health {
             live: true,
             ready,
             state: state.as_str(),
-            problems: self.env().problems.len(),
+            problems: self.env().system_problems().len() + of_store.count(),
             store,
             boards: boards.max(1),
         };

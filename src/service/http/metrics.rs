@@ -273,7 +273,7 @@ impl<B: Backend> Service<B> {
             write_metric(&mut page, "gauge", "resident_memory_bytes", help, bytes);
         }
         if let Some(overview) = self.try_overview().await {
-            write_board_metrics(&mut page, &overview, self.env().problems.len());
+            write_board_metrics(&mut page, &overview, self.env().system_problems().len());
         }
         Answer::new(200, "text/plain; version=0.0.4; charset=utf-8", page)
     }

@@ -13,6 +13,7 @@ mod credential;
 mod file;
 mod key;
 mod label;
+mod machine;
 mod merge;
 mod message;
 mod openrpc;
@@ -199,6 +200,7 @@ impl Table {
             state::METHODS,
             key::METHODS,
             update::METHODS,
+            machine::METHODS,
             peer::METHODS,
             message::METHODS,
             program::METHODS,

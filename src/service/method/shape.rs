@@ -431,7 +431,7 @@ impl From<Operations> for OperationsRow {
 
 impl<'a> StatsRow<'a> {
     pub(super) fn new(overview: &'a Overview, env: &Environment) -> Self {
-        let startup_problems = env.problems.iter().map(ToString::to_string);
+        let system_problems = env.system_problems();
         let engine_problem = env.engine.trouble();
         let engine_problem =
             engine_problem.map(|why| format!("No script can run on this board: {why}."));
@@ -450,7 +450,7 @@ impl<'a> StatsRow<'a> {
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: words::unplug_reason(health.risk.as_ref()),
             unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),
-            problems: startup_problems
+            problems: (system_problems.iter().map(ToString::to_string))
                 .chain(engine_problem)
                 .chain(health.troubles.iter().map(words::describe_problem))
                 .collect(),

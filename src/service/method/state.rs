@@ -149,7 +149,7 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 members: overview.members.len().max(1),
                 fingerprint: FingerprintRow::new(&overview.fingerprint),
                 medium: env.medium.as_ref(),
-                problems: &env.problems,
+                problems: &env.system_problems(),
                 clock_set: (env.entrance.is_clock_set)(),
                 waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),

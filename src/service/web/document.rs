@@ -27,7 +27,7 @@ pub(super) fn of(env: &Environment, session: &str, overview: Option<&Overview>) 
         "session" => page.push_str(&escaped(session)),
         // Rendered here, so that the layout does not shift when the script adds to the banner.
         "banner" => page.push_str(banner(access)),
-        "problems" => write_startup_problems(page, &env.problems),
+        "problems" => write_startup_problems(page, &env.system_problems()),
         name => fill(page, name, env, overview),
     })
 }

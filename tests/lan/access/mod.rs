@@ -69,7 +69,8 @@ const NEEDS: [(Scope, &str); 3] = [
          find_ring_predecessor echo get_node_events get_node_config get_node_state \
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
-         get_file_state get_sites get_entry list_entries watch_entries get_proof get_council",
+         get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
+         get_machine",
     ),
     (
         Scope::Write,
@@ -90,7 +91,8 @@ const NEEDS: [(Scope, &str); 3] = [
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
          export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key \
          invite_site add_site set_site set_copy restore_copy remove_site \
-         found_council join_council leave_council move_council",
+         found_council join_council leave_council move_council blink_machine restart_machine \
+         shut_down_machine erase_disk use_old_store delete_old_store",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.

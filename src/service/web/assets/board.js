@@ -5,6 +5,7 @@ import { bytes, called, count, duration, find, icon, labels, make, say, short, s
 import { button } from './dom.js';
 import { edit } from './dialog.js';
 import * as key from './key.js';
+import * as machine from './machine.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 
@@ -87,12 +88,13 @@ export async function ask() {
   if (busy) return;
   busy = true;
   const visible = router.isShown('boards') ? onPage() : router.isShown('overview') ? carded : [];
-  const waiting = visible.filter((node) => node.alive && node.hash !== self);
+  const waiting = visible.filter((node) => node.alive);
   const worker = async () => {
     for (let node = waiting.shift(); node; node = waiting.shift()) {
       // If it does not answer, its row keeps what was known.
-      const stats = await poll('get_node_stats', node.hash);
+      const stats = node.hash !== self && await poll('get_node_stats', node.hash);
       if (stats) tell(stats);
+      if (router.isShown('boards')) await machine.load(node);
     }
   };
   await Promise.all(Array.from({ length: ASKED_AT_ONCE }, worker));
@@ -103,6 +105,7 @@ export async function ask() {
 function paint() {
   if (page * ROWS_MAX >= nodes.length) page = Math.max(0, Math.ceil(nodes.length / ROWS_MAX) - 1);
   const visible = onPage();
+  machine.show(visible, nodes.length === 1);
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;

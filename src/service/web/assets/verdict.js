@@ -37,9 +37,12 @@ function findings({ node, cluster, stats }) {
     const effect = canWait ? 'The ring keeps working, with fewer replicas.' : 'Until then, writes may fail.';
     all.push({ tone: canWait ? 'warn' : 'bad', canWait, text: `${cause} power and network. ${effect}`, actions: SHOW_BOARDS });
   }
-  for (const text of stats.problems) if (!COVERED.test(text)) all.push({ tone: 'bad', text });
+  for (const text of stats.problems) {
+    if (COVERED.test(text)) continue;
+    all.push({ tone: 'bad', text, actions: text.includes('under Boards') ? SHOW_BOARDS : [] });
+  }
   for (const board of boards.filter((it) => it.standing === 'diskless').slice(0, 3)) {
-    all.push({ tone: 'bad', text: `${called(board)} has no working storage. Check its SD card.`, actions: SHOW_BOARDS });
+    all.push({ tone: 'bad', text: `${called(board)} has no working storage. Its own page names the cause.`, actions: SHOW_BOARDS });
   }
   all.push(...space.findings());
   if (all.length) return all;

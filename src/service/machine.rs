@@ -1,0 +1,138 @@
+//! The computer of a board that runs the SD card image: its hardware, its disks and its power.
+//!
+//! The daemon is unprivileged. Root's scripts (`board/common/root/lib/roundel`) publish the state
+//! and carry out the requests, each of which they check again.
+
+use std::io;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Environment;
+use roundel_base::problem::Problem;
+
+/// The interface to root's scripts. No method waits for a disk or for a script.
+pub trait Machine: Send + Sync {
+    /// Returns the hardware and the disks as they are now.
+    fn report(&self) -> Report;
+
+    /// Returns the current problems of the disks.
+    fn problems(&self) -> Vec<Problem>;
+
+    /// Passes a request to the scripts, which carry it out later.
+    ///
+    /// # Errors
+    /// If the script is not running, or its queue is full.
+    fn send(&self, request: Request<'_>) -> io::Result<()>;
+}
+
+/// A request to root. Each id is one that [`Machine::report`] has listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request<'a> {
+    /// Flash the LED for half a minute.
+    Blink,
+    /// Reboot in an orderly way.
+    Restart,
+    /// Power off in an orderly way.
+    ShutDown,
+    /// Format the disk with this id, and move the store to it.
+    EraseDisk(&'a str),
+    /// Switch to the old store with this id, and keep the current one.
+    UseStore(&'a str),
+    /// Delete the old store with this id.
+    DeleteStore(&'a str),
+}
+
+impl Request<'_> {
+    /// Returns the name of the script that handles the request, and the line that it reads.
+    pub fn encode(self) -> (&'static str, String) {
+        match self {
+            Request::Blink => ("control", "blink\n".to_owned()),
+            Request::Restart => ("control", "restart\n".to_owned()),
+            Request::ShutDown => ("control", "shut-down\n".to_owned()),
+            Request::EraseDisk(id) => ("medium", format!("erase {id}\n")),
+            Request::UseStore(id) => ("medium", format!("use {id}\n")),
+            Request::DeleteStore(id) => ("medium", format!("delete {id}\n")),
+        }
+    }
+}
+
+/// The result of `get_machine`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The model's name in the device tree.
+    pub model: Option<String>,
+    /// The name under which the router lists the board.
+    pub host_name: Option<String>,
+    /// The MAC address of each network interface.
+    pub macs: Vec<String>,
+    /// The processor's temperature in degrees Celsius, if the kernel reports it.
+    pub temperature_c: Option<i32>,
+    /// Whether the kernel controls an LED.
+    pub has_led: bool,
+    /// The attached disks.
+    pub storage: Storage,
+}
+
+/// The disks, as `medium-inventory.sh` lists them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Storage {
+    pub(crate) disks: Vec<Disk>,
+    /// The running or the last change of the disks since the boot.
+    pub(crate) task: Option<Task>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Disk {
+    /// Differs for each boot and each time that a disk is plugged in.
+    pub(crate) id: String,
+    /// The owner types this to confirm that the disk is erased.
+    pub(crate) name: String,
+    model: String,
+    bytes: u64,
+    pub(crate) boot: bool,
+    pub(crate) in_use: bool,
+    volumes: Vec<Volume>,
+    pub(crate) old_stores: Vec<OldStore>,
+}
+
+/// A partition, or a file system on the whole disk.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Volume {
+    /// The type of its file system; empty if that is unknown.
+    kind: String,
+    label: String,
+    bytes: u64,
+}
+
+/// A store that this board does not use, such as that of its previous SD card.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct OldStore {
+    pub(crate) id: String,
+    bytes: u64,
+    /// The time of its last write, since 1970.
+    modified_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) state: TaskState,
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum TaskState {
+    Running,
+    Done,
+    Failed,
+}
+
+impl Environment {
+    /// Returns the current problems of the disks, followed by those found at startup.
+    pub(crate) fn system_problems(&self) -> Vec<Problem> {
+        let of_disks = self.installer.machine().map(Machine::problems);
+        [&of_disks.unwrap_or_default()[..], &self.problems].concat()
+    }
+}

@@ -1,0 +1,174 @@
+// The computers of the boards that run the SD card image: which is which, their power and their disks.
+
+import { Failure, call, poll } from './wire.js';
+import { bytes, called, make } from './word.js';
+import { button, byId, render } from './dom.js';
+import { ask, edit, reveal } from './dialog.js';
+import * as owner from './owner.js';
+
+/**
+ * @typedef {{hash: string, name: string, alive: boolean}} Board
+ * @typedef {{id: string, bytes: number, modified_ms: number}} OldStore
+ * @typedef {object} Disk
+ * @property {string} id
+ * @property {string} name
+ * @property {string} model
+ * @property {number} bytes
+ * @property {boolean} boot
+ * @property {boolean} in_use
+ * @property {{kind: string, label: string, bytes: number}[]} volumes
+ * @property {OldStore[]} old_stores
+ * @typedef {object} Report The result of `get_machine`.
+ * @property {?string} model
+ * @property {?string} host_name
+ * @property {string[]} macs
+ * @property {?number} temperature_c
+ * @property {boolean} has_led
+ * @property {{disks: Disk[], task: ?{state: string, text: string}}} storage
+ */
+
+/** @type {Record<string, string>} */
+const FILE_SYSTEMS = { '': 'unknown data', vfat: 'FAT', exfat: 'exFAT', ntfs: 'NTFS', apfs: 'APFS', hfsplus: 'HFS+' };
+/** @type {Record<string, string>} */
+const TASK_STYLES = { running: 'quiet', done: 'done', failed: 'fault' };
+
+/** @type {Map<string, {report: Report, card: HTMLElement}>} */
+const machines = new Map();
+
+/**
+ * Fetches a board's report. A board that does not answer keeps its last one.
+ * @param {Board} board
+ */
+export async function load(board) {
+  const report = await poll('_get_machine', board.hash);
+  if (!report?.storage) return;
+  const card = machines.get(board.hash)?.card
+    ?? make('section', { class: 'card', 'data-board': board.hash }, make('div', { class: 'head' }), make('p', { class: 'quiet' }),
+      make('ul', { class: 'disks' }), make('div', { role: 'status' }));
+  machines.set(board.hash, { report, card });
+}
+
+/**
+ * @param {Board[]} boards The boards in view.
+ * @param {boolean} isAlone Whether the ring has only one board.
+ */
+export function show(boards, isAlone) {
+  const cards = boards.flatMap((board) => {
+    const machine = machines.get(board.hash);
+    if (!machine || !board.alive) return [];
+    fill(machine.card, board, machine.report, isAlone);
+    return machine.card;
+  });
+  byId('machines').hidden = cards.length === 0;
+  render(byId('machines'), cards.map((card) => card.dataset.board), () => cards);
+}
+
+/**
+ * @param {HTMLElement} card
+ * @param {Board} board
+ * @param {Report} report
+ * @param {boolean} isAlone
+ */
+function fill(card, board, report, isAlone) {
+  const [head, hardware, list, status] = card.children;
+  const { disks, task } = report.storage;
+  const isOwner = owner.rules();
+  const mayChange = isOwner && task?.state !== 'running';
+  render(head, [called(board), isOwner, report.has_led], () => [make('h2', {}, called(board)), isOwner && controls(board, report)]);
+  const facts = [report.model, report.host_name, ...report.macs, report.temperature_c !== null && `${report.temperature_c} °C`];
+  render(hardware, facts, () => [facts.filter(Boolean).join(' · ')]);
+  render(list, [disks, mayChange, isAlone], () => disks.flatMap((disk) => [
+    row(disk.name, `${describe(disk)}. ${contents(disk)}`, mayChange && !disk.boot && !disk.in_use
+      ? [button('Erase and use…', () => erase(board, disk), null, `Erase and use ${disk.name}`)] : []),
+    ...disk.old_stores.map((store) => row(`Old store on ${disk.name}`, `${summary(store)}.`, mayChange
+      ? [button('Continue with it…', () => resume(board, store, isAlone)), button('Delete…', () => remove(board, store))] : [])),
+  ]));
+  render(status, [task, isOwner], () => [
+    task && make('p', { class: TASK_STYLES[task.state] }, `${task.text.charAt(0).toUpperCase()}${task.text.slice(1)}.`),
+    !isOwner && make('p', { class: 'quiet' }, 'Log in as the owner to set up a disk or to restart this board.')]);
+}
+
+/** @type {(title: string, text: string, buttons: HTMLElement[]) => HTMLElement} */
+const row = (title, text, buttons) => make('li', {}, make('div', {}, make('b', {}, title), make('p', { class: 'quiet' }, text)), ...buttons);
+
+/** @type {(disk: Disk) => string} */
+const describe = (disk) => [disk.model, bytes(disk.bytes)].filter(Boolean).join(', ');
+
+/** @type {(store: OldStore) => string} */
+const summary = (store) => `${bytes(store.bytes)}, last written on ${new Date(store.modified_ms).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}`;
+
+/**
+ * @param {Disk} disk
+ * @returns {string}
+ */
+function contents(disk) {
+  if (disk.boot) return disk.in_use ? 'It holds the system and this board’s data.' : 'It holds the system.';
+  if (disk.in_use) return 'It holds this board’s data.';
+  const volumes = disk.volumes.map((it) => `${FILE_SYSTEMS[it.kind] ?? it.kind}${it.label && ` “${it.label}”`} (${bytes(it.bytes)})`);
+  if (disk.old_stores.length) volumes.push('with an old store of roundel');
+  return volumes.length ? `It holds ${volumes.join(', ')}.` : 'No partition or file system was recognised on it.';
+}
+
+/**
+ * @param {Board} board
+ * @param {Report} report
+ * @returns {HTMLElement}
+ */
+function controls(board, report) {
+  const name = called(board);
+  /** @type {(word: string, text: string, method: string) => HTMLElement} */
+  const power = (word, text, method) => button(`${word}…`,
+    () => ask(`${word} ${name}?`, [text], word, () => call(method, {}, board.hash)), 'plain', `${word} ${name}`);
+  const blink = () => call('_blink_machine', {}, board.hash).then(
+    () => reveal(`${name} is blinking`, ['For half a minute, its LED flashes three times and then pauses.']),
+    (error) => reveal(`${name} cannot blink`, [error.message]));
+  return make('div', {}, report.has_led ? button('Blink', blink, 'plain', `Blink ${name}`) : null,
+    power('Restart', 'It is offline for about a minute.', '_restart_machine'),
+    power('Shut down', 'Wait half a minute before you unplug it. To start it again, disconnect its power and connect it again.', '_shut_down_machine'));
+}
+
+/**
+ * @param {Board} board
+ * @param {Disk} disk
+ */
+function erase(board, disk) {
+  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} then moves its data to it.`;
+  edit({
+    title: `Erase ${disk.name}?`,
+    word: 'Erase and use',
+    fields: [{ name: 'disk', label: `Type ${disk.name} to confirm`, hint }],
+    submit: (values) => call('_erase_disk', { disk: disk.id, name: values.disk }, board.hash),
+  });
+}
+
+/**
+ * @param {Board} board
+ * @param {OldStore} store
+ * @param {boolean} isAlone
+ */
+function resume(board, store, isAlone) {
+  if (!isAlone) {
+    reveal('This board is in a ring', ['It gets its data from the other boards. If your keys and files are under Data, you can delete the old store.',
+      'If they are missing, switch the other boards off and remove them from the ring. Then continue with the old store.']);
+    return;
+  }
+  ask('Continue with the old store?', [`${called(board)} gets back the keys and files of this store: ${summary(store)}.`,
+    'What the board holds now is kept on the disk, as an old store.'], 'Continue', () => call('_use_old_store', { store: store.id }, board.hash));
+}
+
+/**
+ * @param {Board} board
+ * @param {OldStore} store
+ */
+function remove(board, store) {
+  const hint = `${summary(store)}. It may be the only copy of its keys and files, so check under Data that nothing is missing.`;
+  edit({
+    title: 'Delete the old store?',
+    word: 'Delete',
+    fields: [{ name: 'word', label: 'Type delete to confirm', hint }],
+    submit: ({ word }) => {
+      if (word.trim().toLowerCase() !== 'delete') throw new Failure('Type delete to confirm. Nothing was deleted.');
+      return call('_delete_old_store', { store: store.id }, board.hash);
+    },
+  });
+}
