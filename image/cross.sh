@@ -77,6 +77,9 @@ export BINDGEN_EXTRA_CLANG_ARGS="$headers"
 # zig brings the start files of musl. Paths of this machine do not belong into what is flashed.
 export RUSTFLAGS="-C link-self-contained=no --remap-path-prefix=$PWD=roundel \
 --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo"
+# Selects a 64-bit time_t, also in the standard library. Otherwise reading the clock aborts the program
+# from January 2038 on.
+[ "${triple%%-*}" != armv7 ] || export RUST_LIBC_UNSTABLE_MUSL_V1_2_3=1
 export CARGO_TARGET_DIR="$PWD/target/cross"
 # A test run has programs unwind; what is flashed is as Cargo.toml says.
 unset RUSTUP_TOOLCHAIN CARGO CARGO_PROFILE_RELEASE_PANIC
