@@ -21,6 +21,12 @@ disk small 96M
 refused "a small disk" "is too small for the store"
 [ -n "$(ls "$top/root$store")" ] || fail "a small disk took the store"
 
+disk partitioned 256M
+printf '\125\252' | dd of="$device" bs=1 seek=510 conv=notrunc,fsync status=none
+before=$(cksum <"$top/partitioned")
+refused "a disk that was partitioned later" "was left untouched"
+[ "$(cksum <"$top/partitioned")" = "$before" ] || fail "a disk that is not ours was written to"
+
 disk large 256M
 large=$device
 inside /usr/lib/roundel/medium "$large"
