@@ -175,7 +175,7 @@ export PATH="$PATH:/usr/sbin:/sbin"
 # What depends on nothing but the commit.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
-export SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
+export SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C PYTHONDONTWRITEBYTECODE=1
 umask 022
 
 # shellcheck source=/dev/null

@@ -157,6 +157,9 @@ build_model() {
     image/build.sh "$1" --binary "$work/$(architecture_of "$1")" --out "$files" \
         ${lagging:+"$lagging"} >/dev/null
     image/verify.sh "$files/roundel-$1-$version.img.zst" >/dev/null
+    # Raspberry Pi Imager is reported to fail on a custom .img.zst on macOS. The dictionary spans both slots.
+    xz -T1 --lzma2=preset=1,dict=64MiB -c "target/image/work/$1/card.img" \
+        >"$files/roundel-$1-$version.img.xz"
     root=target/image/work/$1/root.squashfs
     image/lib/pack_update.sh "$root" "$files" >/dev/null
     [ -n "$previous" ] || return 0

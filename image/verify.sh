@@ -4,11 +4,12 @@ set -eu
 
 usage() {
     cat <<'TEXT'
-usage: image/verify.sh FILE.img.zst
+usage: image/verify.sh FILE.img.xz|FILE.img.zst
 
 Verifies an SD card image: its checksums in SHA256SUMS, partition table, file systems, version, model
-and software bill of materials (.sbom.json). If an .update file is next to the image, it must be
-complete, signed with the image's key and contain the same root file system.
+and software bill of materials (.sbom.json), and that it has the drivers and firmware which its device
+trees need. If an .update file is next to the image, it must be complete,
+signed with the image's key and contain the same root file system.
 
 Prints a summary, or exits with code 1 and describes the first problem.
 TEXT
@@ -27,7 +28,7 @@ image=$1
 [ -r "$image" ] || fail "cannot read $image"
 . "$(dirname "$0")/lib/verify_update.sh"
 directory=$(dirname "$image")
-name=$(basename "$image" .img.zst)
+name=$(basename "${image%.img.*}")
 export PATH="$PATH:/usr/sbin:/sbin"
 while read -r program package; do
     command -v "$program" >/dev/null || fail "$program is missing; install the package $package"
@@ -35,6 +36,8 @@ done <<'LIST'
 zstd zstd
 mtype mtools
 mdir mtools
+cpio cpio
+xz xz-utils
 unsquashfs squashfs-tools
 dumpe2fs e2fsprogs
 e2fsck e2fsprogs
@@ -43,14 +46,17 @@ LIST
 
 [ -r "$directory/SHA256SUMS" ] || fail "$directory/SHA256SUMS is missing; put it in the same directory as the image"
 update=$directory/$name.update
-for file in "$name.img.zst" "$name.bmap" "$name.sbom.json" "$name.update"; do
+for file in "${image##*/}" "$name.bmap" "$name.sbom.json" "$name.update"; do
     [ "$file" != "$name.update" ] || [ -e "$update" ] || continue
     grep " $file\$" "$directory/SHA256SUMS" | (cd "$directory" && sha256sum --check --status) ||
         fail "$file is missing or does not match SHA256SUMS; download or copy it again"
 done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-zstd -q -d --long=27 "$image" -o "$work/card"
+case $image in
+*.xz) xz -dc "$image" >"$work/card" ;;
+*) zstd -q -d --long=27 "$image" -o "$work/card" ;;
+esac
 
 # Byte $1 of the card as $2 bytes, least significant first.
 number() {
@@ -90,6 +96,12 @@ case $name in
 "roundel-$(echo "$release" | sed -n 's/^BOARD=//p')-$(echo "$release" | sed -n 's/^VERSION=//p')") ;;
 *) fail "the image contains '$(echo "$release" | head -2 | tr '\n' ' ')', but the file is named $name" ;;
 esac
+mkdir "$work/boot.d" "$work/initramfs.d"
+mcopy -s -i "$work/boot" '::/*' "$work/boot.d"
+xz -dc "$work/boot.d/initrd" | cpio -id --quiet --no-absolute-filenames -D "$work/initramfs.d"
+unsquashfs -quiet -no-progress -dest "$work/root.d" "$work/root" lib >&2
+python3 -B "$(dirname "$0")/lib/drivers.py" check "$work/boot.d" "$work/initramfs.d" "$work/root.d" ||
+    fail "the image lacks the drivers or firmware listed above; see board/readme.md"
 e2fsck -f -n "$work/data" >/dev/null 2>&1 || fail "the data partition's file system has errors"
 [ "$(dumpe2fs -h "$work/data" 2>/dev/null | sed -n 's/^Filesystem volume name: *//p')" = ROUNDELDATA ] ||
     fail "the data partition is not labelled ROUNDELDATA"

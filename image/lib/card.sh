@@ -28,7 +28,7 @@ make_boot() {
     done
     # For huge pages, which nothing here needs, the kernel would keep memory free.
     command_line="console=$CONSOLE roundel.disk=$signature panic=10 quiet transparent_hugepage=never"
-    echo "$command_line" >"$boot/cmdline.txt"
+    echo "$command_line${KERNEL_OPTIONS:+ $KERNEL_OPTIONS}" >"$boot/cmdline.txt"
     sed "s/@VERSION@/$version/; s/@BOARD@/$board/" board/common/boot/README.txt >"$boot/README.txt"
     {
         [ -z "$hostname" ] || echo "name = \"$hostname\""
@@ -133,11 +133,13 @@ make_card() {
     truncate -s "${data_size}M" "$ext4"
     uuid=$(echo "$signature data" | sha256sum |
         sed 's/^\(.\{8\}\)\(.\{4\}\).\(.\{3\}\).\(.\{3\}\)\(.\{12\}\).*/\1-\2-4\3-8\4-\5/')
+    # The ratio of inodes stays as the file system grows. The store keeps only blocks of 64 KiB or more in
+    # files of their own.
     E2FSPROGS_FAKE_TIME=$SOURCE_DATE_EPOCH mke2fs -q -t ext4 -b 4096 -J size=16 -m 1 -L ROUNDELDATA \
-        -U "$uuid" -E "hash_seed=$uuid,lazy_itable_init=0,lazy_journal_init=0,root_owner=0:0" \
+        -i 65536 -U "$uuid" -E "hash_seed=$uuid,lazy_itable_init=0,lazy_journal_init=0,root_owner=0:0" \
         -O ^metadata_csum_seed,^orphan_file "$ext4" 2>/dev/null ||
         E2FSPROGS_FAKE_TIME=$SOURCE_DATE_EPOCH mke2fs -q -t ext4 -b 4096 -J size=16 -m 1 \
-            -L ROUNDELDATA -U "$uuid" \
+            -i 65536 -L ROUNDELDATA -U "$uuid" \
             -E "hash_seed=$uuid,lazy_itable_init=0,lazy_journal_init=0,root_owner=0:0" "$ext4"
     put() {
         dd if="$1" of="$card" bs=1M seek="$2" conv=notrunc,sparse status=none
@@ -146,7 +148,8 @@ make_card() {
     # In both: a root that cannot be read is passed over for the other from the first start on.
     put "$work/root.squashfs" $a
     put "$work/root.squashfs" $b
-    put "$ext4" $data
+    # Not sparse: bmaptool skips holes, and would leave the journal of the card's previous use in them.
+    dd if="$ext4" of="$card" bs=1M seek=$data conv=notrunc status=none
 
     name=roundel-$board-$version
     bmaptool -q create -o "$out/$name.bmap" "$card"

@@ -46,13 +46,12 @@ class Release:
 def extracted_digest(image: Path) -> Digest:
     """Decompresses an image and measures the bytes that Imager will write."""
     sha256, size_bytes = hashlib.sha256(), 0
-    # No --long: an image that exceeds the decoder's default limits would fail in Imager too.
-    with subprocess.Popen(["zstd", "-dcq", str(image)], stdout=subprocess.PIPE) as zstd:
-        assert zstd.stdout is not None
-        while block := zstd.stdout.read(1 << 20):
+    with subprocess.Popen(["xz", "-dcq", str(image)], stdout=subprocess.PIPE) as xz:
+        assert xz.stdout is not None
+        while block := xz.stdout.read(1 << 20):
             sha256.update(block)
             size_bytes += len(block)
-    if zstd.returncode != 0:
+    if xz.returncode != 0:
         sys.exit(f"catalogue.py: cannot decompress {image}; build it again")
     return Digest(size_bytes, sha256.hexdigest())
 
@@ -77,7 +76,7 @@ def device_entry(release: Release, model: str) -> dict[str, object]:
 
 def image_entry(release: Release, model: str) -> dict[str, object]:
     """Returns the model's entry in Imager's list of operating systems."""
-    image = release.images / f"roundel-{model}-{release.version}.img.zst"
+    image = release.images / f"roundel-{model}-{release.version}.img.xz"
     extracted = extracted_digest(image)
     return {
         "name": f"roundel {release.version} for {title(model)}",

@@ -6,8 +6,12 @@ make_initramfs() {
     (cd "$initramfs" && mkdir -p bin proc sys dev mnt root)
     install -m 755 "$work/packages/busybox-static/bin/busybox" "$initramfs/bin/busybox"
     # shellcheck disable=SC2086
-    take_modules "$initramfs" squashfs $MODULES_BOOT sd_mod
-    echo "$MODULES_BOOT sd_mod squashfs" | tr ' ' '\n' | grep . >"$initramfs/modules"
+    take_modules "$initramfs" squashfs $MODULES_BOOT $MODULES_DISK
+    # BusyBox ignores soft dependencies, so the lists name every module.
+    # shellcheck disable=SC2086
+    module_files $MODULES_BOOT squashfs | sed 's,.*/,,; s/\.ko.*//' >"$initramfs/modules"
+    # shellcheck disable=SC2086
+    module_files $MODULES_DISK | sed 's,.*/,,; s/\.ko.*//' >"$initramfs/modules-disk"
     install -m 755 board/common/initramfs/init "$initramfs/init"
     install -m 755 board/common/root/lib/roundel/slot "$initramfs/bin/slot"
     find "$initramfs" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +

@@ -2,45 +2,19 @@
 first on both boards; and checks that it does."""
 
 import argparse
-import struct
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-# Devicetree Specification 0.4, section 5: what begins a node, ends one, and is a property.
-BEGIN, END, PROPERTY = 1, 2, 3
+import device_tree
 
 Tree = dict[str, dict[str, bytes]]
 
 
 def read(file: Path) -> Tree:
     """The properties of every node, by its path."""
-    blob = file.read_bytes()
-    structure, strings = struct.unpack(">II", blob[8:16])
-    size = struct.unpack(">I", blob[36:40])[0]
-
-    def text(at: int) -> str:
-        return blob[at : blob.index(0, at)].decode()
-
-    tree: Tree = {}
-    path: list[str] = []
-    at, end = structure, structure + size
-    while at < end:
-        token = struct.unpack(">I", blob[at : at + 4])[0]
-        at += 4
-        if token == BEGIN:
-            path.append(text(at))
-            tree["/".join(path) or "/"] = {}
-            at += len(path[-1]) // 4 * 4 + 4
-        elif token == END:
-            path.pop()
-        elif token == PROPERTY:
-            length, name = struct.unpack(">II", blob[at : at + 8])
-            value = blob[at + 8 : at + 8 + length]
-            tree["/".join(path) or "/"][text(strings + name)] = value
-            at += 8 + (length + 3) // 4 * 4
-    return tree
+    return {node.path() or "/": node.properties for node in device_tree.read(file)}
 
 
 def overlay(before: Tree, after: Tree) -> str:

@@ -4,11 +4,12 @@
 # Whatever a board needs, then what its meta adds.
 base_packages="busybox-static udev libc6 libudev1 libkmod2 libcap2 libacl1 libblkid1 libselinux1
 libpcre2-8-0 liblzma5 libzstd1 libssl3 e2fsprogs libext2fs2 libcom-err2 libuuid1
-rdate libbsd0 libmd0"
+rdate libbsd0 libmd0 fdisk libfdisk1 libsmartcols1 libreadline8 libtinfo6 rsync libpopt0 libxxhash0
+liblz4-1 zlib1g"
 
 # What joins a wireless network, on a model with a radio; the firmware is the board's.
 wifi_packages="wpasupplicant iw wireless-regdb libdbus-1-3 libnl-3-200 libnl-genl-3-200
-libnl-route-3-200 libpcsclite1 libreadline8 libtinfo6 libsystemd0 liblz4-1 libgcrypt20 libgpg-error0
+libnl-route-3-200 libpcsclite1 libsystemd0 libgcrypt20 libgpg-error0
 iwd libell0 dbus-daemon libapparmor1 libaudit1 libcap-ng0 libexpat1"
 
 write_apt() {

@@ -2,7 +2,7 @@
 
 # Programs of packages that the root has; their libraries are found by what they name.
 root_programs="udev:bin/udevadm e2fsprogs:sbin/e2fsck e2fsprogs:sbin/mke2fs e2fsprogs:sbin/resize2fs
-rdate:usr/sbin/rdate"
+rdate:usr/sbin/rdate fdisk:sbin/sfdisk rsync:usr/bin/rsync"
 
 # Copies a package's file, following what it links to.
 take() {
@@ -27,39 +27,58 @@ take_libraries() {
     done
 }
 
-# Every module of the kernel, and for a board with device trees the names that its meta leaves out:
-# what drives the suppliers of the hardware that is named there.
+# Unpacks every module of the kernel, and adds those that the device trees need to the meta's lists.
 prepare_modules() {
     from=$top/$work/modules
     mkdir -p "$from/lib"
-    cp -a "$kernel_tree/lib/modules" "$from/lib/"
+    cp -al "$kernel_tree/lib/modules" "$from/lib/"
     depmod -b "$from" "$kernel"
+    MODULES_DISK="xhci-pci usb-storage uas sd_mod nvme"
     [ -n "$DTBS" ] || return 0
     trees=
     for tree in $DTBS; do
         file=$kernel_tree/usr/lib/linux-image-$kernel/$tree
         [ -e "$file" ] || fail "the kernel $kernel has no device tree $tree"
+        [ -z "${ACT_LED:-}" ] || add_led "$file"
         trees="$trees $file"
     done
-    # shellcheck disable=SC2086
-    MODULES_BOOT="$(suppliers "$MODULES_BOOT" $trees) $MODULES_BOOT"
-    # shellcheck disable=SC2086
-    MODULES="$(suppliers "$MODULES ${WIFI_MODULES:-}" $trees) $MODULES"
+    MODULES_BOOT="$(drivers BOOT) ${MODULES_BOOT:-}"
+    MODULES_DISK=$(drivers DISK)
+    MODULES="$(drivers ROOT) ${MODULES:-}"
+    # No device tree describes what owners plug in, so these groups are taken whole.
+    groups=$(cd "$from/lib/modules/$kernel/kernel/drivers" &&
+        find net/usb net/phy usb/storage ata/ahci.ko* -name '*.ko*')
+    MODULES="$MODULES $(echo "$groups" | sed 's,.*/,,; s/\.ko.*//')"
 }
 
-suppliers() {
-    python3 image/lib/suppliers.py "$from/lib/modules/$kernel" "$@"
+drivers() {
+    # shellcheck disable=SC2086
+    python3 image/lib/drivers.py list "$1" "$from" $trees
+}
+
+# Describes the activity LED in the device tree $1, unless the kernel's tree has LEDs.
+add_led() {
+    ! fdtget "$1" /leds compatible >/dev/null 2>&1 || return 0
+    chip=$(fdtget "$1" "${ACT_LED%% *}" phandle)
+    fdtput -p -t s "$1" /leds/led-act label ACT
+    fdtput -t s "$1" /leds compatible gpio-leds
+    # shellcheck disable=SC2086
+    fdtput "$1" /leds/led-act gpios "$chip" ${ACT_LED#* }
+}
+
+# Prints the files of these modules in loading order, with their hard and soft dependencies.
+module_files() {
+    needs=$(modprobe -C /dev/null -d "$from" -S "$kernel" --show-depends --all "$@") ||
+        fail "the kernel $kernel lacks the module named above; see the board's meta"
+    echo "$needs" | awk '$1 == "insmod" && !seen[$2]++ { print $2 }'
 }
 
 # The modules of these names and what they need, below $1.
 take_modules() {
     to=$1
     shift
-    for name; do
-        needs=$(modprobe -d "$from" -S "$kernel" --show-depends "$name" 2>/dev/null) ||
-            fail "the kernel $kernel has no module $name; see the board's meta"
-        echo "$needs" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
-    done | sort -u | while read -r path; do
+    files=$(module_files "$@")
+    for path in $files; do
         # As they are, whatever the kernel's package did: what holds them is compressed.
         case $path in
         *.xz)
@@ -74,8 +93,6 @@ take_modules() {
         install -D -m 644 "$from/lib/modules/$kernel/$list" "$to/lib/modules/$kernel/$list"
     done
     depmod -b "$to" "$kernel"
-    # Text forms of what depmod made twice; BusyBox reads modules.dep, udevd the .bin files.
-    rm -f "$to/lib/modules/$kernel/modules.devname" "$to/lib/modules/$kernel/modules.softdep"
 }
 
 # Modules that every board has.
@@ -103,7 +120,7 @@ make_root() {
         take "${entry%%:*}" "${entry#*:}"
     done
     [ -z "${WIFI_MODULES:-}" ] || take_wifi
-    take_libraries "$(find "$root/bin/udevadm" "$root/sbin" -type f)"
+    take_libraries "$(find "$root/bin/udevadm" "$root/bin/rsync" "$root/sbin" -type f)"
     # The loader, by the name that programs carry.
     loader=$(readelf -l "$root/bin/udevadm" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
     install -D -m 755 "$(readlink -f "$(find "$work/packages/libc6" -name "$(basename "$loader")" |
@@ -112,7 +129,7 @@ make_root() {
     ln -s ../../bin/udevadm "$root/lib/systemd/systemd-udevd"
     udev_rules
     # shellcheck disable=SC2086
-    take_modules "$root" $common_modules $MODULES_BOOT $MODULES \
+    take_modules "$root" $common_modules $MODULES_BOOT $MODULES_DISK $MODULES \
         ${WIFI_MODULES:+$WIFI_MODULES $iwd_modules}
     for overlay in board/common/root "$directory/root"; do
         [ -d "$overlay" ] && cp -R "$overlay/." "$root/"
