@@ -35,6 +35,8 @@ busybox busybox-static
 depmod kmod
 mksquashfs squashfs-tools
 mkfs.vfat dosfstools
+mkntfs ntfs-3g
+sfdisk fdisk
 mcopy mtools
 cpio cpio
 zstd zstd

@@ -25,7 +25,7 @@ fn check_image(board: &str, drivers: &[&str]) {
 }
 
 /// Checks the size of an image that was just built, and its initramfs. `drivers` are the modules
-/// that the SD card controller depends on, according to the kernel's device tree.
+/// that the controllers depend on, according to the kernel's device tree.
 pub fn check_contents(board: &str, image: &Path, drivers: &[&str]) {
     let bytes = fs::metadata(image).expect("the image exists").len();
     println!("{board}: {:.1} MB (goal 64)", bytes as f64 / 1e6);
@@ -42,7 +42,10 @@ pub fn check_contents(board: &str, image: &Path, drivers: &[&str]) {
     let list = work.join(board).join("initramfs/modules");
     let list = fs::read_to_string(list).expect("the build lists its modules");
     for driver in drivers {
-        assert!(list.lines().any(|line| line == *driver), "{driver}: {list}");
+        assert!(
+            list.lines().any(|line| line.replace('-', "_") == *driver),
+            "{driver}: {list}"
+        );
     }
 }
 
@@ -54,6 +57,11 @@ fn the_images_of_the_other_raspberry_pis_verify_and_are_small() {
     }
     check_image(
         "rpi5",
-        &["fixed", "gpio_brcmstb", "pinctrl_brcmstb_bcm2712"],
+        &[
+            "irq_bcm2712_mip",
+            "fixed",
+            "gpio_brcmstb",
+            "pinctrl_brcmstb_bcm2712",
+        ],
     );
 }

@@ -428,11 +428,7 @@ fn claim(guest: &Guest<'_>, body: Value) {
 
 /// Reads the owner code from the card's boot partition, as the owner would on any computer.
 fn read_owner_code(card: &Path) -> String {
-    let card = format!("{}@@4M", card.display());
-    let output = Command::new("mtype")
-        .args(["-i", &card, "::/owner-code.txt"])
-        .output();
-    let text = String::from_utf8_lossy(&output.expect("mtype runs").stdout).into_owned();
+    let text = guest::read_boot_file(card, "owner-code.txt");
     let code = text.lines().next().unwrap_or_default().trim().to_owned();
     assert_eq!(code.len(), 9, "{text}");
     code

@@ -122,6 +122,18 @@ pub fn write_boot_file(card: &Path, name: &str, text: &str) {
     assert!(status.expect("mcopy runs").success(), "{name} is written");
 }
 
+/// Reads a file from a card's boot partition. Returns an empty string if it is missing.
+pub fn read_boot_file(card: &Path, name: &str) -> String {
+    let output = Command::new("mtype")
+        .args([
+            "-i",
+            &format!("{}@@4M", card.display()),
+            &format!("::/{name}"),
+        ])
+        .output();
+    String::from_utf8_lossy(&output.expect("mtype runs").stdout).into_owned()
+}
+
 /// A running guest. Killed on drop.
 pub struct Guest<'a> {
     lab: &'a Lab,
@@ -151,6 +163,11 @@ impl Machine<'_> {
     /// Returns the path of the QMP socket.
     fn control_socket(&self) -> PathBuf {
         self.card.with_extension("qmp")
+    }
+
+    /// Returns whether QEMU has started far enough for [`Machine::control`].
+    pub fn is_controllable(&self) -> bool {
+        UnixStream::connect(self.control_socket()).is_ok()
     }
 
     /// Sends a QMP command to QEMU and returns the result.

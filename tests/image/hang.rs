@@ -8,10 +8,12 @@ use std::time::Duration;
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::wait;
+use serde_json::json;
 
 use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
+use crate::lone::{Lone, request, wait_output};
 
 /// Deadline from the first health check of a hung roundel until the watchdog fires: four rounds of
 /// two 9 s checks plus the watchdog's 30 s, on a busy machine.
@@ -65,11 +67,11 @@ fn wait_led(guest: &mut Guest<'_>, wanted: &str) {
 
 /// Bind-mounts a copy with one changed limit over a script of the read-only root, and has init
 /// restart the script.
-fn override_limit(guest: &mut Guest<'_>, script: &str, from: &str, to: &str) {
+pub fn override_limit(guest: &mut Guest<'_>, script: &str, from: &str, to: &str) {
     let path = format!("/lib/roundel/{script}");
     let printed = guest.shell(&format!(
-        "grep -c '^{from}$' {path}; sed 's/^{from}$/{to}/' {path} >/run/{script}; \
-         chmod 755 /run/{script}; mount -o bind /run/{script} {path} && kill $(pidof {script}) && \
+        "grep -c '^{from}$' {path}; sed 's/^{from}$/{to}/' {path} >/tmp/{script}; \
+         chmod 755 /tmp/{script}; mount -o bind /tmp/{script} {path} && kill $(pidof {script}) && \
          echo chan''ged"
     ));
     assert!(
@@ -95,7 +97,7 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     let hardware = ["-device", "i6300esb", "-dtb", path(&tree)];
     let mut guest = Guest::start_with(&lab, &machine, &hardware);
     guest.wait_ready();
-    wait_led(&mut guest, "trigger timer 200 1800");
+    wait_led(&mut guest, "trigger timer 100 2900");
     let printed = guest.shell("ls -l /dev/watchdog*; dmesg | grep 'watchdog is active'");
     assert!(
         printed.contains("the hardware watchdog is active"),
@@ -116,6 +118,11 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     assert!(!printed.contains("ACT"), "{printed}");
     wait_led(&mut guest, "trigger none 1");
 
+    request(&mut guest, "blink_machine", json!({}));
+    wait_led(&mut guest, "trigger none 0");
+    wait_output(&mut guest, "ls /run/led.identifies", "No such file");
+    wait_led(&mut guest, "trigger none 1");
+
     override_limit(&mut guest, "health", "silent_max=7", "silent_max=2");
     // Stop every new roundel process before it can respond.
     guest.shell("(while :; do killall -q -STOP roundel; sleep 0.1; done) & :");
@@ -127,6 +134,36 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     guest.wait_ready();
     boot::wait_for_members(std::slice::from_ref(&node), &[&node.id, guest.id()]);
     guest.cut_power();
+}
+
+#[test]
+fn stalled_card_resets_the_board_only_if_it_stays_so() {
+    let lone = Lone::new("stall");
+    // The Raspberry Pi's timeout.
+    lone.add_kernel_option("i6300esb.heartbeat=15");
+    let mut guest = lone.start(&["-device", "i6300esb"]);
+    wait_output(&mut guest, "dmesg", "watchdog is active");
+    let limit = |bytes_per_s: u32| {
+        let limits = json!({"device": "card", "bps": bytes_per_s, "bps_rd": 0, "bps_wr": 0,
+            "iops": 0, "iops_rd": 0, "iops_wr": 0});
+        lone.machine().control("block_set_io_throttle", &limits);
+    };
+    // Without the cache, every script has to be read from the card.
+    let stall = |guest: &mut Guest<'_>| {
+        guest.shell("(sleep 3; echo 3 >/proc/sys/vm/drop_caches) & :");
+        limit(1);
+    };
+    stall(&mut guest);
+    let (duration, interval) = (Duration::from_secs(60), Duration::from_secs(1));
+    wait::holds("the board runs", duration, interval, || {
+        (!guest.has_exited())
+            .then_some(())
+            .ok_or("it was reset".to_owned())
+    });
+    limit(0);
+    crate::usb_disk::put(&guest, "still", "here");
+    stall(&mut guest);
+    guest.wait_restart(WATCHDOG_TIMEOUT);
 }
 
 fn path(path: &Path) -> &str {

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{self, Guest, Machine};
+use crate::lone::wait_output;
 
 fn boots_and_joins(board: &'static str) {
     // Build first, because boards pair only for ten minutes after they start.
@@ -44,6 +45,21 @@ fn boots_and_joins(board: &'static str) {
     boot::assert_replicates(&nodes, &guest);
     boot::check_memory(&mut guest);
     assert_runs_script(&nodes, &mut guest);
+    assert_survives_2038(&mut guest);
+}
+
+/// Lets the clock pass the end of a 32-bit `time_t`.
+fn assert_survives_2038(guest: &mut Guest<'_>) {
+    guest.shell("pid=$(cat /run/starting); killall -STOP clock; date -s @2147483646; sleep 5");
+    let line = "roundel job 'new Date().getUTCFullYear()' && kill -0 $pid && echo al''ive";
+    let output = wait_output(guest, line, "alive");
+    assert!(output.contains("2038"), "{output}");
+    // The scripts on 32-bit ARM need an earlier time.
+    wait_output(
+        guest,
+        "/lib/roundel/clock check; touch /tmp/a; stat -c %F /tmp/a",
+        "regular",
+    );
 }
 
 /// Runs a script on the guest. The engine and its sandbox are architecture-specific.

@@ -58,7 +58,7 @@ fn read_json(directory: &Path, line: &str) -> Value {
 }
 
 fn image_name(model: &str) -> String {
-    format!("roundel-{model}-{VERSION}.img.zst")
+    format!("roundel-{model}-{VERSION}.img.xz")
 }
 
 /// Asserts that the catalogue offers exactly one image for each model, with correct checksums.
@@ -69,8 +69,8 @@ fn assert_catalogue(out: &Path, base_url: &str, models: &[&str]) {
     for (index, (entry, model)) in entries.iter().zip(models).enumerate() {
         let name = image_name(model);
         let image = fs::read(out.join(&name)).expect("the image exists");
-        let size = shell(out, &format!("zstd -dc {name} | wc -c"));
-        let sum = shell(out, &format!("zstd -dc {name} | sha256sum | cut -c-64"));
+        let size = shell(out, &format!("xz -dc {name} | wc -c"));
+        let sum = shell(out, &format!("xz -dc {name} | sha256sum | cut -c-64"));
         assert_eq!(entry["url"], format!("{base_url}/{name}"));
         assert_eq!(entry["extract_size"].to_string(), size);
         assert_eq!(entry["extract_sha256"], sum);
@@ -136,6 +136,7 @@ fn release_for_the_raspberry_pi_4_is_complete_and_its_update_can_be_signed() {
     build_release(out, &["aarch64"], "--models rpi4");
     let image = image_name("rpi4");
     boards::check_contents("rpi4", &out.join(&image), &["fixed", "gpio_regulator"]);
+    guest::verify(&out.join(&image));
     assert!(out.join(format!("roundel_{VERSION}_arm64.deb")).exists());
     shell(out, "tar -tzf roundel-*-aarch64.tar.gz bin/roundel");
     assert_catalogue(out, &format!("file://{}", out.display()), &["rpi4"]);
@@ -143,7 +144,7 @@ fn release_for_the_raspberry_pi_4_is_complete_and_its_update_can_be_signed() {
 
     let home = tempfile::tempdir().expect("a directory");
     let home = home.path();
-    let card = guest::card(&out.join(&image), home);
+    let card = guest::card(&out.join(&image).with_extension("zst"), home);
     let boot = shell(home, &format!("mdir -b -i {}@@4M ::/", card.display()));
     assert!(boot.contains("wifi.conf"), "{boot}");
     assert!(!boot.contains(".key") && !boot.contains(".pub"), "{boot}");

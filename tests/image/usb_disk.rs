@@ -20,10 +20,17 @@ const DISK_BYTES: u64 = 256 << 20;
 /// Size of a disk that can never have 96 MiB free.
 const SMALL_DISK_BYTES: u64 = 96 << 20;
 
-fn disk(lab: &Lab, name: &str, bytes: u64) -> PathBuf {
+/// Creates a sparse disk of zeros.
+pub fn blank_disk(lab: &Lab, name: &str, bytes: u64) -> PathBuf {
     let path = lab.directory().join(name);
     let file = File::create(&path).and_then(|file| file.set_len(bytes));
     file.expect("there is room");
+    path
+}
+
+/// Creates a disk with an ext4 file system labelled ROUNDEL.
+pub fn disk(lab: &Lab, name: &str, bytes: u64) -> PathBuf {
+    let path = blank_disk(lab, name, bytes);
     let status = Command::new("mke2fs")
         .args(["-q", "-t", "ext4", "-L", "ROUNDEL"])
         .arg(&path)
@@ -33,15 +40,17 @@ fn disk(lab: &Lab, name: &str, bytes: u64) -> PathBuf {
     path
 }
 
-fn plug(machine: &Machine<'_>, disk: &Path) {
+pub fn plug(machine: &Machine<'_>, disk: &Path) {
     let (name, file) = (name_of(disk), json!({"driver": "file", "filename": disk}));
-    let node = json!({"node-name": name, "driver": "raw", "file": file});
+    let node = json!({"node-name": name, "driver": "raw", "file": file,
+        "discard": "unmap", "detect-zeroes": "unmap"});
     machine.control("blockdev-add", &node);
-    let device = json!({"driver": "usb-storage", "id": format!("stick-{name}"), "drive": name});
+    let device = json!({"driver": "usb-storage", "id": format!("stick-{name}"), "drive": name,
+        "serial": name});
     machine.control("device_add", &device);
 }
 
-fn pull(machine: &Machine<'_>, disk: &Path) {
+pub fn pull(machine: &Machine<'_>, disk: &Path) {
     let stick = format!("stick-{}", name_of(disk));
     machine.control("device_del", &json!({"id": stick}));
 }
