@@ -25,9 +25,9 @@ fn every_step_of_bringing_up_the_network_is_repeated() {
         wait_output(&mut guest, "ip route", "default via 10.77.255.1");
     }
     guest.shell("dmesg -c >/dev/null");
-    hub_ip(&lone.lab, "link set tap0 nomaster\n");
+    hub_ip(&lone.lab, "link set tap0 down\n");
     wait_output(&mut guest, "dmesg", "has a link but no traffic");
-    hub_ip(&lone.lab, "link set tap0 master br0\n");
+    hub_ip(&lone.lab, "link set tap0 up\n");
     wait_output(&mut guest, "ip route", "default via 10.77.255.1");
 }
 
