@@ -20,6 +20,8 @@ pub struct CannedState {
     pub stats: Value,
     /// The result of `get_file_state`.
     pub files: Value,
+    /// The result of `get_machine`.
+    pub machine: Value,
     events: Value,
     /// Whether the ring changes at the feed's maximum rate, by about a hundred boards per second.
     pub busy: bool,
@@ -51,6 +53,7 @@ impl CannedState {
             cluster,
             stats,
             files: json!({"raised": false, "bytes": 0}),
+            machine: Value::Null,
             events: json!({"events": []}),
             busy: false,
         }
@@ -98,6 +101,9 @@ impl CannedState {
             "_get_file_state" => self.files.clone(),
             "_list_objects" => json!({"buckets": []}),
             "_list_s3_keys" => json!({"keys": []}),
+            "_get_machine" => self.machine.clone(),
+            "_blink_machine" | "_restart_machine" | "_shut_down_machine" | "_use_old_store"
+            | "_delete_old_store" => json!({"accepted": true}),
             other => panic!("the page asks {other}"),
         }
     }

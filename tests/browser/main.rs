@@ -13,6 +13,7 @@ mod first_hour;
 mod hostile;
 mod large;
 mod layout;
+mod machine;
 mod merged;
 mod message;
 mod owner;

@@ -87,3 +87,11 @@ fn each_missing_part_is_named() {
         assert!(found.contains(fault), "{damage}: {found}");
     }
 }
+
+#[test]
+fn build_lists_the_suppliers_of_enabled_devices_only() {
+    let list = "python3 -B $0/image/lib/drivers.py list BOOT root boot/board.dtb >&2; exit 1";
+    assert_eq!(faults("vmmc-supply = <&it>;", list), "supplier\n");
+    let disabled = "status = \"disabled\"; vmmc-supply = <&it>;";
+    assert_eq!(faults(disabled, list), "\n");
+}

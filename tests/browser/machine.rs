@@ -1,0 +1,58 @@
+//! The card of a board that runs the SD card image: its buttons, and an old store.
+
+use roundel_test_support::browser::Browser;
+use roundel_test_support::namespace::exclusive;
+use serde_json::json;
+
+use crate::canned::{CannedBoard, CannedState};
+
+const LABEL: &str = "<img src=x>";
+
+#[test]
+fn each_button_of_a_board_sends_its_request_once_it_is_confirmed() {
+    exclusive(|| {
+        let mut state = CannedState::ring(1);
+        state.machine = json!({"model": "Raspberry Pi 4", "host_name": "attic", "macs": [],
+            "temperature_c": 48, "has_led": true, "storage": {"task": null, "disks": [
+            {"id": "d", "name": "WD-4F2A", "model": "WD", "bytes": 9, "boot": false,
+             "in_use": false, "volumes": [{"kind": "ntfs", "label": LABEL, "bytes": 9}],
+             "old_stores": [{"id": "s", "bytes": 3e10, "modified_ms": 1.75e12}]}]}});
+        let canned = CannedBoard::serve(state);
+        let browser = Browser::start();
+        browser.open(&canned.page());
+        browser.go("boards");
+        for text in ["48 °C", LABEL, "30 GB, last written on", "2025", "Delete"] {
+            browser.wait_for_text("#machines", text);
+        }
+        browser.capture_page("old-store", None);
+        browser.run(
+            "const send = fetch; window.sent = '';
+             window.fetch = (to, it) => { window.sent += it?.body; return send(to, it); }",
+        );
+        let wait_sent = |text: &str| {
+            let is_closed = "!document.querySelector('dialog[open]')";
+            browser.wait(text, &format!("sent.includes('{text}') && {is_closed}"));
+        };
+        let resume = r#"_use_old_store","params":{"store":"s"}"#;
+        for (button, answer, request) in [
+            ("[aria-label^=Blink]", "#notice-close", "_blink_machine"),
+            ("[aria-label^=Restart]", "#sure-go", "_restart_machine"),
+            ("[aria-label^=Shut]", "#sure-go", "_shut_down_machine"),
+            (".disks li + li button", "#sure-go", resume),
+        ] {
+            browser.click(button);
+            browser.wait("the dialog", "document.querySelector('dialog[open]')");
+            browser.click(answer);
+            wait_sent(request);
+        }
+        browser.click(".disks li + li button + button");
+        browser.fill("#field-word", "no");
+        browser.click("#form-go");
+        browser.wait_for_text("#form-fault", "Nothing was deleted");
+        assert_eq!(browser.run("return sent.includes('_delete')"), false);
+        browser.fill("#field-word", "delete");
+        browser.save_form();
+        wait_sent(r#"_delete_old_store","params":{"store":"s"}"#);
+        browser.assert_console_clean();
+    });
+}
