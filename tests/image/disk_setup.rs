@@ -201,9 +201,15 @@ fn power_cut_at_each_step_of_a_move_leaves_a_complete_store() {
         guest.wait_restart(Duration::from_secs(300));
         guest = lone.start(&[]);
         files.iter().for_each(|file| plug(&machine, file));
-        if number == 1 {
-            // The store was still on the card, so the formatted disk is adopted.
-            wait_task(&guest, "is now on");
+        // If the store is still on the card, a disk that was formatted in time is adopted.
+        let disks = json!([500, 600].map(|mib| listed(&guest, mib * MIB)));
+        if disks.to_string().contains("ROUNDEL") {
+            wait_result(&guest, ("get_machine", json!({})), |machine| {
+                let storage = &machine["storage"];
+                let has_store = |it: &Value| it["in_use"] == true && it["boot"] == false;
+                let has_moved = storage["disks"].as_array()?.iter().any(has_store);
+                (has_moved && storage["task"]["state"] != "running").then_some(())
+            });
         }
         (0..=number).for_each(|it| assert_has_file(&guest, &format!("file{it}")));
     }
