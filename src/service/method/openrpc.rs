@@ -13,10 +13,10 @@ const TYPES: [(&str, &str); 8] = [
     (
         "string",
         "access_key admit after allow as at base64 bucket bytes_base64 certificate code cond \
-         consistency count delimiter dest dismiss enc encoding event fingerprint grant group \
+         consistency count delimiter dest disk dismiss enc encoding event fingerprint grant group \
          head_base64 id invitation key kind label lang language method mode name node origin \
-         password peer prefix scope secret share site split sponsoring_node src text through to \
-         type unshare url user usn value_base64 zone",
+         password peer prefix scope secret share site split sponsoring_node src store text \
+         through to type unshare url user usn value_base64 zone",
     ),
     (
         "integer",
