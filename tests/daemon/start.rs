@@ -255,7 +255,7 @@ fn read_only_data_directory_runs_diskless() {
             "This board has no data partition",
             &path,
             "Read-only file system",
-            "loses everything",
+            "stores no replicas",
             "restart the board",
             "Safe to unplug  yes",
         ] {
