@@ -107,6 +107,7 @@
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
 //! | DeCube's frames and deltas | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
+//! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
@@ -148,6 +149,8 @@
 //! - Equal rosters give equal placement on every board.
 //! - A board drops an item for which it is not a replica only after every replica has confirmed
 //!   it, or, for an old hint, after a write quorum has.
+//! - A board that doubts its records sets them aside. It deletes one only if a replica has it or a
+//!   newer version, or is a witness of its removal.
 //! - A tombstone is collected only when no board in the roster holds an older version.
 //! - Replicas of a merged value are joined, never overwritten. An acknowledged count is counted
 //!   once, unless a put or remove of its key ends the value.
@@ -168,7 +171,7 @@
 //! - A board that adopts another ring's cluster key brings no password or session with it.
 //! - A value is returned with exactly the bytes that were stored.
 //! - No input from the network makes a board panic, grow without bound or stop answering.
-//! - An idle ring whose membership does not change writes nothing to disk.
+//! - An idle ring whose membership does not change writes to disk only for its daily scrub.
 
 pub use roundel_base as base;
 pub use roundel_cli as cli;

@@ -3,10 +3,12 @@
 //! The machines emit [`Load`]s and [`Batch`]es. The driver passes them to the store
 //! (`runtime/store` on a board, a simulated disk in tests) and returns the results. The store holds
 //! items (key → [`Record`]), metas (short name → bytes) and rows (bytes → bytes, sorted by name).
+//! It also holds records that were *set aside*, which are not served, hashed or counted.
 
 use bytes::Bytes;
 
 use super::cell::CellSet;
+use super::integrity::{DiskState, Probe, ScrubStep};
 use super::item::{Head, Item, Key, Record};
 use super::object::StoreUsage;
 use super::tree::Tree;
@@ -94,6 +96,18 @@ pub enum Load {
         /// The maximum number of bytes.
         bytes_max: usize,
     },
+    /// The records that are set aside, as a [`Loaded::Page`] of at most
+    /// [`PAGE_BYTES_MAX`](super::limit::PAGE_BYTES_MAX) bytes, or of one record.
+    Aside {
+        /// Start after this key, or at the first key if `None`.
+        after: Option<Key>,
+        /// The maximum number of records.
+        items_max: usize,
+    },
+    /// Tests the disk.
+    Probe(Probe),
+    /// Runs one step of a scrub. Other loads do not wait for it.
+    Scrub(ScrubStep),
 }
 
 /// Selects the items of a page.
@@ -171,6 +185,15 @@ pub enum Loaded {
         /// Whether more rows follow the last one.
         more: bool,
     },
+    /// For [`Load::Probe`]: the state of the disk, or the reason why it or the store has failed.
+    Disk(Result<DiskState, String>),
+    /// For [`Load::Scrub`].
+    Scrubbed {
+        /// The next step, or `None` at the end of the pass.
+        next: Option<ScrubStep>,
+        /// The bytes that this step has verified.
+        bytes: u64,
+    },
 }
 
 /// One change of a batch.
@@ -202,6 +225,21 @@ pub enum Change {
     },
     /// Removes all rows.
     ClearRows,
+    /// Like [`Change::Drop`], but the record is merged into those that are set aside. Not for
+    /// blocks of files.
+    SetAside {
+        /// The key of the record.
+        key: Key,
+        /// The version that the record must have.
+        version: Version,
+    },
+    /// Deletes a record that is set aside, if it still has the given version.
+    Release {
+        /// The key of the record.
+        key: Key,
+        /// The version that the record must have.
+        version: Version,
+    },
 }
 
 /// Changes that become durable together, with the hybrid clock's high-water mark.

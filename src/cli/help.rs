@@ -19,7 +19,10 @@ const GROUPS: [(&str, &[&str]); 11] = [
     ),
     ("Files", &["cp", "ls", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
-    ("Backup", &["backup", "export", "import", "site"]),
+    (
+        "Backup and recovery",
+        &["backup", "export", "import", "site", "check", "extract"],
+    ),
     ("Agreement between sites", &["council"]),
     (
         "Monitoring and diagnosis",

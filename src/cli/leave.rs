@@ -5,21 +5,22 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::check::DataState;
 use super::client::args::ClientArgs;
 use super::client::shape::Left;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, counted};
+use super::output::out::{Out, counted, note};
 use super::output::progress::Progress;
 
-/// The reply timeout. It exceeds the longest leave timeout of a board, which the handoff may
-/// overrun somewhat.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(3_700);
+/// The reply timeout. A leave lasts as long as the other boards need to read their disks.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Arguments of `roundel leave`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The board hands its data over to the other boards and then leaves the ring, so nothing is lost.
+The other boards first verify their data, which can take hours. The board then hands over what \
+they lack and leaves the ring. After Ctrl-C the leave goes on; run the command again to wait for it.
 
 With --immediate, the board stops at once without notifying the others. They treat it as \
 offline, and restore its replicas only after it has been removed (`roundel nodes --forget`).
@@ -45,9 +46,18 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     } else {
         "orderly"
     };
+    if !args.immediate
+        && let Ok(state) = DataState::fetch(&mut client).await
+    {
+        state
+            .unknown()
+            .for_each(|it| note(&format!("cannot verify the data of {it}")));
+    }
     let params = json!({"mode": mode});
     let call = client.call("leave_ring", &params);
-    let result = Progress::new("handing over", "", None).during(call).await?;
+    let result = Progress::new("verifying and handing over", "", None)
+        .during(call)
+        .await?;
     if args.client.json {
         return Ok(writeln!(out, "{}", result.get())?);
     }

@@ -18,12 +18,14 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 mod backup;
 pub mod bench;
 pub mod call;
+mod check;
 pub mod client;
 pub mod completions;
 mod council;
 pub mod demo;
 pub mod doctor;
 pub mod export;
+mod extract;
 pub mod failure;
 mod file;
 pub mod get;
@@ -116,6 +118,10 @@ enum Verb {
     Share(file::share::Args),
     /// Show the health of a board and whether it is safe to unplug.
     Status(status::Args),
+    /// Verify the stored data, and list damaged files.
+    Check(check::Args),
+    /// Save the files and keys of a disk, without a ring.
+    Extract(extract::Args),
     /// Draw the ring and its boards.
     Ring(ring::Args),
     /// List the boards of the ring, or remove an offline board.
@@ -257,6 +263,8 @@ impl Verb {
             Verb::Rm(args) => args.client.json,
             Verb::Share(args) => args.client.json,
             Verb::Status(args) => args.client.json,
+            Verb::Check(args) => args.client.json,
+            Verb::Extract(args) => args.json,
             Verb::Ring(args) => args.client.json,
             Verb::Nodes(args) => args.client.json,
             Verb::Top(args) => args.client.json,
@@ -291,6 +299,7 @@ impl Verb {
             Verb::Run(args) => run::run(args),
             Verb::Completions(args) => completions::run(&args, out),
             Verb::Man(args) => man::run(&args, out),
+            Verb::Extract(args) => extract::run(&args, out),
             client => client.run_async(out),
         }
     }
@@ -319,6 +328,7 @@ impl Verb {
                 Verb::Rm(args) => file::remove::run(args, out).await,
                 Verb::Share(args) => file::share::run(args, out).await,
                 Verb::Status(args) => status::run(args, out).await,
+                Verb::Check(args) => check::run(args, out).await,
                 Verb::Ring(args) => ring::run(args, out).await,
                 Verb::Nodes(args) => nodes::run(args, out).await,
                 Verb::Top(args) => top::run(args, out).await,
@@ -343,7 +353,7 @@ impl Verb {
                 Verb::Council(args) => council::run(&args, out).await,
                 Verb::Zre(args) => zre::run(args, out).await,
                 Verb::Relay(args) => relay::run(args, out).await,
-                Verb::Run(_) | Verb::Completions(_) | Verb::Man(_) => {
+                Verb::Run(_) | Verb::Extract(_) | Verb::Completions(_) | Verb::Man(_) => {
                     unreachable!("these verbs need no event loop")
                 }
             }

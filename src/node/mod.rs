@@ -220,7 +220,7 @@ impl Node {
         process: &mut Process,
         signals: &mut Signals,
     ) -> Result<(), RunError> {
-        let start = Start::new(&config)?;
+        let start = Start::new(&config, process.failed_disk.take())?;
         config.problems.extend_from_slice(&start.problems);
         start::log_problems(&config.problems);
         if !process.is_ready {

@@ -22,6 +22,8 @@ const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// The state that survives a restart of the board.
 #[derive(Default)]
 pub(super) struct Process {
+    /// The reason why the next start must not use the data directory.
+    pub(super) failed_disk: Option<RunError>,
     bound: Option<Bound>,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
@@ -86,10 +88,12 @@ pub fn run(config: Config) -> Result<(), RunError> {
         let Some(error) = result? else {
             return Ok(());
         };
-        if !may_restart(&mut last, Instant::now()) {
+        let has_lost_disk = matches!(error, roundel_runtime::store::OpenError::DiskFailed { .. });
+        if !may_restart(&mut last, Instant::now()) && !has_lost_disk {
             return Err(RunError::WornOut(error));
         }
         tracing::warn!(%error, "restarting the board");
+        process.failed_disk = has_lost_disk.then(|| error.into());
     }
 }
 

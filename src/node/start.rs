@@ -36,11 +36,15 @@ pub(super) struct Start {
 
 impl Start {
     /// Starts in the data directory, or in memory if its disk is not writable. In that case nothing
-    /// is written to the disk afterwards.
-    pub(super) fn new(config: &Config) -> Result<Start, RunError> {
-        let cause = match Start::in_directory(&config.data, config, config.pairs) {
-            Err(cause) if cause.is_disk_error() => cause,
-            other => return other,
+    /// is written to the disk afterwards. `failure` is why the disk failed while this process ran;
+    /// the directory may now be an empty mount point, which must not become a new board.
+    pub(super) fn new(config: &Config, failure: Option<RunError>) -> Result<Start, RunError> {
+        let cause = match failure {
+            Some(cause) => cause,
+            None => match Start::in_directory(&config.data, config, config.pairs) {
+                Err(cause) if cause.is_disk_error() => cause,
+                other => return other,
+            },
         };
         let reason = cause.to_string();
         let memory = match memorydir::make(&config.data) {

@@ -99,6 +99,7 @@ impl CannedState {
             "get_program" => json!({"methods": [], "unreadable": 0, "older": []}),
             "_get_credentials" => json!({"tokens": [], "hooks": []}),
             "_get_file_state" => self.files.clone(),
+            "_get_data_state" => json!({"verified_ms": null, "boards": []}),
             "_list_objects" => json!({"buckets": []}),
             "_list_s3_keys" => json!({"keys": []}),
             "_get_machine" => self.machine.clone(),

@@ -235,6 +235,7 @@ impl World {
     pub fn lose_store(&mut self, index: usize) {
         let storage = &mut self.nodes[index].storage;
         storage.items.clear();
+        storage.aside.clear();
         storage.metas.clear();
         storage.high_water = None;
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use roundel_base::call::{CallError, CallId, Event, Reply};
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::integrity::DiskEvent;
 use roundel_base::limit;
 use roundel_base::member::RingMode;
 use roundel_base::program::firing::Firing;
@@ -24,7 +25,6 @@ use roundel_wire::peer::Message;
 use super::fault::Captured;
 use super::node::Node;
 use super::process::{Output, frame_of};
-use super::storage::MemoryStore;
 
 /// The true wall-clock time at the start of a world.
 const WALL_START_MS: u64 = 1_790_000_000_000;
@@ -64,7 +64,8 @@ impl From<End> for Stream {
 enum Delivery {
     Link(LinkId, LinkEvent),
     Datagram(Bytes),
-    Loaded(LoadId, Loaded),
+    Loaded(LoadId, Result<Loaded, StoreError>),
+    BlockDropped,
     Store(StoreId, Batch),
 }
 
@@ -254,9 +255,10 @@ impl World {
                     self.deliver(wait, index, Delivery::Store(id, batch));
                 }
                 Output::Load(id, load) => {
-                    node.loads += 1;
-                    let loaded = node.storage.load(load);
-                    node.values_read += MemoryStore::value_bytes(&loaded);
+                    let (loaded, has_dropped) = node.load(load);
+                    if has_dropped {
+                        self.deliver(self.delays.load, index, Delivery::BlockDropped);
+                    }
                     self.deliver(self.delays.load, index, Delivery::Loaded(id, loaded));
                 }
                 Output::Link(LinkCommand::Open(id, to)) => self.open(index, id, &to),
@@ -471,10 +473,14 @@ impl World {
                 process.board.handle_link(now, id, event);
             }
             Delivery::Datagram(bytes) => process.board.handle_datagram(now, &bytes),
-            Delivery::Loaded(id, loaded) => process.board.handle_loaded(now, id, Ok(loaded)),
+            Delivery::Loaded(id, loaded) => process.board.handle_loaded(now, id, loaded),
+            Delivery::BlockDropped => process
+                .board
+                .handle_disk_event(now, DiskEvent::BlockDropped),
             Delivery::Store(id, batch) => {
                 self.commits += 1;
                 let result = match node.full {
+                    _ if node.is_disk_dead => Err(StoreError::Indeterminate("EIO".into())),
                     true => Err(StoreError::Full {
                         free_bytes: 1,
                         needed_bytes: 2,

@@ -6,11 +6,12 @@ use std::time::Duration;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::id::Id;
+use roundel_base::integrity::DiskState;
 use roundel_base::limit;
 use roundel_base::member::IncarnationId;
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
-use roundel_base::store::Batch;
+use roundel_base::store::{Batch, Load, Loaded, StoreError};
 use roundel_base::strong::Election;
 use roundel_base::time::Time;
 use roundel_proto::board::{Board, LinkId, Settings};
@@ -35,6 +36,8 @@ pub struct Node {
     /// Number of starts on this SD card.
     pub(super) incarnation: u64,
     pub full: bool,
+    /// The disk fails every write and every probe. Reads are still served, as if from memory.
+    pub is_disk_dead: bool,
     /// The board has no storage for replicas.
     pub diskless: bool,
     pub election: Election,
@@ -43,6 +46,8 @@ pub struct Node {
     pub is_outdated: bool,
     /// The board offers only protocol version 2, like the first release, and so has no strong keys.
     pub is_first_release: bool,
+    /// The board offers protocols up to 5, and so sends no reports about its data.
+    pub lacks_reports: bool,
     /// The generation of the board's keys that `storage` last saw. A change clears the owner's
     /// credential.
     pub(super) generation: u64,
@@ -81,10 +86,12 @@ impl Node {
             process: None,
             incarnation: 0,
             full: false,
+            is_disk_dead: false,
             diskless: false,
             election: Election::default(),
             is_outdated: false,
             is_first_release: false,
+            lacks_reports: false,
             generation: 0,
             store_delay: Duration::from_millis(1),
             store_rate: None,
@@ -106,6 +113,29 @@ impl Node {
         let writing = Duration::from_micros(bytes * 1_000_000 / rate);
         self.store_idle_at = self.store_idle_at.max(now) + writing;
         self.store_idle_at.since(now) + self.store_delay
+    }
+
+    /// Executes a load, with the injected faults. Also returns whether a damaged block was dropped.
+    pub(super) fn load(&mut self, load: Load) -> (Result<Loaded, StoreError>, bool) {
+        self.loads += 1;
+        let has_dropped = self.storage.drop_bad_block(&load);
+        let loaded = match load {
+            Load::Probe(_) if self.is_disk_dead => Loaded::Disk(Err("EIO".into())),
+            Load::Probe(_) => Loaded::Disk(Ok(DiskState {
+                is_full: self.full,
+                ..DiskState::default()
+            })),
+            Load::Item(_) if has_dropped => {
+                return (Err(StoreError::Corrupt("checksum".into())), true);
+            }
+            Load::Scrub(step) if has_dropped => Loaded::Scrubbed {
+                next: Some(step),
+                bytes: 1,
+            },
+            load => self.storage.load(load),
+        };
+        self.values_read += MemoryStore::value_bytes(&loaded);
+        (Ok(loaded), has_dropped)
     }
 
     /// Registers a stream with the running process.
@@ -157,6 +187,9 @@ impl World {
         let mut board = Board::new(settings, Box::new(signer), now, rng);
         if node.is_outdated {
             board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
+        }
+        if node.lacks_reports {
+            board = board.with_protocols(vec![2, 3, 4, 5]);
         }
         if node.is_first_release {
             board = board.with_protocols(vec![2]);

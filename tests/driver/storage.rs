@@ -2,12 +2,16 @@
 //!
 //! A batch is applied atomically, and is durable from then on. The driver decides when to apply it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use roundel_base::integrity::{DiskState, ScrubStep};
 use roundel_base::item::{Head, Item, Key, Record, Value};
+use roundel_base::limit;
+use roundel_base::merge;
 use roundel_base::object::StoreUsage;
+use roundel_base::object::key::{self, is_block};
 use roundel_base::owner::Credential;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, Outcome};
 use roundel_base::version::Stamp;
@@ -19,6 +23,9 @@ use super::listing::{heads, page, rows, tree};
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     pub items: BTreeMap<Key, Record>,
+    pub aside: BTreeMap<Key, Record>,
+    /// Blocks that are damaged, which no read has noticed yet.
+    pub bad_blocks: BTreeSet<Key>,
     pub metas: BTreeMap<&'static str, Bytes>,
     pub rows: BTreeMap<Bytes, Bytes>,
     pub high_water: Option<Stamp>,
@@ -73,7 +80,44 @@ impl MemoryStore {
                 tree(records.map(|(key, record)| (key, record.version, record.value.is_none())))
             }
             Load::Rows { after, bytes_max } => rows(&self.rows, after, bytes_max),
+            Load::Aside { after, items_max } => {
+                let rest = self
+                    .aside
+                    .iter()
+                    .filter(|(key, _)| Some(*key) > after.as_ref());
+                let items = rest.map(|(key, record)| Item {
+                    key: key.clone(),
+                    record: record.clone(),
+                });
+                page(items, items_max, limit::PAGE_BYTES_MAX)
+            }
+            Load::Probe(_) => Loaded::Disk(Ok(DiskState::default())),
+            Load::Scrub(step) => {
+                let next = match step {
+                    ScrubStep::Records => Some(key::before(key::BLOCKS)),
+                    ScrubStep::Blocks(after) => self.block_after(&after),
+                    _ => None,
+                };
+                let next = next.map(ScrubStep::Blocks);
+                Loaded::Scrubbed { next, bytes: 1 }
+            }
         }
+    }
+
+    fn block_after(&self, after: &Key) -> Option<Key> {
+        let mut keys = self.items.keys();
+        keys.find(|key| *key > after && is_block(key)).cloned()
+    }
+
+    /// Drops the damaged block that a load has read, if any.
+    pub fn drop_bad_block(&mut self, load: &Load) -> bool {
+        let read = match load {
+            _ if self.bad_blocks.is_empty() => None,
+            Load::Item(key) => Some(key.clone()),
+            Load::Scrub(ScrubStep::Blocks(after)) => self.block_after(after),
+            _ => None,
+        };
+        read.is_some_and(|key| self.bad_blocks.remove(&key) && self.items.remove(&key).is_some())
     }
 
     fn matching<'a>(
@@ -99,7 +143,7 @@ impl MemoryStore {
         match change {
             Change::Merge(Item { key, record }) => match self.items.get(&key) {
                 Some(stored) => {
-                    let (joined, outcome) = roundel_base::merge::apply_to_stored(stored, &record);
+                    let (joined, outcome) = merge::apply_to_stored(stored, &record);
                     self.items.extend(joined.map(|joined| (key, joined)));
                     return outcome;
                 }
@@ -120,6 +164,18 @@ impl MemoryStore {
                 None => drop(self.rows.remove(&name)),
             },
             Change::ClearRows => self.rows.clear(),
+            Change::SetAside { key, version } => {
+                if let Some(record) = self.items.get(&key).filter(|it| it.version == version) {
+                    let joined = merge::join(self.aside.get(&key).unwrap_or(record), record);
+                    self.items.remove(&key);
+                    self.aside.insert(key, joined);
+                }
+            }
+            Change::Release { key, version } => {
+                if self.aside.get(&key).is_some_and(|it| it.version == version) {
+                    self.aside.remove(&key);
+                }
+            }
         }
         Outcome::Stored
     }
@@ -139,7 +195,7 @@ impl MemoryStore {
             Loaded::Item(record) => record.as_ref().map_or(0, |it| bytes(&it.value)),
             Loaded::Page { items, .. } => items.iter().map(|it| bytes(&it.record.value)).sum(),
             Loaded::Heads { heads, .. } => heads.iter().map(|(_, it)| bytes(&it.value)).sum(),
-            Loaded::Usage(_) | Loaded::Head(_) | Loaded::Tree { .. } | Loaded::Rows { .. } => 0,
+            _ => 0,
         }
     }
 
@@ -148,7 +204,7 @@ impl MemoryStore {
         let bytes = batch.changes.iter().map(|change| match change {
             Change::Merge(item) => item.bytes(),
             Change::Row { value, .. } => value.as_ref().map_or(0, Bytes::len),
-            Change::Drop { .. } | Change::Meta { .. } | Change::ClearRows => 0,
+            _ => 0,
         });
         bytes.sum()
     }

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 34] = [
+const PAGES: [(&str, &str); 35] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -52,6 +52,7 @@ const PAGES: [(&str, &str); 34] = [
     page!("http"),
     page!("files"),
     page!("s3"),
+    page!("recovery"),
     page!("sites"),
     page!("council"),
     page!("recipes"),

@@ -81,10 +81,8 @@ fn a_new_board_is_private_before_it_is_a_member() {
         world.run_for(SECOND / 1_000);
         let is_member = world.nodes[1]
             .storage
-            .stored_metas()
-            .into_iter()
-            .next()
-            .is_some();
+            .metas
+            .contains_key(roundel_base::store::META_ROSTER);
         assert!(!is_member || world.board(1).keys().is_private());
     }
     assert_eq!(world.overview(1).members.len(), 2);

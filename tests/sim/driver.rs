@@ -497,13 +497,16 @@ fn log_changes(now: Time, index: usize, batch: &Batch) {
                     record.version
                 );
             }
-            Change::Drop { key, version } => {
+            Change::Drop { key, version } | Change::SetAside { key, version } => {
                 println!("{now:>12.6} {index} drops {key} {version}");
             }
             Change::Meta { name, value } if *name == META_DAMAGE => {
                 println!("{now:>12.6} {index} sets its damage mark to {value:?}");
             }
-            Change::Meta { .. } | Change::Row { .. } | Change::ClearRows => {}
+            Change::Meta { .. }
+            | Change::Row { .. }
+            | Change::ClearRows
+            | Change::Release { .. } => {}
         }
     }
 }
@@ -512,8 +515,13 @@ fn restamp_batch(batch: &mut Batch, mut restamp: impl FnMut(Version) -> Version)
     for change in &mut batch.changes {
         match change {
             Change::Merge(item) => item.record.version = restamp(item.record.version),
-            Change::Drop { version, .. } => *version = restamp(*version),
-            Change::Meta { .. } | Change::Row { .. } | Change::ClearRows => {}
+            Change::Drop { version, .. } | Change::SetAside { version, .. } => {
+                *version = restamp(*version)
+            }
+            Change::Meta { .. }
+            | Change::Row { .. }
+            | Change::ClearRows
+            | Change::Release { .. } => {}
         }
     }
 }

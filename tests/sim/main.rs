@@ -19,6 +19,7 @@
 //! (`replay`). A separate campaign restores SD cards from a backup (`restore`); replay its seeds
 //! with `ROUNDEL_COPIED=1`.
 
+mod aside;
 mod campaign;
 mod checker;
 mod claim;

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use roundel_base::integrity::DiskState;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::merge;
 use roundel_base::object::StoreUsage;
@@ -24,6 +25,7 @@ use roundel_base::store::{
 };
 use roundel_base::version::{Stamp, Version};
 
+use crate::aside;
 use crate::disk::{Disk, SECTOR_BYTES};
 use crate::entry::{
     Entry, Extent, HEAD_BYTES, Head, MAGIC, StoredItem, head, head_at, read, read_or_mark, record,
@@ -218,11 +220,8 @@ impl Store {
     pub fn load(&self, disk: &Disk, load: &Load) -> Result<Loaded, StoreError> {
         match load {
             Load::Item(key) => {
-                let stored = self.index.get(key);
-                stored
-                    .map(|stored| record(disk, stored))
-                    .transpose()
-                    .map(Loaded::Item)
+                let stored = self.index.get(key).map(|it| record(disk, it));
+                stored.transpose().map(Loaded::Item)
             }
             Load::Head(key) => {
                 let stored = self.index.get(key);
@@ -267,13 +266,25 @@ impl Store {
                 Ok(listing::tree(keys))
             }
             Load::Rows { after, bytes_max } => {
-                let stored = self.rows.iter().map(|(name, extent)| {
+                let rows = self.rows.iter().filter(|(name, _)| !aside::is_row(name));
+                let stored = rows.map(|(name, extent)| {
                     let bytes = read_or_mark(disk, extent)?;
                     Ok((name.clone(), Bytes::copy_from_slice(bytes)))
                 });
                 let stored = stored.collect::<Result<_, StoreError>>()?;
                 Ok(listing::rows(&stored, after.clone(), *bytes_max))
             }
+            Load::Aside { after, items_max } => {
+                Ok(aside::page(&self.rows, disk, after.as_ref(), *items_max))
+            }
+            Load::Probe(_) => Ok(Loaded::Disk(Ok(DiskState {
+                is_full: disk.full,
+                ..DiskState::default()
+            }))),
+            Load::Scrub(_) => Ok(Loaded::Scrubbed {
+                next: None,
+                bytes: 0,
+            }),
         }
     }
 
@@ -360,9 +371,29 @@ impl Store {
                     Outcome::Stored
                 }
                 Change::ClearRows => {
-                    let stored = self.rows.keys().map(|name| (name.clone(), None));
-                    group.rows.extend(stored);
-                    group.rows.values_mut().for_each(|value| *value = None);
+                    let names = self.rows.keys().chain(group.rows.keys()).cloned();
+                    let names = Vec::from_iter(names.filter(|name| !aside::is_row(name)));
+                    group
+                        .rows
+                        .extend(names.into_iter().map(|name| (name, None)));
+                    Outcome::Stored
+                }
+                Change::SetAside { key, version } => {
+                    let stored = self.index.get(&key).filter(|it| it.version == version);
+                    if let Some(stored) = stored.filter(|_| !group.staged.contains_key(&key))
+                        && let Ok(record) = record(disk, stored)
+                    {
+                        group
+                            .rows
+                            .extend([aside::merged(&self.rows, disk, &key, &record)]);
+                        group.staged.insert(key, None);
+                    }
+                    Outcome::Stored
+                }
+                Change::Release { key, version } => {
+                    group
+                        .rows
+                        .extend(aside::released(&self.rows, disk, &key, version));
                     Outcome::Stored
                 }
             });

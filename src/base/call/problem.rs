@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
+use crate::integrity::Finding;
 use crate::strong::capacity::Limit;
 
 use super::ring::RemovalProgress;
@@ -149,6 +150,27 @@ pub enum HealthProblem {
     },
     /// A site has no link, or a copy is not complete. Holds the description and the remedy.
     Site(String),
+    /// A problem with the data or the disk of a board.
+    Data {
+        /// The board's name, or `None` for this board.
+        board: Option<String>,
+        /// The problem.
+        finding: Finding,
+    },
+    /// The board has data of a ring that it left or was removed from, and has not found that ring.
+    AwaitsRing {
+        /// The names of the ring's storage members.
+        names: Vec<String>,
+        /// The time until the board continues without them.
+        wait: Duration,
+    },
+    /// Another board answers at the address of an offline member.
+    Replaced {
+        /// The name of the offline member.
+        old: String,
+        /// The name of the board in its place.
+        new: String,
+    },
 }
 
 /// The reason why a board should not be unplugged now.
@@ -168,4 +190,8 @@ pub enum Risk {
     Filling(Vec<String>),
     /// Replicas are being restored. Carries the number of keys, if known.
     Copying(Option<u64>),
+    /// The disks of these boards are full or have failed.
+    Unwritable(Vec<String>),
+    /// It is not known that these boards have a working disk and the same data.
+    Unconfirmed(Vec<String>),
 }

@@ -94,6 +94,26 @@ pub enum Unavailability {
         .0.join(", ")
     )]
     HandoffBlocked(Vec<String>),
+    /// The disks of the boards of these names failed the probe before a leave.
+    #[error(
+        "the disk of {} has failed, so this board stays a member and keeps its data; replace that \
+         disk first",
+        .0.join(", ")
+    )]
+    ReceiverFailed(Vec<String>),
+    /// Records are set aside, and may be the only replicas of their keys.
+    #[error(
+        "a board has records set aside that no other board is known to have; see `roundel status`, \
+         and try again when they are restored"
+    )]
+    RecordsUndecided,
+    /// A call on strong keys timed out while the disks of the boards of these names refuse writes.
+    #[error(
+        "strong keys have no quorum, because the disk is full or has failed on {}; free some space \
+         there, or see `roundel status`",
+        .0.join(", ")
+    )]
+    DisksUnwritable(Vec<String>),
     /// The keyring was changed in memory, and could not be stored for this reason.
     #[error(
         "the change is in effect, but this board could not save it and will lose it on restart: \

@@ -259,7 +259,7 @@ impl Export {
 
 /// Serializes to one line of JSON. A raw value may have line breaks between tokens, where a space
 /// is equivalent.
-fn line(value: &impl serde::Serialize) -> String {
+pub(crate) fn line(value: &impl serde::Serialize) -> String {
     let text =
         serde_json::to_string(value).expect("the header and the trailer have only string keys");
     text.replace(['\n', '\r'], " ")

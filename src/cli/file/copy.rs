@@ -95,6 +95,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let sources = sources.collect::<Result<Vec<_>, _>>()?;
     check_usage(&sources, &to, args.recursive)?;
     let mut session = Session::connect(&args.client).await?;
+    if matches!(to, End::Local(_)) {
+        session.allow_degraded();
+    }
     let mut selections = Vec::new();
     for from in &sources {
         selections.push(select(&mut session, from, &to, args.recursive).await?);
@@ -125,7 +128,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let summary = summary(&batch, started.elapsed().as_millis() as u64, detail);
         batch.print(&summary);
     }
-    batch.finish("copied")
+    batch.finish("copied")?;
+    session.check_complete()
 }
 
 fn is_pipe(path: &Path) -> bool {
@@ -211,6 +215,7 @@ async fn select(
             return select_folder(from.as_folder(), to);
         }
         if file.is_none() {
+            session.check_complete()?;
             let what = format!("there is no file or folder {from}");
             let next = "list the files with `roundel ls`";
             return Err(Failure::new(Kind::NotFound, what, next));

@@ -96,7 +96,7 @@ impl Download<'_> {
 }
 
 /// Converts an error from writing a local file.
-pub(super) fn unwritable(error: io::Error) -> Failure {
+pub(crate) fn unwritable(error: io::Error) -> Failure {
     let what = format!("cannot write the local file: {error}");
     match error.kind() {
         io::ErrorKind::BrokenPipe => error.into(),

@@ -54,6 +54,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let location = location.map(|it| Location::parse(it, FOR_KEYS));
     let location = location.transpose()?;
     let mut session = Session::connect(&args.client).await?;
+    session.allow_degraded();
     let mut printer = Printer {
         out,
         json: args.client.json,
@@ -78,6 +79,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         folders.try_for_each(|folder| printer.folder(bucket, folder))?;
         printer.out.flush()?;
     }
+    session.check_complete()?;
     if printer.lines == 0 && !location.key.is_empty() {
         return Err(Failure::new(
             Kind::NotFound,
@@ -89,7 +91,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 }
 
 async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Result<(), Failure> {
-    let result = session.call("_list_objects", &json!({})).await;
+    let result = session.list(json!({})).await;
     let result = result.map_err(|failure| match failure.kind() {
         Kind::Failed => failure.with_next(FOR_KEYS),
         _ => failure,
@@ -107,7 +109,7 @@ async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Resul
     if buckets.is_empty() && !printer.json {
         note("there are no buckets that you may read; to list keys and values, use `roundel scan`");
     }
-    Ok(())
+    session.check_complete()
 }
 
 struct Printer<'a> {

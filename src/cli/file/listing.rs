@@ -99,7 +99,7 @@ impl Listing {
         if let Some(after) = &self.after {
             params["after"] = after.as_str().into();
         }
-        let result = session.call("_list_objects", &params).await;
+        let result = session.list(params).await;
         let result = result.map_err(|failure| failure.at(&self.prefix.to_string()))?;
         // Callers remove the prefix, and loop until the cursor ends.
         let is_valid = |page: &Page| {

@@ -7,7 +7,7 @@ use crate::output::out::escaped;
 use roundel_base::object::{BucketName, NameError, ObjectName};
 
 /// The start of every argument that names something in the ring.
-pub(super) const SCHEME: &str = "ring:";
+pub(crate) const SCHEME: &str = "ring:";
 
 /// A bucket, or a file or folder in it.
 #[derive(Clone, Debug, PartialEq, Eq)]

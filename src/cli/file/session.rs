@@ -5,8 +5,8 @@
 //! in a signed reply.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use crate::output::out::{escaped, note};
 use crate::output::progress::clear_line;
 use roundel_base::access::Scope;
 use roundel_base::object::ObjectName;
+use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
 use roundel_security::hex;
 use roundel_security::token::Token;
@@ -65,6 +66,10 @@ struct Ring {
     credential: Credential,
     /// The index of the board to use, so that only one session has to wait for a failed board.
     current: AtomicUsize,
+    /// Set if a listing came from one board alone: the time up to which it has every write.
+    synced_ms: OnceLock<u64>,
+    /// Set if the command only reads, so that such a listing is better than none.
+    may_degrade: OnceLock<()>,
 }
 
 /// The failed attempts of one operation.
@@ -136,6 +141,8 @@ impl Session {
             boards,
             credential,
             current: AtomicUsize::new(0),
+            synced_ms: OnceLock::new(),
+            may_degrade: OnceLock::new(),
         })))
     }
 
@@ -145,6 +152,8 @@ impl Session {
             boards: vec![(address, Tls::Off)],
             credential: Credential::None,
             current: AtomicUsize::new(0),
+            synced_ms: OnceLock::new(),
+            may_degrade: OnceLock::new(),
         }))
     }
 
@@ -178,6 +187,56 @@ impl Session {
                 Err(error) => self.prepare_retry(&mut attempts, failure_of(error)).await?,
             }
         }
+    }
+
+    /// Accepts listings from the only board that is left. The command must then end with
+    /// [`Session::check_complete`].
+    pub(super) fn allow_degraded(&self) {
+        self.ring.may_degrade.get_or_init(|| ());
+    }
+
+    /// Calls `list_objects`.
+    pub(super) async fn list(&mut self, mut params: Value) -> Result<Box<RawValue>, Failure> {
+        #[derive(Deserialize)]
+        struct Degraded {
+            synced_ms: u64,
+        }
+        const METHOD: &str = "_list_objects";
+        // Older boards refuse the parameter, so it is sent only once it is needed.
+        let mut failure = None;
+        if self.ring.synced_ms.get().is_none() {
+            match self.call(METHOD, &params).await {
+                Err(it)
+                    if it.kind() == Kind::Unavailable && self.ring.may_degrade.get().is_some() =>
+                {
+                    failure = Some(it)
+                }
+                result => return result,
+            }
+        }
+        params["degraded"] = true.into();
+        let result = match self.client().call(METHOD, &params).await {
+            Ok(result) => result,
+            Err(error) => return Err(failure.unwrap_or_else(|| failure_of(error))),
+        };
+        if let Ok(Degraded { synced_ms }) = serde_json::from_str(result.get()) {
+            self.ring.synced_ms.get_or_init(|| synced_ms);
+        }
+        Ok(result)
+    }
+
+    /// Fails with "unavailable" if a listing may have omitted files.
+    pub(super) fn check_complete(&self) -> Result<(), Failure> {
+        let Some(synced_ms) = self.ring.synced_ms.get() else {
+            return Ok(());
+        };
+        let what = format!(
+            "only one board answered. It has everything up to {} UTC; files that the offline \
+             boards have received since then are not included",
+            WallTime(*synced_ms)
+        );
+        let next = "if those boards are lost, remove them with `roundel nodes --forget NAME`";
+        Err(Failure::new(Kind::Unavailable, what, next))
     }
 
     /// Returns the size and entity tag of a file, or `None` if the board does not give them. The

@@ -22,10 +22,10 @@ const NOTHING: &str = "%{}";
 const FILE: &str = "%{file}";
 const CONTINUED: &str = "%{+}";
 /// Begins the name of an unfinished download. No key has such a path.
-pub(super) const PART: &str = "%{part}";
+pub(crate) const PART: &str = "%{part}";
 
 /// Returns the relative path for a key. `is_also_folder` says that other keys start with `key/`.
-pub(super) fn path_of(key: &str, is_also_folder: bool) -> String {
+pub(crate) fn path_of(key: &str, is_also_folder: bool) -> String {
     let mut path = String::with_capacity(key.len());
     let mut segments = key.split('/').peekable();
     while let Some(segment) = segments.next() {

@@ -117,7 +117,7 @@ pub(super) fn text_of(path: &Path) -> Result<&str, Failure> {
 }
 
 /// Returns a path for a message.
-pub(super) fn shown(path: &Path) -> String {
+pub(crate) fn shown(path: &Path) -> String {
     escaped(&path.to_string_lossy())
 }
 

@@ -22,6 +22,9 @@ const REGION: &str = "roundel";
 /// The access key and the secret key of a ring without a confirmed cluster key.
 const WELL_KNOWN: &str = "roundel";
 
+/// The same for restoring from the only board that is left.
+const WELL_KNOWN_RESTORE: &str = "roundel-restore";
+
 /// Arguments of `roundel key s3`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -42,6 +45,10 @@ pub(super) struct Args {
     /// A name by which to recognise the key in the list.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Create a read-only key that also lists files while this is the only board left. It works
+    /// on this board until it restarts.
+    #[arg(long, conflicts_with_all = ["scope", "name", "list", "remove"])]
+    restore: bool,
     /// List the S3 keys, without their secrets.
     #[arg(long, conflicts_with_all = ["bucket", "scope", "name", "remove"])]
     list: bool,
@@ -85,10 +92,19 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
     let pair = match state.cluster.access.as_deref() {
         Some(access @ ("open" | "provisional")) => {
             check_support(client).await?;
-            well_known_pair(access, args)
+            match args.restore {
+                true => Pair {
+                    access_key: WELL_KNOWN_RESTORE.to_owned(),
+                    secret_key: WELL_KNOWN_RESTORE.to_owned(),
+                },
+                false => well_known_pair(access, args),
+            }
         }
         _ => {
-            let mut params = json!({"scope": args.scope});
+            let mut params = match args.restore {
+                true => json!({"scope": "read", "restore": true}),
+                false => json!({"scope": args.scope}),
+            };
             for (member, value) in [("bucket", &args.bucket), ("name", &args.name)] {
                 if let Some(value) = value {
                     params[member] = value.as_str().into();
@@ -99,6 +115,12 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
             pair.map_err(failure_of)?
         }
     };
+    if args.restore {
+        note(
+            "listings with this key may omit files that only the offline boards have. Use it to \
+             restore, and never with a program that deletes what is not listed, like `rclone sync`",
+        );
+    }
     // This address has just worked from here, which the one that the board announces may not.
     let endpoint = origin(client.address(), state.cluster.private);
     if endpoint.starts_with("https:") {

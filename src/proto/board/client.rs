@@ -6,6 +6,7 @@ use super::context::CallPurpose;
 use super::own::uses_own_keys;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
+use roundel_base::integrity::CheckCall;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
@@ -38,6 +39,11 @@ impl Board {
                 .files
                 .raise_ring(&mut self.cx, id, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
+            Call::Check(CheckCall::Resume) => {
+                self.member.stop_waiting(&mut self.cx);
+                Ok(Some(Reply::Done))
+            }
+            Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
             Call::Put { ref key, .. }

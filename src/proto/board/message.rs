@@ -3,7 +3,7 @@
 use super::Board;
 use super::bucket::Form;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
-use super::context::{CallPurpose, Notice, PeerPage};
+use super::context::{CallPurpose, DataEvent, Notice, PeerPage};
 use super::link::is_routable;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -65,7 +65,7 @@ impl Board {
             }
             Notice::DropLinks => self.links.drop_links(&mut self.cx),
             Notice::Raised => self.links.drop_links_to_outsiders(&mut self.cx),
-            Notice::BlockCopied => self.files.note_garbage(&mut self.cx),
+            Notice::Garbage => self.files.note_garbage(&mut self.cx),
             Notice::UploadsExpired(records) => self.bucket.expire(records),
             Notice::RingAbandoned(boards) => self.files.await_former_ring(&mut self.cx, boards),
             Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),
@@ -87,9 +87,17 @@ impl Board {
             Notice::ReplicaDown(id) => {
                 self.bucket.on_replica_down(&mut self.cx, &id);
                 self.files.on_peer_down(&mut self.cx, &id);
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::PeerOffline(id));
                 self.on_peer_failed(&id);
             }
-            Notice::Discard => self.repair.discard_items(&mut self.cx),
+            Notice::Discard(reason) => {
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
+                self.repair.discard_items(&mut self.cx, reason);
+            }
+            Notice::Data(event) => self.integrity.handle_event(&mut self.cx, event),
+            Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
             Notice::LookUp { operation, key } => {
                 if !self.look_up_coordinator(operation, &key) {
                     self.bucket.retry_lookup(&mut self.cx, operation);
@@ -97,7 +105,13 @@ impl Board {
             }
             Notice::FutureStamp(key) => self.bucket.start_restamp(&mut self.cx, &key),
             Notice::Strays(strays) => self.bucket.resolve_strays(&mut self.cx, strays),
-            Notice::UpToDate(boards) => self.member.on_handoff_confirmed(&mut self.cx, &boards),
+            Notice::UpToDate(boards) => {
+                self.member.on_handoff_confirmed(&mut self.cx, &boards);
+                for id in boards {
+                    self.integrity
+                        .handle_event(&mut self.cx, DataEvent::SentAll(id));
+                }
+            }
             Notice::EntriesChanged => {
                 self.strong.handle_membership_change(&mut self.cx);
                 self.program.members_changed(&mut self.cx);
@@ -105,6 +119,8 @@ impl Board {
                     .on_roster_changed(&mut self.cx, self.keys.revoked());
                 self.bucket.retry_operations(&mut self.cx);
                 self.members_changed();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
             Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
             Notice::YieldCredential => self.yield_credential(),
@@ -116,14 +132,22 @@ impl Board {
             Notice::PeerOnline(id) => {
                 self.strong.handle_membership_change(&mut self.cx);
                 self.files.note_garbage(&mut self.cx);
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::PeerOnline);
                 self.routing.note_alive(id)
             }
             Notice::RingFounded => {
                 // A store that another board wrote holds the strong keys of another ring.
                 self.strong.handle_membership_change(&mut self.cx);
                 self.found_ring();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
             }
-            Notice::RingResumed => self.resume_ring(),
+            Notice::RingResumed => {
+                self.resume_ring();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+            }
             Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
             Notice::RingLeft { orderly } => {
                 self.strong.handle_left(&mut self.cx);
@@ -133,7 +157,10 @@ impl Board {
                 let reply = self.joined_reply();
                 self.cx.out.answer(call, Ok(reply));
             }
-            Notice::LeaveStarted => self.repair.prepare_leave(&mut self.cx),
+            Notice::LeaveStarted => self.integrity.check_receivers(&mut self.cx),
+            Notice::ReceiversChecked(Ok(())) => self.repair.prepare_leave(&mut self.cx),
+            Notice::ReceiversChecked(Err(reason)) => self.member.refuse_leave(&mut self.cx, reason),
+            Notice::LeaveProgress => self.member.extend_leave(&mut self.cx),
             Notice::DisklessLeave => self.repair.handoff.begin_counting(),
             Notice::LeaveCancelled => self.repair.handoff.cancel_leave(),
             Notice::LeaveDone(call) => {
@@ -201,6 +228,10 @@ impl Board {
                 self.bucket
                     .handle_read(&mut self.cx, from, operation, agreement, key, whole);
             }
+            Message::ReadReply { operation, result } if self.integrity.awaits_read(operation) => {
+                self.integrity
+                    .on_read_reply(&mut self.cx, from, operation, result);
+            }
             Message::ReadReply { operation, result } => {
                 self.bucket
                     .on_read_reply(&mut self.cx, from, operation, result);
@@ -214,21 +245,10 @@ impl Board {
                 self.repair
                     .on_sync_response(&mut self.cx, from, operation, body);
             }
-            Message::Error { kind, text } => {
-                tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
-                self.cx.counters.count("frames_refused");
-                if kind == Message::STRONG {
-                    self.strong.handle_unsupported(&mut self.cx, from);
-                }
-                if kind == Message::FILE {
-                    self.files.on_ready(&mut self.cx, from, false);
-                }
-                if kind == Message::PROGRAM {
-                    self.program.refused_by(&mut self.cx, from);
-                }
-            }
+            Message::Error { kind, text } => self.on_frame_refused(from, kind, &text),
             Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
             Message::File(message) => self.files.handle(&mut self.cx, from, message),
+            Message::Integrity(message) => self.integrity.handle(&mut self.cx, from, message),
             Message::Program(message) => self.handle_program_message(from, message),
             Message::Swim { .. }
             | Message::Suspect(_)
@@ -242,6 +262,20 @@ impl Board {
             | Message::Owner { .. } => {
                 self.cx.counters.count("frames_misplaced");
             }
+        }
+    }
+
+    fn on_frame_refused(&mut self, from: Id, kind: u8, text: &str) {
+        tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
+        self.cx.counters.count("frames_refused");
+        if kind == Message::STRONG {
+            self.strong.handle_unsupported(&mut self.cx, from);
+        }
+        if kind == Message::FILE {
+            self.files.on_ready(&mut self.cx, from, false);
+        }
+        if kind == Message::PROGRAM {
+            self.program.refused_by(&mut self.cx, from);
         }
     }
 
@@ -469,6 +503,7 @@ impl Board {
         self.strong.handle_offline(&mut self.cx, peer);
         self.program.on_peer_failed(&mut self.cx, peer);
         self.files.on_peer_failed(&mut self.cx, peer);
+        self.integrity.on_peer_failed(&mut self.cx, peer);
     }
 
     /// Forwards a request to another board's service.

@@ -15,6 +15,7 @@
 //! | `member` | founding, joining, merging, leaving, and roster gossip |
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
+//! | `integrity` | records that were set aside, disk probes, the scrub, the evidence of health |
 //! | `strong` | strong keys: the voters, and client requests |
 //! | `file` | the raise, and the freeing of unused blocks of files |
 //! | `program` | the owner's definitions, replicated to every board |
@@ -46,6 +47,7 @@ mod bucket;
 mod call;
 mod context;
 mod file;
+mod integrity;
 mod link;
 mod member;
 mod program;
@@ -85,10 +87,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use self::context::Settings;
-use self::context::{CallPurpose, Context, Phase, Timer};
+use self::context::{CallPurpose, Context, DataEvent, Phase, Timer};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
 pub use self::strong::DryRun;
+#[doc(hidden)]
+pub use self::strong::stored_strong_keys;
 use crate::clock::hybrid::Hybrid;
 use crate::fingerprint::Fingerprint;
 use crate::keyring::Keys;
@@ -135,6 +139,7 @@ pub struct Board {
     repair: repair::Repair,
     strong: strong::Strong,
     files: file::Files,
+    integrity: integrity::Integrity,
     program: program::ProgramReplica,
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
@@ -174,6 +179,7 @@ impl Board {
             repair: repair::Repair::default(),
             strong: strong::Strong::default(),
             files: file::Files::default(),
+            integrity: integrity::Integrity::default(),
             program: program::ProgramReplica::default(),
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
@@ -227,7 +233,19 @@ impl Board {
             Ok::<Roster, RosterError>(roster)
         });
         match roster.transpose() {
-            Ok(roster) => self.member.begin(&mut self.cx, roster, damage),
+            Ok(roster) => {
+                let entries = roster.iter().flat_map(|it| it.state().entries);
+                let known: Vec<Id> = entries.map(|entry| entry.id).collect();
+                self.integrity.open(&mut self.cx, &metas, &known);
+                if damage.is_some() {
+                    // Recorded before `member` can clear the mark.
+                    self.cx.roster.clone_from(&roster);
+                    self.integrity
+                        .handle_event(&mut self.cx, DataEvent::Damaged);
+                    self.cx.roster = None;
+                }
+                self.member.begin(&mut self.cx, roster, damage);
+            }
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
         self.files
@@ -372,6 +390,7 @@ impl Board {
                 Timer::Code => self.on_code_timer(),
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
                 Timer::Files => self.files.handle_timeout(&mut self.cx),
+                Timer::Integrity => self.integrity.advance(&mut self.cx),
                 Timer::Program => self.program.handle_timeout(&mut self.cx),
                 Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
                 // Only a wake-up: `settle` loads the next page.

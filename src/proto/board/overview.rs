@@ -109,7 +109,11 @@ impl Board {
             Phase::Failed(reason) => vec![HealthProblem::StoreUnusable(reason.clone())],
             Phase::Alone if self.cx.is_diskless() => self.member.waiting_problems(),
             Phase::Alone if self.member.membership.is_quarantined() => vec![HealthProblem::InDoubt],
-            Phase::Alone => vec![HealthProblem::NoRing],
+            Phase::Alone => vec![
+                self.member
+                    .awaited_ring(&self.cx)
+                    .unwrap_or(HealthProblem::NoRing),
+            ],
             Phase::Departed => {
                 let handed_over = self.cx.has_handed_off();
                 vec![HealthProblem::Left { handed_over }]
@@ -142,6 +146,8 @@ impl Board {
                     .count(),
             });
         }
+        problems.extend(self.integrity.problems(&self.cx));
+        problems.extend(self.replaced(members));
         problems.extend(self.strong.problems(&self.cx));
         problems.extend(self.program.problem(&self.cx));
         problems.extend(self.scheduler.problems(now));
@@ -180,6 +186,22 @@ impl Board {
         health
     }
 
+    /// Returns the offline members at whose addresses other boards answer. A board that starts
+    /// without its disk looks like that.
+    fn replaced(&self, members: &[MemberView]) -> Vec<HealthProblem> {
+        let stores = |it: &&MemberView| it.standing.is_storage_member() && it.endpoint.is_some();
+        let offline = members.iter().filter(stores).filter(|it| !it.alive);
+        let replaced = offline.filter_map(|old| {
+            let mut online = members.iter().filter(stores).filter(|it| it.alive);
+            let new = online.find(|it| it.endpoint == old.endpoint)?;
+            Some(HealthProblem::Replaced {
+                old: self.cx.name_of(&old.id),
+                new: self.cx.name_of(&new.id),
+            })
+        });
+        replaced.collect()
+    }
+
     /// Returns the names of online boards that may lack items that they should hold.
     fn resyncing(&self) -> Vec<String> {
         let others = self.cx.online_storage_peers();
@@ -212,10 +234,13 @@ impl Board {
         let resyncing = self.resyncing();
         let (handover_pending, under_replicated) = self.repair.handoff.pending();
         let left = handover_pending.saturating_add(under_replicated);
+        let unproven = self.integrity.risk(&self.cx);
         if storage_members.count() < 2 {
             Some(Risk::OnlyHolder)
         } else if !offline_boards.is_empty() {
             Some(Risk::Absent(offline_boards))
+        } else if matches!(unproven, Some(Risk::Unwritable(_))) {
+            unproven
         } else if !settled {
             Some(Risk::Unsettled)
         } else if !resyncing.is_empty() {
@@ -225,7 +250,7 @@ impl Board {
         } else if self.repair.handoff.is_busy() || left > 0 {
             Some(Risk::Copying(Some(left)))
         } else {
-            None
+            unproven
         }
     }
 }

@@ -2,10 +2,19 @@
 
 use super::Board;
 use super::context::{LoadPurpose, StorePurpose};
+use roundel_base::integrity::DiskEvent;
 use roundel_base::store::{LoadId, Loaded, Outcome, StoreError, StoreId};
 use roundel_base::time::Now;
 
 impl Board {
+    /// Handles something that the store has noticed by itself.
+    #[doc(hidden)]
+    pub fn handle_disk_event(&mut self, now: Now, event: DiskEvent) {
+        self.cx.now = now;
+        self.integrity.handle_disk_event(&mut self.cx, event);
+        self.settle();
+    }
+
     /// Handles the result of a `Load`.
     // Long function: one arm for each purpose.
     pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
@@ -68,6 +77,9 @@ impl Board {
                     .on_mark_loaded(&mut self.cx, (leader, cycle), result)
             }
             LoadPurpose::Usage { from } => self.files.on_usage_loaded(&mut self.cx, from, result),
+            LoadPurpose::Data(purpose) => {
+                self.integrity.handle_loaded(&mut self.cx, purpose, result)
+            }
             LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
         }
         self.settle();
@@ -85,8 +97,17 @@ impl Board {
         let Some(purpose) = self.cx.stores.remove(&id) else {
             return;
         };
+        let write = match &purpose {
+            StorePurpose::LocalWrite { accepted, .. }
+            | StorePurpose::PeerWrite { accepted, .. } => Some(accepted),
+            _ => None,
+        };
         if result.is_err() {
             self.links.drop_waiting_for(id);
+            self.integrity
+                .on_store_failed(&mut self.cx, write.map(|it| it.stamp));
+        } else if write.is_some_and(|it| it.key.is_own()) {
+            self.integrity.on_file_item(&mut self.cx);
         }
         // The write is the last change of its batch. A restamped write first drops the old version.
         let outcome = result.map(|outcomes| outcomes.last().copied().unwrap_or(Outcome::Stored));
@@ -140,6 +161,10 @@ impl Board {
             StorePurpose::Mark { leader, cycle } => {
                 self.files
                     .on_mark_stored(&mut self.cx, (leader, cycle), outcome.is_ok())
+            }
+            StorePurpose::Data(purpose) => {
+                self.integrity
+                    .handle_stored(&mut self.cx, purpose, outcome.is_ok())
             }
             StorePurpose::Program => self.program.on_stored(&mut self.cx, id, outcome.is_ok()),
         }

@@ -34,7 +34,7 @@ impl Board {
             return Err(MergeError::NeedsFullMode.into());
         }
         let id = self.cx.out.next_id();
-        let degraded = !self.cx.offline_storage_peers().is_empty();
+        let degraded = !self.cx.offline_storage_peers().is_empty() || self.cx.data.is_in_doubt;
         if self.cx.is_partial() {
             let (_, boards) = self.own_pointers();
             let walk = Walk {
@@ -71,7 +71,7 @@ impl Board {
             + emptied.len()
             + usize::from(self.cx.is_resyncing);
         let spare = self.cx.missing_boards_max().checked_sub(missing);
-        spare.filter(|_| !self.cx.is_rejoining())
+        spare.filter(|_| !self.cx.is_rejoining() && !self.cx.data.is_in_doubt)
     }
 
     /// Requests the successors of the last board found.

@@ -40,13 +40,14 @@ pub enum ObjectError {
     /// A list could miss acknowledged objects. The client may retry.
     #[error(
         "too few boards answered to list every file; reconnect the offline boards (see `roundel \
-         status`) and try again"
+         status`) and try again, or carry on without them with `roundel nodes --forget NAME`"
     )]
     ListIncomplete,
     /// Too few boards have room. Holds the name of the board with the least.
     #[error(
         "the ring has no room for this file: {0} is full (files leave at least {mib} MiB of each \
-         disk free); remove files, or use a larger disk",
+         disk free); remove files, or use a larger disk. After damage, `roundel check --accept` \
+         frees the space that was kept for a recovery",
         mib = (limit::FREE_BYTES_PUT_MIN + limit::FREE_BYTES_BLOCK_EXTRA) >> 20
     )]
     Full(String),

@@ -40,6 +40,8 @@ pub const VERSION_HEADS: u8 = 3;
 pub const VERSION_RAISED: u8 = 4;
 /// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
 pub const VERSION_ENCRYPTED: u8 = 5;
+/// Two boards that both list this protocol exchange reports about their data and disks.
+pub(crate) const VERSION_INTEGRITY: u8 = 6;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
 /// a hello with another field, and ignore a number that they do not know.
 pub const FEATURE_AES: u8 = 128;
@@ -52,7 +54,7 @@ pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
     let aes = has_aes_instructions.then_some(FEATURE_AES);
     let all = VERSIONS
         .into_iter()
-        .chain([VERSION_RAISED, VERSION_ENCRYPTED])
+        .chain([VERSION_RAISED, VERSION_ENCRYPTED, VERSION_INTEGRITY])
         .chain(aes);
     all.collect()
 }

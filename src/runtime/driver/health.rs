@@ -4,6 +4,7 @@
 
 use crate::store::{State, Status, Store};
 use roundel_base::call::{EVERY_ITEM, HealthProblem, Overview};
+use roundel_base::integrity::Finding;
 
 /// Adds the store's statistics, problems and counters to an overview.
 pub(super) fn add_store(overview: &mut Overview, store: &Store) {
@@ -20,13 +21,25 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     if health.store.is_empty() || status.state != State::Open {
         health.store = status.state.as_str().to_owned();
     }
-    let storage_members = overview
-        .members
+    // The count includes the records and blocks of files, which are no items.
+    health.under_replicated = health.under_replicated.min(status.items);
+    let problems = store_problems(&status, store.unreadable());
+    let is_full = problems
         .iter()
-        .filter(|it| it.standing.is_storage_member());
-    health
-        .troubles
-        .extend(store_problems(&status, storage_members.count()));
+        .any(|it| matches!(it, HealthProblem::MediumFull { .. }));
+    health.troubles.retain_mut(|problem| match problem {
+        // The store's own report has the figures.
+        HealthProblem::Data {
+            board: None,
+            finding: Finding::DiskFull,
+        } => !is_full,
+        HealthProblem::Lacking(count) => {
+            *count = health.under_replicated;
+            *count > 0
+        }
+        _ => true,
+    });
+    health.troubles.extend(problems);
     overview.counters.extend([
         ("store_disk_bytes", status.disk_bytes),
         ("store_free_bytes", status.free_bytes),
@@ -37,9 +50,8 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     ]);
 }
 
-/// Returns the store's problems. `storage_members` is the number of boards in the ring that store
-/// data.
-fn store_problems(status: &Status, storage_members: usize) -> Vec<HealthProblem> {
+/// Returns the store's problems. `unreadable` is the number of failed reads of records.
+fn store_problems(status: &Status, unreadable: u64) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
     if !status.reason.is_empty() {
         problems.push(HealthProblem::Store {
@@ -53,13 +65,8 @@ fn store_problems(status: &Status, storage_members: usize) -> Vec<HealthProblem>
             needed_bytes: status.put_bytes_min,
         });
     }
-    if status.corrupt > 0 {
-        problems.push(HealthProblem::Corrupt(status.corrupt));
-    }
-    if status.damaged {
-        problems.push(HealthProblem::Damaged {
-            lost: storage_members == 1,
-        });
+    if unreadable > 0 {
+        problems.push(HealthProblem::Corrupt(unreadable));
     }
     problems
 }

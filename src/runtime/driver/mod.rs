@@ -374,6 +374,7 @@ impl Driver {
                 self.board.handle_open_failed(error.to_string());
                 let _ = self.reports.send(Report::Store(Err(error)));
             }
+            StoreReply::Disk(event) => self.board.handle_disk_event(now, event),
             StoreReply::Loaded(id, result) => self.board.handle_loaded(now, id, result),
             StoreReply::Stored(id, result) => {
                 self.storing.remove(&id);

@@ -10,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 
 use tokio::sync::mpsc::UnboundedSender;
 
+use roundel_base::integrity::DiskEvent;
 use roundel_base::item::Key;
 use roundel_base::store::{Batch, Change, StoreError, StoreId};
 use roundel_base::sync::lock;
@@ -173,6 +175,7 @@ impl BlockWriter {
                         was_pending,
                         may_unlink,
                     } => self.on_committed(&block, was_pending, may_unlink),
+                    // Only the record goes. The file stays until a valid one replaces it.
                     Job::Damaged(key, version) => self.commit_own(Change::Drop { key, version }),
                     Job::Start => {}
                 }
@@ -287,8 +290,14 @@ impl BlockWriter {
             }
         }
         if may_unlink && self.inventory.is_orphan(block) {
-            // A small block has no file.
+            // The board has dropped the block, and that is durable. A small block has no file.
             let _ = fs::remove_file(large::path(&self.inventory.path, block));
+        } else if !was_pending && self.inventory.is_orphan(block) {
+            let _ = self.replies.send(StoreReply::Disk(DiskEvent::BlockDropped));
+            self.inventory
+                .shared
+                .blocks_dropped
+                .fetch_add(1, Ordering::Release);
         }
     }
 }

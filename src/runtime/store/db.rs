@@ -10,13 +10,14 @@
 //! others   marker: other boards hold replicas; a damaged journal may end before they joined
 //! reserve  space reserved for a start on a full disk (`space`)
 //! damage   describes damage that was found, until that is recorded in the database as a meta
+//! committed  a sequence number that the database has reached (`committed`)
+//! names    format 3: a copy of the records of files (`names`)
 //! large/   format 3: the files of large blocks (`large`)
 //! db/      the fjall database
 //! db.new/  a database under construction; removed at the next start if a power cut left it
 //! ```
 //!
-//! `salvage` adds two more entries for a database with an unreadable table, and `rescue` one for a
-//! database that did not open.
+//! `salvage` adds more entries for a damaged database.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -34,7 +35,8 @@ use super::format::{self, Counts, STORE_FORMAT};
 use super::space::RESERVE;
 use super::{large, manifest};
 use roundel_base::cell::Cell;
-use roundel_base::item::Key;
+use roundel_base::item::{Item, Key};
+use roundel_base::merge;
 use roundel_base::tree::Tree;
 
 /// Size of the block cache for all tables. A board has few reads and little memory.
@@ -116,7 +118,9 @@ pub enum OpenError {
     /// Another major version of the database wrote the store.
     #[error(
         "the store in {} has database version {got}, but this release uses version {}; run the \
-         release that wrote it, or choose another directory with --data. Nothing was changed",
+         release that wrote it, or choose another directory with --data. If the store is damaged, \
+         delete its file `db/version`, or save the data with `roundel extract`. Nothing was \
+         changed",
         .path.display(),
         manifest::DATABASE_VERSION
     )]
@@ -129,7 +133,8 @@ pub enum OpenError {
     /// The format file is not ours.
     #[error(
         "{} is not a roundel store: its `format` file does not begin with \"{FORMAT_PREFIX}\"; \
-         choose another directory with --data. Nothing was changed",
+         choose another directory with --data. If the store is damaged, delete that file, or save \
+         the data with `roundel extract`. Nothing was changed",
         .0.display()
     )]
     Foreign(PathBuf),
@@ -169,7 +174,7 @@ pub enum OpenError {
     /// The database cannot be recovered.
     #[error(
         "the store in {} is damaged ({source}); move the directory away and restart, and the board \
-         will resynchronise from the other boards",
+         will resynchronise from the other boards. `roundel extract` saves what is left in it",
         .path.display()
     )]
     Damaged {
@@ -178,13 +183,24 @@ pub enum OpenError {
         /// The error from fjall.
         source: fjall::Error,
     },
+    /// The disk failed two probes while the store was running.
+    #[error("the disk of the store in {} has failed ({reason})", .path.display())]
+    DiskFailed {
+        /// The store's directory.
+        path: PathBuf,
+        /// The error of the probe.
+        reason: String,
+    },
 }
 
 impl OpenError {
     /// Returns whether the board must restart, which repairs the store. A running board cannot
     /// retract what it has reported about its data.
     pub fn needs_restart(&self) -> bool {
-        matches!(self, OpenError::FellBack(_) | OpenError::Unreadable { .. })
+        matches!(
+            self,
+            OpenError::FellBack(_) | OpenError::Unreadable { .. } | OpenError::DiskFailed { .. }
+        )
     }
 }
 
@@ -262,6 +278,46 @@ impl Db {
         self.keyspaces().filter_map(highest).max()
     }
 
+    /// Returns the sequence number of the last write to the metas, which nearly every group has.
+    pub fn last_seqno(&self) -> Option<u64> {
+        self.metas.tree.get_highest_seqno()
+    }
+
+    pub fn snapshot(&self) -> fjall::Snapshot {
+        self.database.snapshot()
+    }
+
+    /// Writes everything that is only in the journals and in memory to tables.
+    pub fn flush(&self) -> fjall::Result<()> {
+        for keyspace in self.keyspaces() {
+            keyspace.rotate_memtable()?;
+        }
+        self.wait_for_sealed(1)
+    }
+
+    /// Merges an item by version, without a sync and without updating the tree or the counts.
+    pub fn merge_unhashed(&self, Item { key, record }: &Item) -> fjall::Result<()> {
+        let stored = self.items.get(key.to_bytes())?;
+        let joined = match stored.and_then(|bytes| format::decode(&bytes).ok()) {
+            Some(stored) => merge::apply_to_stored(&stored, record).0,
+            None => Some(record.clone()),
+        };
+        self.wait_for_worker()?;
+        joined.map_or(Ok(()), |it| {
+            self.items.insert(&*key.to_bytes(), format::encode(&it))
+        })
+    }
+
+    /// Returns the stored high-water timestamp, or that of an item if it is later.
+    pub fn newest_stamp(&self) -> fjall::Result<u64> {
+        let stored = self
+            .meta(format::HIGH_WATER)?
+            .and_then(|it| format::decode_u64(&it));
+        let records = self.items.iter().map_while(|guard| guard.value().ok());
+        let stamps = records.filter_map(|it| Some(format::decode_head(&it).ok()?.version.stamp.0));
+        Ok(stamps.chain(stored).max().unwrap_or(0))
+    }
+
     /// Writes the marker that records that items are stored here.
     pub fn mark_used(&self) -> io::Result<()> {
         let file = self.path.join(USED);
@@ -300,7 +356,12 @@ impl Db {
 
     /// Lets the worker catch up before fjall would wait for it.
     pub fn wait_for_worker(&self) -> fjall::Result<()> {
-        let lags = |keyspace: &Keyspace| keyspace.sealed_memtable_count() >= SEALED_MEMTABLES_MAX;
+        self.wait_for_sealed(SEALED_MEMTABLES_MAX)
+    }
+
+    /// Waits until every keyspace has fewer than `count` memtables that wait for a flush.
+    fn wait_for_sealed(&self, count: usize) -> fjall::Result<()> {
+        let lags = |keyspace: &Keyspace| keyspace.sealed_memtable_count() >= count;
         while self.keyspaces().any(lags) {
             self.check()?;
             thread::sleep(SEALED_MEMTABLES_PAUSE);
@@ -410,7 +471,7 @@ fn options(memtable_bytes: u64) -> KeyspaceCreateOptions {
 
 /// Returns the allocated bytes of everything below a directory. Files that vanish during the scan
 /// count as zero: the worker removes tables and journals concurrently.
-fn allocated_bytes(directory: &Path) -> u64 {
+pub(super) fn allocated_bytes(directory: &Path) -> u64 {
     let mut bytes = 0;
     let mut pending = vec![directory.to_owned()];
     while let Some(directory) = pending.pop() {
@@ -422,13 +483,18 @@ fn allocated_bytes(directory: &Path) -> u64 {
             if entry.file_name() == RESERVE || entry.file_name() == large::DIRECTORY {
                 continue;
             }
-            bytes += metadata.blocks() * BLOCK_BYTES;
+            bytes += bytes_of(&metadata);
             if metadata.is_dir() {
                 pending.push(entry.path());
             }
         }
     }
     bytes
+}
+
+/// Returns the allocated bytes of a file.
+pub(super) fn bytes_of(metadata: &fs::Metadata) -> u64 {
+    metadata.blocks() * BLOCK_BYTES
 }
 
 /// Durably records that the store is damaged, and why.

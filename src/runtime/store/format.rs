@@ -19,7 +19,8 @@
 //! Keyspace `metas` holds the machines' values under their own names. The store's internal metas
 //! begin with a dot: `.hlc` (u64 big-endian, the high-water timestamp), `.counts` (two u64
 //! big-endian: live items, tombstones), and `.t` followed by the two bytes of a cell's number (u128
-//! big-endian, the cell's digest in the hash tree; absent for a cell without items).
+//! big-endian, the cell's digest in the hash tree; absent for a cell without items). `.a`
+//! followed by a key holds a record that is set aside; older releases ignore it, and keep it.
 //!
 //! Keyspace `rows` holds a machine's rows unchanged. It is created with the first row, and a
 //! release that does not know it ignores it.
@@ -54,6 +55,10 @@ pub(super) const COUNTS: &str = ".counts";
 pub(super) const PROBE: &str = ".probe";
 /// Prefix of the names of the metas that hold cell digests.
 pub(super) const CELL_PREFIX: [u8; 2] = *b".t";
+/// Prefix of the names of the metas that hold the records which are set aside, and the first name
+/// after all of them.
+pub(super) const ASIDE_PREFIX: [u8; 2] = *b".a";
+pub(super) const ASIDE_END: [u8; 2] = *b".b";
 /// First character of the names of the store's internal metas.
 pub(super) const INTERNAL_PREFIX: char = '.';
 
@@ -253,6 +258,11 @@ pub(super) fn decode_in_part(bytes: &[u8], whole_max: usize) -> Result<item::Hea
         size: (!head.tombstone).then_some(size),
         value,
     })
+}
+
+/// Returns the name of the meta that holds a key's record while it is set aside.
+pub(super) fn aside_name(key: &item::Key) -> Vec<u8> {
+    [&ASIDE_PREFIX[..], &key.to_bytes()].concat()
 }
 
 /// Returns the name of the meta that holds a cell's digest.

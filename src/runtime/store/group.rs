@@ -29,7 +29,9 @@ pub(super) fn size(batch: &Batch) -> (usize, usize) {
         Change::Merge(Item { key, record }) => {
             key.as_str().len() + record.value.as_ref().map_or(0, |value| value.bytes().len())
         }
-        Change::Drop { key, .. } => key.as_str().len(),
+        Change::Drop { key, .. } | Change::SetAside { key, .. } | Change::Release { key, .. } => {
+            key.as_str().len()
+        }
         Change::Meta { value, .. } => value.as_ref().map_or(0, Bytes::len),
         Change::Row { name, value } => name.len() + value.as_ref().map_or(0, Bytes::len),
         Change::ClearRows => 0,
@@ -146,6 +148,8 @@ pub(super) struct Group<'a> {
     slots: BTreeMap<Key, Slot>,
     metas: BTreeMap<&'static str, Option<Bytes>>,
     rows: BTreeMap<Bytes, Option<Bytes>>,
+    /// The records that are set aside under the keys that the group moves or releases.
+    aside: BTreeMap<Key, Option<Record>>,
     pub change: GroupChange,
 }
 
@@ -157,6 +161,7 @@ impl<'a> Group<'a> {
             slots: BTreeMap::new(),
             metas: BTreeMap::new(),
             rows: BTreeMap::new(),
+            aside: BTreeMap::new(),
             change: GroupChange {
                 dirty: false,
                 bytes: 0,
@@ -176,8 +181,11 @@ impl<'a> Group<'a> {
     /// [`StoreError::Corrupt`] if the disk cannot be read. Nothing of the batch was added.
     pub fn add(&mut self, batch: Batch) -> Result<Vec<Outcome>, StoreError> {
         for change in &batch.changes {
-            if let Change::Merge(Item { key, .. }) | Change::Drop { key, .. } = change {
-                self.look_up(key)?;
+            match change {
+                Change::Merge(Item { key, .. }) | Change::Drop { key, .. } => self.look_up(key)?,
+                Change::SetAside { key, .. } => self.look_up_whole(key)?,
+                Change::Release { key, .. } => self.look_up_aside(key)?,
+                Change::Meta { .. } | Change::Row { .. } | Change::ClearRows => {}
             }
         }
         let stored = match batch.changes.contains(&Change::ClearRows) {
@@ -190,6 +198,12 @@ impl<'a> Group<'a> {
             outcomes.push(match change {
                 Change::Merge(item) => self.merge(item),
                 Change::Drop { key, version } => self.drop_record(&key, version),
+                Change::SetAside { key, version } => self.set_aside(key, version),
+                Change::Release { key, version } => {
+                    let kept = self.aside.entry(key).or_default();
+                    self.change.dirty |= kept.take_if(|it| it.version == version).is_some();
+                    Outcome::Stored
+                }
                 Change::Meta { name, value } if name == META_OTHERS => {
                     self.change.others = Some(value.is_some());
                     Outcome::Stored
@@ -244,6 +258,43 @@ impl<'a> Group<'a> {
         };
         self.slots.insert(key.clone(), slot);
         Ok(())
+    }
+
+    /// Looks up a key's value too, and the record that is already set aside under it.
+    fn look_up_whole(&mut self, key: &Key) -> Result<(), StoreError> {
+        self.look_up(key)?;
+        if let Some(slot) = self.slots.get_mut(key).filter(|it| !it.changed) {
+            let stored = self.db.items.get(key.to_bytes());
+            let stored = stored.map_err(|error| StoreError::Corrupt(error.to_string()))?;
+            slot.bytes = stored.map(|it| it.to_vec());
+        }
+        self.look_up_aside(key)
+    }
+
+    fn look_up_aside(&mut self, key: &Key) -> Result<(), StoreError> {
+        if !self.aside.contains_key(key) {
+            let stored = self.db.metas.get(format::aside_name(key));
+            let stored = stored.map_err(|error| StoreError::Corrupt(error.to_string()))?;
+            self.aside
+                .insert(key.clone(), stored.and_then(|it| format::decode(&it).ok()));
+        }
+        Ok(())
+    }
+
+    fn set_aside(&mut self, key: Key, version: Version) -> Outcome {
+        let record = self.slots[&key]
+            .bytes
+            .as_ref()
+            .and_then(|it| format::decode(it).ok());
+        let Some(record) = record.filter(|it| it.version == version) else {
+            return self.slots[&key]
+                .after
+                .version()
+                .map_or(Outcome::Stored, Outcome::Newer);
+        };
+        let kept = self.aside.entry(key.clone()).or_default();
+        *kept = Some(merge::join(kept.as_ref().unwrap_or(&record), &record));
+        self.drop_record(&key, version)
     }
 
     fn merge(&mut self, mut item: Item) -> Outcome {
@@ -375,6 +426,7 @@ impl<'a> Group<'a> {
                 None => batch.remove(&db.metas, name),
             }
         }
+        self.write_aside(&mut batch);
         if !self.rows.is_empty() {
             let rows = db.make_rows()?;
             for (name, value) in std::mem::take(&mut self.rows) {
@@ -401,6 +453,18 @@ impl<'a> Group<'a> {
             batch.insert(&db.metas, format::COUNTS, totals.encode());
         }
         batch.commit()
+    }
+
+    fn write_aside(&mut self, batch: &mut fjall::OwnedWriteBatch) {
+        while let Some((key, record)) = self.aside.pop_first() {
+            match record.as_ref().map(format::encode) {
+                Some(bytes) => {
+                    self.change.bytes += bytes.len() as u64;
+                    batch.insert(&self.db.metas, format::aside_name(&key), bytes);
+                }
+                None => batch.remove(&self.db.metas, format::aside_name(&key)),
+            }
+        }
     }
 
     /// Turns differences of digests into the new digest of each changed cell.

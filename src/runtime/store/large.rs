@@ -121,6 +121,14 @@ pub(super) fn read(store: &Path, block: &Key) -> Result<Record, ReadError> {
     })
 }
 
+/// Reads what is left of a block's value, with zeros for unreadable sectors.
+pub(super) fn read_unverified(store: &Path, block: &Key) -> Bytes {
+    let (mut bytes, limit) = (Vec::new(), (HEAD_BYTES + BLOCK_BYTES) as u64);
+    let file = super::entry::PatchedFile::open(&path(store, block));
+    let _ = file.and_then(|it| it.take(limit).read_to_end(&mut bytes));
+    Bytes::copy_from_slice(bytes.get(HEAD_BYTES..).unwrap_or_default())
+}
+
 /// Creates a directory if it is missing, and makes its name durable. Its parent must exist.
 pub(super) fn create_directory(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {

@@ -20,11 +20,12 @@
 //! Source: lsm-tree 3.1, `src/version/{persist,recovery}.rs`; sfa 1.0,
 //! `src/{toc,trailer}/reader.rs`.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 /// Size of the file `current`, which names the version.
 const CURRENT_BYTES: usize = 25;
@@ -78,10 +79,7 @@ pub(super) fn is_database(path: &Path) -> bool {
 pub(super) fn valid_tables(keyspace: &Path) -> io::Result<Vec<(PathBuf, u64, u128)>> {
     let mut tables = Vec::new();
     for path in entries(&keyspace.join("tables"))? {
-        let number = path
-            .file_name()
-            .and_then(|name| name.to_str()?.parse().ok());
-        let Some(number) = number.filter(|_| path.is_file()) else {
+        let Some(number) = number_of(&path).filter(|_| path.is_file()) else {
             continue;
         };
         if has_trailer(&path)? && verify_table(&path)? {
@@ -90,6 +88,65 @@ pub(super) fn valid_tables(keyspace: &Path) -> io::Result<Vec<(PathBuf, u64, u12
         }
     }
     Ok(tables)
+}
+
+/// Returns the number of a keyspace or a table.
+pub(super) fn number_of(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.parse().ok()
+}
+
+/// Lists the directories of the keyspaces, including missing ones that every database has.
+pub(super) fn keyspaces(database: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let directory = database.join("keyspaces");
+    let found = entries(&directory)?.into_iter().filter(|it| it.is_dir());
+    Ok(found
+        .chain(["0", "1", "2"].map(|it| directory.join(it)))
+        .collect())
+}
+
+/// Returns the tables of a keyspace with the checksums of their files, unless the list is damaged.
+pub(super) fn listed_tables(keyspace: &Path) -> Option<Vec<(PathBuf, u128)>> {
+    let current = fs::read(keyspace.join("current")).ok()?;
+    let (version, rest) = current.split_first_chunk()?;
+    let list = fs::read(keyspace.join(format!("v{}", u64::from_le_bytes(*version)))).ok()?;
+    if xxh3_128(&list) != u128::from_le_bytes(*rest.first_chunk()?) {
+        return None;
+    }
+    let archive = sfa::Reader::from_reader(&mut io::Cursor::new(&list)).ok()?;
+    let at = usize::try_from(archive.toc().section(b"tables")?.pos()).ok()?;
+    let tables = parse_levels(list.get(at..)?)?.into_iter();
+    let path = |number: u64| keyspace.join(format!("tables/{number}"));
+    Some(tables.map(|(number, sum)| (path(number), sum)).collect())
+}
+
+/// Parses the section of a list that has the number and checksum of each table, by level and run.
+pub(super) fn parse_levels(mut bytes: &[u8]) -> Option<Vec<(u64, u128)>> {
+    let mut tables = Vec::new();
+    for _ in 0..*bytes.split_off_first()? {
+        for _ in 0..*bytes.split_off_first()? {
+            for _ in 0..u32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?) {
+                let table = bytes.split_off(..33)?;
+                let number = u64::from_le_bytes(*table.first_chunk()?);
+                tables.push((number, u128::from_le_bytes(*table[9..].first_chunk()?)));
+            }
+        }
+    }
+    Some(tables)
+}
+
+/// Returns a file of the database that the disk cannot read.
+pub(super) fn find_unreadable(directory: &Path) -> Option<PathBuf> {
+    let is_bad = |path: &Path| {
+        let read = File::open(path).and_then(|mut it| checksum(&mut it));
+        read.is_err_and(|error| crate::datadir::is_storage_failure(&error))
+    };
+    entries(directory)
+        .ok()?
+        .into_iter()
+        .find_map(|path| match path.is_dir() {
+            true => find_unreadable(&path),
+            false => is_bad(&path).then_some(path),
+        })
 }
 
 fn has_trailer(path: &Path) -> io::Result<bool> {
@@ -108,7 +165,7 @@ fn has_trailer(path: &Path) -> io::Result<bool> {
 /// # Errors
 /// Any I/O error.
 pub(super) fn find_damage(database: &Path) -> io::Result<Option<PathBuf>> {
-    for keyspace in entries(&database.join("keyspaces"))? {
+    for keyspace in keyspaces(database)? {
         if let Some(file) = find_damaged_version(&keyspace)? {
             return Ok(Some(file));
         }
@@ -122,7 +179,7 @@ pub(super) fn find_damage(database: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 /// Lists a directory, sorted by name. Empty if the directory does not exist.
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let found = match fs::read_dir(directory) {
         Ok(found) => found,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -138,8 +195,8 @@ fn find_damaged_version(keyspace: &Path) -> io::Result<Option<PathBuf>> {
     let current = keyspace.join("current");
     let named = match fs::read(&current) {
         Ok(named) => named,
-        // A keyspace that was never written to disk.
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        // The database would take the keyspace for half-created, and delete its tables.
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(current)),
         Err(error) => return Err(error),
     };
     let Ok(named) = <[u8; CURRENT_BYTES]>::try_from(named) else {
@@ -182,7 +239,7 @@ fn verify_table(path: &Path) -> io::Result<bool> {
     Ok(checksum(&mut file.take(end - offset))? == expected)
 }
 
-fn checksum(reader: &mut impl Read) -> io::Result<u128> {
+pub(super) fn checksum(reader: &mut impl Read) -> io::Result<u128> {
     let mut checksum = Xxh3::new();
     let mut chunk = [0; CHUNK_BYTES];
     loop {

@@ -9,7 +9,8 @@
 //!   versions, writes the group with one fsync and answers each batch. The next group accumulates
 //!   during the fsync, so a single client never waits for others. Batches that nobody waits for are
 //!   delayed a little longer. The reader concurrently serves the loads that miss the `cache`.
-//!   Without requests neither thread wakes and nothing is written.
+//!   Without requests nothing is read or written; the committer only checks every five seconds that
+//!   the directory is still there (`probe`).
 //! - Files: in format 3 a third thread writes large blocks as files (`large`, `block_writer`).
 //! - Failure: as the disk fills up, first puts and then removes are refused before they reach the
 //!   database. A failed commit is never retried. Its batches are indeterminate; the database is
@@ -34,24 +35,33 @@
 
 mod block_writer;
 mod cache;
+mod committed;
 mod committer;
 mod db;
+mod entry;
+#[doc(hidden)]
+pub mod extract;
 mod format;
 mod group;
 mod journal;
 mod large;
 mod manifest;
+mod names;
+mod probe;
 mod reader;
+mod recover;
 mod rescue;
 mod salvage;
+mod scrub;
 mod space;
 mod start;
 mod sweep;
+mod table;
 #[cfg(test)]
 mod tests;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, mpsc};
 use std::thread::{self, JoinHandle};
 
@@ -59,6 +69,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
+use roundel_base::integrity::DiskEvent;
 use roundel_base::limit;
 use roundel_base::store::{Batch, Load, LoadId, Loaded, Outcome, StoreError, StoreId};
 use roundel_base::sync::lock;
@@ -85,6 +96,8 @@ pub enum StoreReply {
     Loaded(LoadId, Result<Loaded, StoreError>),
     /// The reply to [`Store::commit`]: one outcome for each change of the batch, in order.
     Stored(StoreId, Result<Vec<Outcome>, StoreError>),
+    /// Something that the store has noticed by itself.
+    Disk(DiskEvent),
 }
 
 /// The persisted state that a store found when it opened.
@@ -274,6 +287,11 @@ impl Store {
         self.shared.status().clone()
     }
 
+    /// Returns the number of failed reads of records that may still be unreadable.
+    pub(crate) fn unreadable(&self) -> u64 {
+        self.shared.unreadable.load(Ordering::Relaxed) as u64
+    }
+
     /// Subscribes to whether the store has format 3, so that the ring may have files.
     pub fn raised(&self) -> watch::Receiver<bool> {
         self.shared.is_raised.subscribe()
@@ -322,6 +340,13 @@ struct Shared {
     /// The totals, as persisted.
     counts: Mutex<Counts>,
     blocks: BlockThread,
+    prober: probe::Prober,
+    /// The committer waits to replace `db`, so long reads must end.
+    is_closing: AtomicBool,
+    /// Counts the damaged blocks whose records were dropped.
+    blocks_dropped: AtomicUsize,
+    /// Failed reads of the database since an unreadable record was last replaced.
+    unreadable: AtomicUsize,
     /// The store has format 3.
     is_raised: watch::Sender<bool>,
 }
@@ -382,6 +407,12 @@ impl Shared {
     }
 
     fn report_corrupt(&self, what: &dyn std::fmt::Display, error: &dyn std::fmt::Display) {
+        self.unreadable.fetch_add(1, Ordering::Relaxed);
+        self.report_bad_block(what, error);
+    }
+
+    /// Counts and logs a failed read. The board itself reports whether a block was repaired.
+    fn report_bad_block(&self, what: &dyn std::fmt::Display, error: &dyn std::fmt::Display) {
         self.status().corrupt += 1;
         tracing::warn!(%what, %error, "cannot read a stored record");
     }

@@ -22,8 +22,9 @@ use roundel_base::sync::{lock, read_lock};
 use super::block_writer::Job;
 use super::format::FormatError;
 use super::large::{self, ReadError};
+use super::scrub::Scrubber;
 use super::space::{FreeSpaceLevels, Space};
-use super::{Shared, StoreReply, format, salvage};
+use super::{Shared, StoreReply, format, probe, salvage};
 
 /// Replies to loads of single keys that are sent together, so that the driver wakes once for all.
 const REPLIES_HELD_MAX: usize = 32;
@@ -78,6 +79,10 @@ impl Reader {
         while let Ok(first) = self.queue.recv() {
             for (id, load) in iter::once(first).chain(self.queue.try_iter()) {
                 self.shared.loads_waiting.release(0);
+                if let Load::Scrub(step) = load {
+                    self.scrubber().start(id, step);
+                    continue;
+                }
                 let is_quick = matches!(&load, Load::Item(key) | Load::Head(key) if !key.is_own());
                 if !is_quick || replies.len() == REPLIES_HELD_MAX {
                     self.send(&mut replies);
@@ -98,7 +103,25 @@ impl Reader {
         }
     }
 
+    fn scrubber(&self) -> Scrubber {
+        Scrubber {
+            path: self.path.clone(),
+            levels: self.levels,
+            shared: self.shared.clone(),
+            replies: self.replies.clone(),
+        }
+    }
+
     fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
+        if let Load::Probe(level) = load {
+            let space = Space::new(self.path.clone(), self.levels);
+            return Ok(Loaded::Disk(probe::disk_state(
+                &self.shared,
+                &self.path,
+                space,
+                level,
+            )));
+        }
         let db = read_lock(&self.shared.db);
         let Some(db) = db.as_ref() else {
             return Err(StoreError::Closed(self.shared.status().reason.clone()));
@@ -151,7 +174,39 @@ impl Reader {
                 Ok(Loaded::Usage(StoreUsage { bytes, room_bytes }))
             }
             Load::Rows { after, bytes_max } => self.rows(db.rows(), after, bytes_max),
+            Load::Aside { after, items_max } => self.aside(&db.metas, after, items_max),
+            Load::Probe(_) | Load::Scrub(_) => unreachable!("these need no database"),
         }
+    }
+
+    fn aside(
+        &self,
+        metas: &Keyspace,
+        after: Option<Key>,
+        items_max: usize,
+    ) -> Result<Loaded, StoreError> {
+        let after = after
+            .as_ref()
+            .map_or(format::ASIDE_PREFIX.to_vec(), format::aside_name);
+        let range = (
+            Bound::Excluded(&after[..]),
+            Bound::Excluded(&format::ASIDE_END[..]),
+        );
+        let (mut items, mut bytes) = (Vec::<Item>::new(), 0);
+        for guard in metas.range::<&[u8], _>(range) {
+            let (name, record) = guard
+                .into_inner()
+                .map_err(|error| self.unreadable(&error))?;
+            bytes += name.len() + record.len();
+            let is_full = items.len() >= items_max || bytes > limit::PAGE_BYTES_MAX;
+            if let next @ Some(_) = items.last().filter(|_| is_full).map(|it| it.key.clone()) {
+                return Ok(Loaded::Page { items, next });
+            }
+            let key = Key::from_bytes(&name[format::ASIDE_PREFIX.len()..]);
+            let item = key.zip(format::decode(&record).ok());
+            items.extend(item.map(|(key, record)| Item { key, record }));
+        }
+        Ok(Loaded::Page { items, next: None })
     }
 
     /// Reads a block of a file. A damaged one is dropped, so that repair replaces it.
@@ -165,7 +220,7 @@ impl Reader {
             // The block was dropped meanwhile.
             Err(_) if self.item(items, key, format::decode_head)?.is_none() => Ok(None),
             Err(error) => {
-                self.shared.report_corrupt(key, &error);
+                self.shared.report_bad_block(key, &error);
                 if matches!(error, ReadError::Damaged) {
                     self.shared.blocks.send(Job::Damaged(key.clone(), version));
                 }

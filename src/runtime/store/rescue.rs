@@ -1,32 +1,22 @@
-//! Rebuilds a database that does not open, from those of its files that are valid.
+//! Makes a damaged database open on a disk that has no room for a `salvage`.
 //!
 //! The database keeps a list of tables for each keyspace (`manifest`). If that list or a table is
 //! truncated, zeroed or missing, nothing opens, although the other tables and the journals are
-//! intact. All of these are therefore added to a fresh database, which `salvage` then rewrites in
-//! order:
-//!
-//! ```text
-//! db.new/      the fresh database
-//! db.old/      the database that did not open, while the fresh one replaces it
-//! db.damaged/  the same afterwards; removed at the next clean start, or if space is short
-//! ```
+//! intact. All of these are therefore linked into a fresh database, which a later salvage rewrites.
 //!
 //! The result may be a rollback, because a lost table may have held newer data, and it is marked as
-//! such. A board with peers discards the data and is resynchronised by them; a lone board continues
-//! with it. A power cut during the rebuild leaves the old or the new database.
+//! such. A power cut during the rebuild leaves the old or the new database.
 //!
 //! Source: lsm-tree 3.1, `src/version/{mod,persist}.rs`.
 
 use std::fs;
-use std::io::{self, Cursor, ErrorKind, Write};
+use std::io::{self, Cursor, Write};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::db::{self, Db, OpenError};
-use super::space::{FreeSpaceLevels, Kind, Space};
-use super::{manifest, salvage};
-use roundel_base::store::META_ROSTER;
+use super::{journal, manifest, recover, salvage};
 
 /// The directory names of the keyspaces, which are always created in this order.
 const KEYSPACES: [&str; 3] = ["1", "2", ROWS];
@@ -51,52 +41,22 @@ pub(super) fn rebuild(path: &Path, reason: &str) -> Result<(), OpenError> {
     db::record_damage(path, reason).map_err(fail)?;
     let (live, new) = (path.join("db"), path.join("db.new"));
     create_empty(path, &new)?;
-    let imported = import_files(&live, &new).map_err(fail);
-    if imported.is_err() || !is_usable(path, &new) {
-        create_empty(path, &new)?;
-    }
-    let (old, aside) = (path.join("db.old"), path.join("db.damaged"));
-    salvage::remove(&old).map_err(fail)?;
-    salvage::remove(&aside).map_err(fail)?;
-    fs::rename(&live, &old).map_err(fail)?;
-    fs::rename(&new, &live).map_err(fail)?;
-    fs::rename(&old, &aside).map_err(fail)?;
-    fs::File::open(path)
-        .and_then(|it| it.sync_all())
-        .map_err(fail)?;
-    if Space::new(path.to_owned(), FreeSpaceLevels::default())
-        .admit(Kind::Put)
-        .is_err()
-    {
-        remove_damaged(path);
-    }
-    // The tables are not ordered yet, so request a salvage.
-    let _ = salvage::request(path, &io::Error::other(reason.to_owned()).into());
+    import_files(&live, &new).map_err(fail)?;
+    drop(Db::open_database(path, &new)?);
+    salvage::swap(path).map_err(fail)?;
+    // The tables are not ordered yet.
+    let _ = salvage::request(path, &reason);
     Ok(())
 }
 
-/// Removes the damaged database that was set aside.
-pub(super) fn remove_damaged(path: &Path) {
-    let _ = salvage::remove(&path.join("db.damaged"));
-}
-
 fn create_empty(path: &Path, new: &Path) -> Result<(), OpenError> {
-    salvage::remove(new).map_err(|error| db::io_error(path, error))?;
+    recover::remove(new).map_err(|error| db::io_error(path, error))?;
     let db = Db::open_database(path, new)?;
     if path.join("db").join("keyspaces").join(ROWS).exists() {
         let made = db.make_rows().map(drop);
         made.map_err(|error| db::database_error(path, error))?;
     }
     Ok(())
-}
-
-/// Returns whether the database opens and, if it has items, also has its roster. A board with items
-/// but no ring would resurrect keys that the ring has removed.
-fn is_usable(path: &Path, database: &Path) -> bool {
-    Db::open_database(path, database).is_ok_and(|db| {
-        let roster = db.meta(META_ROSTER);
-        roster.is_ok_and(|roster| roster.is_some()) || db.items.first_key_value().is_none()
-    })
 }
 
 fn import_files(from: &Path, to: &Path) -> io::Result<()> {
@@ -117,10 +77,10 @@ fn import_files(from: &Path, to: &Path) -> io::Result<()> {
         }
         write_table_list(&to, &tables)?;
     }
-    for path in journals(to)? {
+    for path in journal::list(to)? {
         fs::remove_file(path)?;
     }
-    for path in journals(from)? {
+    for path in journal::list(from)? {
         // Journals are copied, not linked, because the database writes to them.
         fs::copy(&path, to.join(path.file_name().unwrap_or_default()))?;
     }
@@ -130,17 +90,6 @@ fn import_files(from: &Path, to: &Path) -> io::Result<()> {
 /// Hard-links a file, or copies it if the file system has no hard links.
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
-}
-
-fn journals(database: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(database) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
-    let paths = entries.map(|entry| entry.map(|entry| entry.path()));
-    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
-    paths.retain(|path| path.extension().is_some_and(|it| it == "jnl"));
-    Ok(paths)
 }
 
 /// Writes the list of a keyspace's tables, and the `current` file that names it.

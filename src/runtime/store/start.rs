@@ -1,14 +1,14 @@
 //! Store start-up: checks and repairs the files, then creates or opens the database.
 //!
 //! ```text
-//! format file ──► journals and lists repaired ──► bad table dropped ──► database opened
-//!   missing: create the database                     (`salvage`)          fails: `rescue`
+//! format file ──► journals repaired ──► lists and tables checked ──► database opened
+//!   missing: create the database          damaged, or it does not open: `salvage`, else `rescue`
 //! ```
 //!
 //! Any damage found is recorded in the database, so that the board can report it to its ring.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use nix::fcntl::{Flock, FlockArg};
@@ -17,7 +17,9 @@ use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
 use super::format::{self, STORE_FORMAT, STORE_FORMAT_UNRAISED};
-use super::{journal, large, manifest, rescue, salvage};
+use super::{committed, journal, large, manifest, names, rescue, salvage};
+use crate::datadir::is_storage_failure;
+use roundel_base::item::Key;
 use roundel_base::store::META_DAMAGE;
 
 /// The log target of this module. It is fixed, because log filters refer to it.
@@ -35,6 +37,27 @@ const FORMAT_LOST: u32 = 0;
 /// # Errors
 /// [`OpenError`]; nothing was changed unless it is `Damaged`.
 pub(super) fn open(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
+    let opened = open_once(path, keep_format);
+    let reason = match &opened {
+        Err(OpenError::Damaged {
+            source: fjall::Error::Io(source),
+            ..
+        }) => Some(source.to_string()),
+        Err(OpenError::Damaged { source, .. }) => Some(source.to_string()),
+        Err(OpenError::Io { source, .. }) if is_storage_failure(source) => {
+            let file = manifest::find_unreadable(&path.join("db"));
+            file.map(|it| format!("{} cannot be read", it.display()))
+        }
+        _ => None,
+    };
+    let Some(reason) = reason else { return opened };
+    if !salvage::run(path, &reason) {
+        rescue::rebuild(path, &reason)?;
+    }
+    open_once(path, keep_format)
+}
+
+fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     let fail = |error| io_error(path, error);
     fs::create_dir_all(path).map_err(fail)?;
     salvage::restore_old(path).map_err(fail)?;
@@ -52,23 +75,22 @@ pub(super) fn open(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
         create(path)?;
     }
     let last = repair(path)?;
-    let has_lost = salvage::run_if_requested(path);
-    let mut db = match Db::open_database(path, &path.join("db")) {
-        Err(OpenError::Damaged { source, .. }) => {
-            rescue::rebuild(path, &source.to_string())?;
-            Db::open_database(path, &path.join("db"))?
-        }
-        opened => opened?,
-    };
+    let mut db = Db::open_database(path, &path.join("db"))?;
     let imported =
         detect_lost_writes(&db, path, last).and_then(|()| import_damage_marker(&db, path));
-    db.is_newly_damaged = imported.map_err(|error| database_error(path, error))? || has_lost;
-    if !db.is_newly_damaged {
-        rescue::remove_damaged(path);
+    db.is_newly_damaged = imported.map_err(|error| database_error(path, error))?;
+    let large = fs::read_dir(path.join(large::DIRECTORY));
+    let (has_large, has_blocks) = (large.is_ok(), large.is_ok_and(|mut it| it.next().is_some()));
+    let has_own_keys = || db.items.prefix([Key::OWN_MARK]).next().is_some();
+    db.is_raised = match found {
+        Some(STORE_FORMAT) => true,
+        // An empty directory may be left from a raise that a power cut interrupted.
+        Some(STORE_FORMAT_UNRAISED) => has_blocks || (has_large && has_own_keys()),
+        _ => has_large,
+    };
+    if db.is_raised && found == Some(STORE_FORMAT_UNRAISED) {
+        write_format(path, STORE_FORMAT)?;
     }
-    let has_large = path.join(large::DIRECTORY).exists();
-    db.is_raised =
-        found == Some(STORE_FORMAT) || (has_large && found.is_none_or(|it| it == FORMAT_LOST));
     if found.is_some_and(|format| format < STORE_FORMAT_UNRAISED) {
         let added = db.write_tree(&db.scan_tree());
         added.map_err(|error| database_error(path, error))?;
@@ -112,7 +134,9 @@ fn detect_lost_writes(db: &Db, path: &Path, last: Option<u64>) -> fjall::Result<
         "the stored data is missing: the journals are empty"
     // A journal is removed once all of it is in tables, which is harmless. But if the trees differ,
     // the tables hold digests of items that only the journals had.
-    } else if persisted > last && db.tree()? != db.scan_tree() {
+    } else if persisted.max(last) < committed::read(path)
+        || (persisted > last && db.tree()? != db.scan_tree())
+    {
         "the end of the journal is missing"
     } else {
         return Ok(());
@@ -133,17 +157,24 @@ fn import_damage_marker(db: &Db, path: &Path) -> fjall::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(error.into()),
     };
+    names::restore(db, path)?;
     // The tree and the counts may include groups that are now lost.
     db.write_tree(&db.scan_tree())?;
     let mut batch = db.batch();
     batch.remove(&db.metas, format::COUNTS);
     batch.insert(&db.metas, META_DAMAGE, reason);
+    batch.insert(
+        &db.metas,
+        format::HIGH_WATER,
+        db.newest_stamp()?.to_be_bytes(),
+    );
     batch.commit()?;
+    committed::clear(path)?;
     fs::remove_file(&file)?;
     Ok(true)
 }
 
-/// Repairs the table lists (`manifest`) and the journals before the database reads them. Returns
+/// Repairs the journals and checks the lists of tables before the database reads them. Returns
 /// the sequence number of the last write in the journals.
 fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
     let database = path.join("db");
@@ -155,15 +186,27 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
         .truncate(false)
         .open(database.join("lock"))
         .map_err(fail)?;
-    let Ok(lock) = Flock::lock(lock, FlockArg::LockExclusiveNonblock) else {
+    let Ok(_lock) = Flock::lock(lock, FlockArg::LockExclusiveNonblock) else {
         return Ok(None);
     };
     manifest::restore_version(&database).map_err(fail)?;
-    let report = journal::repair(&database, |reason| record_damage(path, reason)).map_err(fail)?;
+    if let Ok(reason) = fs::read_to_string(path.join(salvage::UNREADABLE)) {
+        salvage::run(path, &reason);
+    }
+    let keep = |reason: &str, journal: &Path| {
+        // The repair replaces the file, so a link keeps what it cuts out.
+        let kept = salvage::next_damaged(path);
+        let _ = fs::create_dir(&kept).and_then(|()| fs::hard_link(journal, kept.join("0.jnl")));
+        record_damage(path, reason)
+    };
+    let report = journal::repair(&database, keep).map_err(fail)?;
     if let Some(file) = manifest::find_damage(&database).map_err(fail)? {
-        drop(lock);
         let file = file.strip_prefix(&database).unwrap_or(&file);
-        rescue::rebuild(path, &format!("{} is corrupt", file.display()))?;
+        let reason = format!("{} is corrupt", file.display());
+        return Err(database_error(
+            path,
+            io::Error::new(ErrorKind::InvalidData, reason).into(),
+        ));
     }
     if let Some(damage) = report.damage {
         tracing::warn!(

@@ -4,15 +4,16 @@
 //! - A temporary file that a power cut left is removed.
 //! - A valid file without a record is taken in again. A damaged database may have lost the record;
 //!   if the block is unused, a later freeing cycle drops it.
-//! - A record whose file is missing or damaged is dropped, so that anti-entropy replaces it. A
-//!   damaged file stays until then. Each daily sweep verifies a thirtieth of the checksums.
+//! - A record whose file is missing is dropped, so that anti-entropy replaces it.
+//!
+//! The sweep compares only names. `scrub` verifies the content.
 
 use std::collections::BTreeMap;
 use std::fs::{self, ReadDir};
 use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use roundel_base::item::{Item, Key};
 use roundel_base::object::key;
@@ -23,12 +24,8 @@ use super::Shared;
 use super::format::{self, Head};
 use super::large::{self, ReadError};
 
-/// Delay between the sweep at the start, which verifies no checksum, and the first daily one.
-const FIRST_DELAY: Duration = Duration::from_secs(3_600);
 /// Interval between daily sweeps.
 const INTERVAL: Duration = Duration::from_secs(24 * 3_600);
-/// Every checksum is verified once in this many days.
-const VERIFY_DAYS: u64 = 30;
 /// Pause after a step that read a file, so that clients keep most of the disk.
 const READ_PAUSE: Duration = Duration::from_millis(20);
 /// The sweep pauses while this many blocks wait for their commit.
@@ -62,7 +59,6 @@ enum Step {
 pub(super) struct Sweep {
     step: Step,
     not_before: Instant,
-    is_first: bool,
 }
 
 impl Sweep {
@@ -70,7 +66,6 @@ impl Sweep {
         Sweep {
             step: Step::Files(0, None),
             not_before: Instant::now(),
-            is_first: true,
         }
     }
 
@@ -103,9 +98,7 @@ impl Sweep {
                     }
                 }
                 None => {
-                    let is_first = std::mem::take(&mut self.is_first);
-                    self.not_before =
-                        Instant::now() + if is_first { FIRST_DELAY } else { INTERVAL };
+                    self.not_before = Instant::now() + INTERVAL;
                     self.step = Step::Files(0, None);
                 }
             },
@@ -114,17 +107,12 @@ impl Sweep {
     }
 
     fn examine_record(&mut self, inventory: &Inventory, key: Key, head: Head) -> Option<Change> {
-        let since_1970 = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let day = since_1970.as_secs() / INTERVAL.as_secs();
-        let is_due = !self.is_first && u64::from(key.cell().0) % VERIFY_DAYS == day % VERIFY_DAYS;
-        if !is_due && large::path(&inventory.path, &key).exists() {
+        if large::path(&inventory.path, &key).exists() {
             return None;
         }
         self.not_before = Instant::now() + READ_PAUSE;
         let error = large::read(&inventory.path, &key).err()?;
-        inventory.shared.report_corrupt(&key, &error);
+        inventory.shared.report_bad_block(&key, &error);
         let version = head.version;
         matches!(error, ReadError::Damaged).then_some(Change::Drop { key, version })
     }

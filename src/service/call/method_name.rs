@@ -2,6 +2,7 @@
 //! call its scope, and its name in the request counter and the audit log.
 
 use roundel_base::call::{Call, StrongCall};
+use roundel_base::integrity::{Action, CheckCall};
 use roundel_base::merge::Mutation;
 use roundel_base::strong::request::Step;
 
@@ -36,6 +37,8 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Rotate { without: Some(_) } => "revoke_node",
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
+        Call::Check(CheckCall::Survey(Action::Probe)) => "get_data_state",
+        Call::Check(_) => "check_data",
         Call::Pause
         | Call::File(_)
         | Call::Define(_)

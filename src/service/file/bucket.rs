@@ -6,6 +6,7 @@ use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::object::BucketName;
 use roundel_proto::object::{ListRequest, ObjectError};
 
+use super::Fallback;
 use crate::context::CallContext;
 use crate::method::{Args, Method};
 use crate::{Backend, Failure, Service};
@@ -101,13 +102,17 @@ impl<B: Backend> Service<B> {
     }
 
     /// Lists the buckets that a caller may read.
-    pub(super) async fn list_buckets(&self, caller: Caller) -> Result<Value, Failure> {
+    pub(super) async fn list_buckets(
+        &self,
+        caller: Caller,
+        fallback: Fallback,
+    ) -> Result<Value, Failure> {
         let sees_none = self.granted_scope(caller) < Scope::Write
             && self.keys().access != Access::Open
             && self.public_buckets().is_empty();
         let mut buckets = match sees_none {
             true => Vec::new(),
-            false => self.objects().buckets().await?,
+            false => self.objects_with(fallback).buckets().await?,
         };
         buckets.retain(|(name, _)| self.may_read_bucket(caller, name).is_ok());
         let rows = buckets.iter().map(|(name, bucket)| {

@@ -141,7 +141,11 @@ impl<B: Backend> Download<B> {
         let read = self.reader.next(window).await;
         match &read {
             Ok(bytes) => self.offset += bytes.as_ref().map_or(0, |it| it.len() as u64),
-            Err(ObjectError::BlockLost) => self.service.report_lost_block(&self.name, self.offset),
+            Err(ObjectError::BlockLost) => {
+                self.service
+                    .report_lost_block(&self.name, self.offset)
+                    .await
+            }
             Err(_) => {}
         }
         read

@@ -2,6 +2,8 @@
 //!
 //! In a dry run they check their parameters and read the ring as usual, but write nothing.
 
+use std::sync::{Arc, OnceLock};
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -14,6 +16,7 @@ use roundel_proto::object::{Attributes, Committed, Condition, ListRequest, Objec
 use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::Code;
 
+use super::Fallback;
 use super::checksum::Sums;
 use crate::context::CallContext;
 use crate::method::{Args, FileMethod, Method, Outcome};
@@ -63,6 +66,25 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
+        let synced_ms = Arc::new(OnceLock::new());
+        let fallback = match crate::program::flag(args, "degraded")? {
+            true => Fallback::Degraded(synced_ms.clone()),
+            false => Fallback::Nothing,
+        };
+        let mut result = self.list_objects(args, fallback, context).await?;
+        if let Some(synced_ms) = synced_ms.get() {
+            result["degraded"] = true.into();
+            result["synced_ms"] = (*synced_ms).into();
+        }
+        Ok(result)
+    }
+
+    async fn list_objects(
+        &self,
+        args: &Args<'_>,
+        fallback: Fallback,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
         let request = ListRequest {
             prefix: args.prefix()?,
             delimiter: args.text_of("delimiter")?.unwrap_or_default().into_owned(),
@@ -73,7 +95,7 @@ impl<B: Backend> Service<B> {
         };
         let Some(bucket) = args.bucket("bucket")? else {
             return match request == ListRequest::first(limit::PAGE_ITEMS_MAX) {
-                true => self.list_buckets(context.caller).await,
+                true => self.list_buckets(context.caller, fallback).await,
                 false => Err(Failure::params(
                     "the list of buckets has no filters or pages; give a 'bucket', or leave the \
                      other parameters out",
@@ -81,7 +103,7 @@ impl<B: Backend> Service<B> {
             };
         };
         self.may_read_bucket(context.caller, &bucket)?;
-        let objects = self.objects();
+        let objects = self.objects_with(fallback);
         let listing = objects.list(&bucket, &request).await?;
         if listing.entries.is_empty() && listing.folders.is_empty() {
             objects.bucket(&bucket).await?;
@@ -111,7 +133,7 @@ impl<B: Backend> Service<B> {
             }
         };
         self.may_read_bucket(context.caller, name.bucket())?;
-        let object = self.objects().get(&name).await?;
+        let object = self.objects_with(Fallback::Found).get(&name).await?;
         check_size(object.size())?;
         let content = self.read_content(&name, &object).await?;
         let mut result = describe(&name, &object);
@@ -139,7 +161,7 @@ impl<B: Backend> Service<B> {
                 Ok(None) => return Ok(content),
                 Err(error) => {
                     if error == ObjectError::BlockLost {
-                        self.report_lost_block(name, content.len() as u64);
+                        self.report_lost_block(name, content.len() as u64).await;
                     }
                     return Err(error);
                 }

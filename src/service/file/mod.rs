@@ -13,6 +13,7 @@
 //! | `download` | answers GET and HEAD |
 //! | `media_type` | the content type of a file, and the header fields that televisions need |
 //! | `damage` | remembers files whose blocks are lost |
+//! | `survivor` | reads from the only board that is left |
 //! | `error` | the reasons why a transfer fails |
 
 mod access;
@@ -23,10 +24,12 @@ mod download;
 mod error;
 pub(crate) mod media_type;
 mod method;
+mod survivor;
 mod transfer;
 mod upload;
 
 use std::future::Future;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Reply};
@@ -36,8 +39,10 @@ use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
 pub(crate) use error::FileError;
+pub(crate) use survivor::Fallback;
 pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
 
+use crate::program::S3Key;
 use crate::{Backend, Service};
 
 /// The bucket of `/cas/chunks`. Other paths only read it, so that each name stays the hash of its
@@ -49,15 +54,17 @@ pub(crate) const CHUNK_BUCKET: &str = "cas";
 pub(crate) struct FileState {
     slots: transfer::Slots,
     damaged: damage::Damaged,
+    /// The S3 key that accepts [`Fallback::Degraded`], with its access key.
+    pub(crate) restore_key: Mutex<Option<(String, S3Key)>>,
 }
 
 /// The board of a service, as the procedures on files see it.
 #[derive(Clone)]
-pub(crate) struct ServiceRing<B>(Service<B>);
+pub(crate) struct ServiceRing<B>(Service<B>, Fallback);
 
 impl<B: Backend> Ring for ServiceRing<B> {
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
-        self.0.board.call(call)
+        self.0.call_with(call, &self.1)
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
@@ -72,7 +79,12 @@ impl<B: Backend> Ring for ServiceRing<B> {
 impl<B: Backend> Service<B> {
     /// Returns the procedures on files. They check no rights.
     pub(crate) fn objects(&self) -> Objects<ServiceRing<B>> {
-        Objects::new(ServiceRing(self.clone()))
+        self.objects_with(Fallback::Nothing)
+    }
+
+    /// Like [`Service::objects`], for a request that changes nothing.
+    pub(crate) fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing<B>> {
+        Objects::new(ServiceRing(self.clone(), fallback))
     }
 
     /// Returns the ring's time in milliseconds since 1970, or `None` if no board's clock is set.

@@ -180,7 +180,10 @@ impl<B: Backend> Service<B> {
             Err(_) => true,
         };
         self.admit(request, has_credentials(caller)).await?;
-        let object = self.objects().get(name).await;
+        let object = self
+            .objects_with(crate::file::Fallback::Found)
+            .get(name)
+            .await;
         let is_shared =
             |it: &Object| self.check_share(name, &it.etag(), request.path_and_query().1);
         if needs_share && !object.as_ref().is_ok_and(is_shared) {

@@ -5,7 +5,8 @@
 
 use std::fmt::Write;
 
-use roundel_base::call::Overview;
+use roundel_base::call::{HealthProblem, Overview};
+use roundel_base::integrity::Finding;
 use roundel_telemetry as telemetry;
 
 use crate::exchange::Answer;
@@ -70,6 +71,14 @@ const COUNTERS: &[(&str, &str)] = &[
     (
         "boards_unreached",
         "Boards that could connect to this one but were unreachable from it.",
+    ),
+    (
+        "records_restored",
+        "Records that were set aside and that no other replica had.",
+    ),
+    (
+        "snapshots_unreadable",
+        "Snapshots of the strong keys that were refused as undecodable.",
     ),
     (
         "boots_raised",
@@ -304,6 +313,26 @@ fn write_board_metrics(page: &mut String, overview: &Overview, startup_problems:
             other => counted(other),
         };
         write_metric(page, "gauge", name, help, value);
+    }
+    let help = "1 for each board of the ring whose disk has failed.";
+    telemetry::head(page, "gauge", "roundel_disk_failed", help);
+    for problem in &health.troubles {
+        if let HealthProblem::Data {
+            board,
+            finding: Finding::DiskFailed(_),
+        } = problem
+        {
+            let own = format!("{} ({})", overview.name, overview.id.short());
+            let name = board
+                .as_ref()
+                .unwrap_or(&own)
+                .replace('\\', "\\\\")
+                .replace('"', "\\\"");
+            write_line(
+                page,
+                format_args!("roundel_disk_failed{{board=\"{name}\"}} 1"),
+            );
+        }
     }
     for (name, help) in COUNTERS {
         write_metric(

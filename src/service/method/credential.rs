@@ -61,6 +61,10 @@ pub(super) const METHODS: &[Method] = &[
             Param::required("scope", "\"read\" or \"write\""),
             Param::optional("bucket", "the only bucket that it may use; all by default"),
             Param::optional("name", NAME.kind),
+            Param::optional(
+                "restore",
+                "true: lists from the only board left, until it restarts",
+            ),
         ],
         "{access_key, secret_key}",
         "Creates an S3 key, whose secret is shown only once. Only over TLS or on the board itself.",

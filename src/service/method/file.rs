@@ -70,6 +70,10 @@ pub(super) const METHODS: &[Method] = &[
             ),
             Param::optional("after", "the next of the previous page"),
             Param::optional("limit", "1 to 1000 files and folders, 1000 by default"),
+            Param::optional(
+                "degraded",
+                "true: accept the only board left; adds synced_ms",
+            ),
         ],
         "{objects: [{key, size, etag, time_ms}], folders, next} or {buckets: [{name, public, \
          time_ms}]}",

@@ -8,6 +8,7 @@
 
 mod argument;
 mod bucket;
+mod check;
 mod council;
 mod credential;
 mod file;
@@ -201,6 +202,7 @@ impl Table {
             key::METHODS,
             update::METHODS,
             machine::METHODS,
+            check::METHODS,
             peer::METHODS,
             message::METHODS,
             program::METHODS,

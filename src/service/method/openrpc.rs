@@ -12,9 +12,9 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 const TYPES: [(&str, &str); 8] = [
     (
         "string",
-        "access_key admit after allow as at base64 bucket bytes_base64 certificate code cond \
-         consistency count delimiter dest disk dismiss enc encoding event fingerprint grant group \
-         head_base64 id invitation key kind label lang language method mode name node origin \
+        "access_key action admit after allow as at base64 bucket bytes_base64 certificate code \
+         cond consistency count delimiter dest disk dismiss enc encoding event fingerprint grant \
+         group head_base64 id invitation key kind label lang language method mode name node origin \
          password peer prefix scope secret share site split sponsoring_node src store text \
          through to type unshare url user usn value_base64 zone",
     ),
@@ -25,8 +25,8 @@ const TYPES: [(&str, &str); 8] = [
     ),
     (
         "boolean",
-        "accept_removals downgrade dry each exact expired force last local loop now old on \
-         parallel paused public replace resume retry serve stop sweep triggers",
+        "accept_removals degraded downgrade dry each exact expired force last local loop now old \
+         on parallel paused public replace restore resume retry serve stop sweep triggers",
     ),
     (
         "array",

@@ -390,6 +390,7 @@ pub(super) struct StatsRow<'a> {
     /// Boards that are currently receiving their share of the data.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     filling: &'a [String],
+    replicated: &'static str,
     safe_to_unplug: bool,
     unplug_reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -447,6 +448,7 @@ impl<'a> StatsRow<'a> {
             handover_pending: health.handover_pending,
             under_replicated: health.under_replicated,
             filling: &health.filling,
+            replicated: words::data::replicated(health),
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: words::unplug_reason(health.risk.as_ref()),
             unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),

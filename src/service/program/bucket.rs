@@ -10,6 +10,7 @@ use roundel_base::call::{Call, CallError};
 use roundel_base::limit;
 use roundel_base::object::{BucketName, FileCall};
 use roundel_base::program::{Definition, Kind};
+use roundel_base::sync::lock;
 use roundel_security::hex;
 use roundel_wire::jsonrpc::Code;
 
@@ -30,7 +31,32 @@ const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
 impl<B: Backend> Service<B> {
     /// Returns the S3 key with this access key.
     pub(crate) fn s3_key(&self, access_key: &str) -> Option<S3Key> {
-        self.catalog()?.s3_keys.get(access_key).cloned()
+        let stored = || self.catalog()?.s3_keys.get(access_key).cloned();
+        self.restore_key(access_key).or_else(stored)
+    }
+
+    /// Returns this board's restore key, if it has this access key.
+    pub(crate) fn restore_key(&self, access_key: &str) -> Option<S3Key> {
+        let own = lock(&self.shared.files.restore_key);
+        own.as_ref()
+            .filter(|(id, _)| id == access_key)
+            .map(|(_, key)| key.clone())
+    }
+
+    /// Replaces this board's restore key. It is no definition, because those need a quorum.
+    fn make_restore_key(&self, key: S3Key, context: &CallContext) -> Outcome {
+        if key.scope != Scope::Read {
+            return Err(Failure::params(
+                "a restore key only reads; give the 'scope' \"read\"",
+            ));
+        }
+        let id = hex::encode(&self.random_secret()[..ACCESS_KEY_BYTES]);
+        let access_key = format!("RR{}", id.to_uppercase());
+        let result = to_json(&json!({"access_key": access_key, "secret_key": key.secret}));
+        if context.dry.is_none() {
+            *lock(&self.shared.files.restore_key) = Some((access_key, key));
+        }
+        result
     }
 
     /// Returns whether the owner has made a bucket public.
@@ -91,6 +117,17 @@ impl<B: Backend> Service<B> {
             .transpose()?;
         let bucket = args.bucket("bucket")?;
         self.check_confirmed()?;
+        let secret = hex::encode(&self.random_secret()[..SECRET_BYTES]);
+        if define::flag(args, "restore")? {
+            return self.make_restore_key(
+                S3Key {
+                    secret,
+                    scope,
+                    bucket,
+                },
+                context,
+            );
+        }
         if self
             .catalog()
             .is_some_and(|it| it.s3_keys.len() >= KEYS_MAX)
@@ -106,7 +143,7 @@ impl<B: Backend> Service<B> {
         let id = hex::encode(&self.random_secret()[..ACCESS_KEY_BYTES]);
         let key = StoredS3Key {
             access_key: format!("RK{}", id.to_uppercase()),
-            secret_key: hex::encode(&self.random_secret()[..SECRET_BYTES]),
+            secret_key: secret,
             scope,
             bucket: bucket.map(|bucket| bucket.to_string()),
             name,
@@ -126,7 +163,13 @@ impl<B: Backend> Service<B> {
             json!({"access_key": key.access_key, "name": key.name, "scope": key.scope,
                 "bucket": key.bucket, "time_ms": key.time_ms})
         });
-        to_json(&json!({"keys": rows.collect::<Vec<Value>>()}))
+        let restore = lock(&self.shared.files.restore_key)
+            .clone()
+            .map(|(id, key)| {
+                json!({"access_key": id, "name": "restore", "scope": key.scope,
+                "bucket": key.bucket.map(|it| it.to_string()), "time_ms": 0})
+            });
+        to_json(&json!({"keys": rows.chain(restore).collect::<Vec<Value>>()}))
     }
 
     /// Implements `remove_s3_key`.
@@ -137,8 +180,12 @@ impl<B: Backend> Service<B> {
             let reason = "no S3 key has this access key; list them with `roundel key s3 --list`";
             return Err(Failure::new(Code::NotFound, reason));
         }
-        let slot = define::slot(Kind::S3Key, &access_key);
-        self.define(vec![(slot, None)], context).await?;
+        if self.restore_key(&access_key).is_none() {
+            let slot = define::slot(Kind::S3Key, &access_key);
+            self.define(vec![(slot, None)], context).await?;
+        } else if context.dry.is_none() {
+            *lock(&self.shared.files.restore_key) = None;
+        }
         to_json(&json!({"access_key": access_key}))
     }
 }

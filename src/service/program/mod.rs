@@ -52,10 +52,12 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::HookTarget;
+pub(crate) use catalog::{HookTarget, S3Key};
 pub(crate) use define::{flag, slot};
 pub(crate) use method::to_json;
 pub(crate) use route::params_of;
+#[doc(hidden)]
+pub use show::exported_text;
 
 use self::budget::Budgets;
 use self::catalog::{Alias, Catalog, Script};

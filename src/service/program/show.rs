@@ -67,18 +67,21 @@ impl<B: Backend> Service<B> {
     /// Returns all definitions in the form that `set_program` accepts, with the secrets of devices.
     pub(super) fn export_program(&self) -> Outcome {
         let program = self.env().program.borrow().clone();
-        let lists = LISTS.map(|(kind, list, _)| {
-            let entries = listed(&program, kind).into_iter();
-            let entries: Vec<_> = entries.map(|(_, it, _)| exported(it)).collect();
-            format!("\"{list}\":[{}]", entries.join(","))
-        });
+        let (text, unreadable) = (exported_text(&program), program.unreadable);
         raw(format!(
-            "{{\"program\":{{{}{}}},\"unreadable\":{}}}",
-            lists.join(","),
-            zone_member(&program),
-            program.unreadable
+            "{{\"program\":{text},\"unreadable\":{unreadable}}}"
         ))
     }
+}
+
+/// Returns a program, with its secrets, as the parameters of `set_program`.
+pub fn exported_text(program: &Program) -> String {
+    let lists = LISTS.map(|(kind, list, _)| {
+        let entries = listed(program, kind).into_iter();
+        let entries: Vec<_> = entries.map(|(_, it, _)| exported(it)).collect();
+        format!("\"{list}\":[{}]", entries.join(","))
+    });
+    format!("{{{}{}}}", lists.join(","), zone_member(program))
 }
 
 /// Returns the definitions of a kind: routes in the order in which they run, others by name.

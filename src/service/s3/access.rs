@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | an S3 key | its bucket, or all | the same, if its scope is `write` |
 //! | the pair `roundel`/`roundel` | all, if its address may write | the same |
+//! | a restore key, or the pair `roundel-restore` | like the two above | nothing |
 //!
 //! In a private ring, everything but reading a public bucket also needs TLS or a local client.
 
@@ -23,6 +24,8 @@ use crate::{Backend, Service};
 
 /// The access key and the secret of a client without credentials.
 const DEFAULT_KEY: &str = "roundel";
+/// The same for a client that restores from the only board that is left.
+const RESTORE_KEY: &str = "roundel-restore";
 /// The largest difference between a request's date and the ring's time, as in S3: 15 minutes.
 const SKEW_MS_MAX: u64 = 15 * 60 * 1_000;
 
@@ -34,7 +37,7 @@ impl<B: Backend> Service<B> {
         authorization: &Authorization,
     ) -> Result<Chain, Error> {
         let secret = match authorization.access_key.as_str() {
-            DEFAULT_KEY => DEFAULT_KEY.to_owned(),
+            key @ (DEFAULT_KEY | RESTORE_KEY) => key.to_owned(),
             id => self.s3_key(id).ok_or_else(|| unknown_key(id))?.secret,
         };
         let signer = Signer::new(&secret, &authorization.timestamp, &authorization.scope);
@@ -48,7 +51,8 @@ impl<B: Backend> Service<B> {
     /// unauthenticated clients.
     pub(super) fn is_s3_authenticated(&self, request: &StreamRequest, access_key: &str) -> bool {
         let caller = || self.identify_by_address(&request.head).caller;
-        access_key != DEFAULT_KEY || !matches!(caller(), Caller::Stranger { .. })
+        ![DEFAULT_KEY, RESTORE_KEY].contains(&access_key)
+            || !matches!(caller(), Caller::Stranger { .. })
     }
 }
 
@@ -64,6 +68,11 @@ impl<B: Backend> S3Call<B> {
             Some(bucket) if lists_uploads(operation) => self.check_key(Scope::Read, Some(bucket)),
             Some(bucket) => self.check_read(bucket),
         }
+    }
+
+    /// Returns whether the client accepts listings that may be incomplete.
+    pub(super) fn is_restore(&self) -> bool {
+        self.access_key == RESTORE_KEY || self.service.restore_key(&self.access_key).is_some()
     }
 
     pub(super) fn check_read(&self, bucket: &BucketName) -> Result<(), Error> {
@@ -92,7 +101,12 @@ impl<B: Backend> S3Call<B> {
     fn check_key(&self, needed: Scope, bucket: Option<&BucketName>) -> Result<(), Error> {
         let (service, is_confidential) = (&self.service, self.request.is_confidential());
         let denied = |message: String| Error::new(Code::AccessDenied, message);
-        if self.access_key == DEFAULT_KEY {
+        if needed > Scope::Read && self.is_restore() {
+            return Err(denied(
+                "a restore key may only read; restic needs --no-lock".into(),
+            ));
+        }
+        if [DEFAULT_KEY, RESTORE_KEY].contains(&self.access_key.as_str()) {
             let caller = service.identify_by_address(&self.request.head).caller;
             // Unauthenticated clients have the scope `read`, which does not extend to files.
             let checked = service.check_privacy(caller, is_confidential);

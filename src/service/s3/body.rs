@@ -217,7 +217,7 @@ impl<B: Backend> S3Call<B> {
                 Ok(None) => return Ok(upload.finish().await?),
                 Err(error) => {
                     if error == ObjectError::BlockLost {
-                        self.service.report_lost_block(name, offset);
+                        self.service.report_lost_block(name, offset).await;
                     }
                     return Err(failed(error));
                 }

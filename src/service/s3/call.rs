@@ -4,7 +4,7 @@ use roundel_proto::object::{Condition, Objects};
 use roundel_security::sigv4::Chain;
 use roundel_wire::s3::{Error, Head, Payload, WriteCondition};
 
-use crate::file::ServiceRing;
+use crate::file::{Fallback, ServiceRing};
 use crate::stream::{StreamAnswer, StreamRequest};
 use crate::{Backend, Service};
 
@@ -27,7 +27,11 @@ pub(super) struct S3Call<B> {
 
 impl<B: Backend> S3Call<B> {
     pub(super) fn objects(&self) -> Objects<ServiceRing<B>> {
-        self.service.objects()
+        self.service.objects_with(match self.is_read() {
+            true if self.is_restore() => Fallback::Degraded(Default::default()),
+            true => Fallback::Found,
+            false => Fallback::Nothing,
+        })
     }
 
     /// Returns whether the request changes nothing.

@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 const SOURCES: &str = "web/assets";
 /// The JavaScript modules. Each comes after those that it imports.
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
-    health.js owner.js key.js space.js verdict.js machine.js board.js cards.js image.js \
+    health.js owner.js key.js space.js check.js verdict.js machine.js board.js cards.js image.js \
     message.js run.js rule.js script.js zone.js backup.js merged.js editor.js bucket.js \
     privacy.js access.js setup.js object.js job.js upload.js change.js file.js site-form.js \
     site.js page.js";

@@ -14,6 +14,8 @@
 mod digest;
 pub mod file;
 mod hello;
+#[doc(hidden)]
+pub mod integrity;
 pub mod mark;
 pub mod program;
 mod refusal;
@@ -48,6 +50,7 @@ const FILE: u8 = 0x05;
 const PROGRAM: u8 = 0x07;
 const READ_HEAD: u8 = 0x08;
 const PRIVACY: u8 = 0x09;
+const INTEGRITY: u8 = 0x0a;
 const HELLO: u8 = 0x10;
 const HELLO_ACK: u8 = 0x11;
 const SWIM: u8 = 0x12;
@@ -100,6 +103,8 @@ pub enum Message {
         /// The sender has it on stable storage.
         is_stored: bool,
     },
+    /// 0x0a, from protocol 6 on: a request for the state of a board's data, or its report.
+    Integrity(integrity::IntegrityMessage),
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
     /// 0x11, the second frame: an ECDSA signature over both hellos, and a MAC under the cluster
@@ -269,6 +274,7 @@ impl Message {
                 let (privacy, is_stored) = read(payload, kind)?;
                 Message::Privacy { privacy, is_stored }
             }
+            INTEGRITY => Message::Integrity(read(payload, kind)?),
             HELLO => Message::Hello(read(payload, kind)?),
             HELLO_ACK => {
                 let (signature, mac) = read(payload, kind)?;
@@ -369,6 +375,7 @@ impl Message {
             Message::File(file) => (FILE, write(file)),
             Message::Program(program) => (PROGRAM, write(program)),
             Message::Privacy { privacy, is_stored } => (PRIVACY, write(&(privacy, is_stored))),
+            Message::Integrity(message) => (INTEGRITY, write(message)),
             Message::Hello(hello) => (HELLO, write(hello)),
             Message::HelloAck { signature, mac } => (HELLO_ACK, write(&(signature, mac))),
             Message::Rekey { number, sealed } => (REKEY, write(&(number, sealed))),

@@ -70,7 +70,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
-         get_machine",
+         get_machine get_data_state",
     ),
     (
         Scope::Write,
@@ -89,7 +89,7 @@ const NEEDS: [(Scope, &str); 3] = [
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
          remove_route set_alias remove_alias set_device remove_device set_program get_program \
          export_program create_token revoke_token create_hook revoke_hook get_credentials \
-         export_key set_label raise_ring make_s3_key list_s3_keys remove_s3_key \
+         export_key set_label raise_ring check_data make_s3_key list_s3_keys remove_s3_key \
          invite_site add_site set_site set_copy restore_copy remove_site \
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store",

@@ -44,7 +44,7 @@ impl Bucket {
     pub(super) fn end_strict_read(&mut self, cx: &mut Context, id: u64) {
         let step = self.operations.running.get(&id).map(|it| &it.step);
         match step {
-            Some(Step::Reading(read)) if read.has_quorum() => {
+            Some(Step::Reading(read)) if read.has_quorum() && !cx.data.is_in_doubt => {
                 let reply = FileReply::Record(read.newest().cloned());
                 self.end(cx, id, Ok(Reply::File(reply)));
             }

@@ -216,6 +216,9 @@ impl Bucket {
             return;
         };
         let result = match operation.kind {
+            _ if cx.data.is_in_doubt && newest.is_none() && !operation.is_block => {
+                Err(Unavailability::RecordsUndecided.into())
+            }
             OperationKind::Remove => {
                 let existed = newest.is_some_and(|newest| operation.tombstones.contains(&newest));
                 let node = primary_of(cx, &operation.key);
@@ -427,7 +430,11 @@ impl Bucket {
         };
         let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
-            false if key.is_own() => format!("offline: {}. Reconnect them", names.join(", ")),
+            false if key.is_own() => format!(
+                "offline: {}. Reconnect them, or carry on without them with `roundel nodes \
+                 --forget NAME`",
+                names.join(", ")
+            ),
             false => format!(
                 "offline: {}. Wait until enough boards are back, use consistency \"one\", or \
                  permanently remove an offline board with `roundel nodes --forget ID`",

@@ -111,6 +111,7 @@ impl Bucket {
         }
         let accepted = AcceptedWrite {
             key: write.item.key.clone(),
+            stamp: write.item.record.version.stamp,
             hint: write.hint,
             agreement: write.agreement,
         };

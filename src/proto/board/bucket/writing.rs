@@ -155,6 +155,7 @@ impl Bucket {
     ) {
         let key = item.key.clone();
         let (agreement, hint) = (cx.agreement([&key]), target.hint);
+        let stamp = item.record.version.stamp;
         let mut batch = cx.item_batch(item, target.patient);
         let running = self.operations.running.get(&operation);
         if let Some(OperationKind::Restamp(restamp)) = running.map(|operation| &operation.kind) {
@@ -168,6 +169,7 @@ impl Bucket {
             operation,
             attempt,
             accepted: AcceptedWrite {
+                stamp,
                 key,
                 hint,
                 agreement,

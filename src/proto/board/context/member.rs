@@ -10,7 +10,7 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
-use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS, VERSION_RAISED};
+use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS, VERSION_INTEGRITY, VERSION_RAISED};
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -201,6 +201,9 @@ impl Context {
             // Even on trial: such a board cannot be raised, but it decodes protocol 4.
             let mark = Contact::PROTOCOLS_MARK;
             version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
+            if self.protocols.contains(&VERSION_INTEGRITY) {
+                version += &format!(".{VERSION_INTEGRITY}");
+            }
         }
         Contact {
             id: self.me,

@@ -6,15 +6,19 @@
 
 mod clock;
 mod counter;
+mod data;
 mod extent;
 mod member;
 mod notice;
 pub(in crate::board) mod pace;
 mod pending;
+pub(in crate::board) mod rule;
 mod sync_state;
 
 pub(in crate::board) use counter::Counters;
+pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore};
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
+pub(in crate::board) use rule::Rule;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
 use std::collections::{BTreeSet, VecDeque};
@@ -44,6 +48,7 @@ use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
+use roundel_base::version::Stamp;
 use roundel_wire::peer::{PlacementDigest, SyncRequest};
 
 /// The configuration that a board starts with.
@@ -104,7 +109,7 @@ pub(in crate::board) enum Rejoin {
     No,
     /// The board offers the writes that the ring cannot have seen.
     Offering,
-    /// The board drops its remaining items, and then joins as a new member.
+    /// The board sets its remaining items aside, and then joins as a new member.
     Discarding,
 }
 
@@ -140,6 +145,7 @@ pub(in crate::board) enum Timer {
     CallBack,
     Strong,
     Files,
+    Integrity,
     Program,
     Schedule,
     Sweep,
@@ -207,6 +213,7 @@ pub(in crate::board) enum LoadPurpose {
     Usage {
         from: Id,
     },
+    Data(DataLoad),
     /// A page of keys for triggers.
     Sweep,
 }
@@ -216,6 +223,8 @@ pub(in crate::board) enum LoadPurpose {
 pub(in crate::board) struct AcceptedWrite {
     /// The key that was written.
     pub(in crate::board) key: Key,
+    /// The timestamp of the write.
+    pub(in crate::board) stamp: Stamp,
     /// The write is a hint for an offline board.
     pub(in crate::board) hint: bool,
     /// The placement digest of the key at the time of the write ([`View::agreement`]).
@@ -255,6 +264,7 @@ pub(in crate::board) enum StorePurpose {
         cycle: u64,
     },
     Program,
+    Data(DataStore),
     /// The progress of long timers.
     Schedule,
 }
@@ -349,7 +359,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) reached: BTreeSet<Id>,
     /// Mode `partial`: this board has entered the pointer ring.
     pub(in crate::board) in_pointer_ring: bool,
-    /// All local items are being dropped.
+    /// The local records are being set aside.
     pub(in crate::board) is_discarding: bool,
     /// Number of items that wait for handoff to their replicas.
     pub(in crate::board) items_waiting: u64,
@@ -360,6 +370,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) stores: Pending<StoreId, StorePurpose>,
     pub(in crate::board) pace: Pacer,
     pub(in crate::board) files: extent::FileState,
+    pub(in crate::board) data: data::DataFlags,
     pub(in crate::board) counters: Counters,
     /// Notices between parts that await dispatch.
     pub(in crate::board) notices: VecDeque<Notice>,
@@ -415,6 +426,7 @@ impl Context {
             stores: Pending::new(),
             pace: Pacer::default(),
             files: extent::FileState::default(),
+            data: data::DataFlags::default(),
             counters: Counters::default(),
             notices: VecDeque::new(),
         }

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{CallPurpose, Context};
+use super::{AsideReason, CallPurpose, Context, DataEvent};
 use crate::board::outbox::{LinkId, Route, Transmit};
-use roundel_base::call::{Call, CallId, PageRequest};
+use roundel_base::call::{Call, CallId, PageRequest, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
@@ -101,8 +101,12 @@ pub(in crate::board) enum Notice {
     CompareReplicas,
     /// The board is down, and hints replace it.
     ReplicaDown(Id),
-    /// Drop all local items.
-    Discard,
+    /// Set the local records aside.
+    Discard(AsideReason),
+    /// An event for the `integrity` part.
+    Data(DataEvent),
+    /// Compare replicas with this board now, and repair the differences.
+    Compare(Id),
     /// Look up the coordinator of this operation.
     LookUp { operation: u64, key: Key },
     /// Other boards refuse the local item under this key because of its future timestamp.
@@ -135,6 +139,10 @@ pub(in crate::board) enum Notice {
     JoinDone(CallId),
     /// This board is about to leave in an orderly way.
     LeaveStarted,
+    /// The boards that will hold this board's data have been checked.
+    ReceiversChecked(Result<(), Unavailability>),
+    /// The check or the handoff before a leave is making progress.
+    LeaveProgress,
     /// This board leaves and has no items to hand off.
     DisklessLeave,
     /// The leave was cancelled.
@@ -149,8 +157,8 @@ pub(in crate::board) enum Notice {
     Scan { call: CallId, page: PageRequest },
     /// The strong keys for a scan's page, or `None` if no voter could provide them.
     StrongPage { scan: u64, page: Option<StrongPage> },
-    /// A handoff has copied a block of a file, which the other board may just have freed.
-    BlockCopied,
+    /// Some blocks of files may be unused, such as one that a handoff has copied back.
+    Garbage,
     /// Remove these records of multipart uploads, which are too old.
     UploadsExpired(Vec<(Key, Version)>),
     /// This board left a ring with these other storage members, in order to merge into another.
@@ -261,10 +269,10 @@ impl Context {
         });
     }
 
-    /// Drops all local items. `is_discarding` stays set until that is complete.
-    pub(in crate::board) fn discard(&mut self) {
+    /// Sets the local records aside. `is_discarding` stays set until that is complete.
+    pub(in crate::board) fn discard(&mut self, reason: AsideReason) {
         self.is_discarding = true;
-        self.notify(Notice::Discard);
+        self.notify(Notice::Discard(reason));
     }
 
     /// Caches a board's contact for routing.

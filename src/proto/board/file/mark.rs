@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::{Files, delay};
-use crate::board::context::{Context, LoadPurpose, Notice, Phase, StorePurpose};
+use crate::board::context::{Context, LoadPurpose, Notice, Phase, Rule, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
@@ -29,8 +29,10 @@ const MARKS_MAX: usize = 3;
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The age at which a multipart upload or a part is removed.
 const UPLOAD_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// Stands for the records that are set aside.
+const ASIDE: &str = "";
 /// The kinds of records that are scanned, in order.
-const LETTERS: [&str; 4] = [key::UPLOADS, key::OBJECTS, key::PARTS, key::PARTIALS];
+const LETTERS: [&str; 5] = [ASIDE, key::UPLOADS, key::OBJECTS, key::PARTS, key::PARTIALS];
 /// Blocks that are examined, and at most dropped, in one step.
 const PAGE_BLOCKS: usize = 256;
 
@@ -64,6 +66,7 @@ impl Files {
                 .as_ref()
                 .is_some_and(|it| it.is_settled() && it.has(&cx.me))
             && !(cx.is_behind() || cx.is_resyncing || cx.is_rejoining() || cx.is_discarding)
+            && !cx.data.holds_blocks
             && self.awaited.active(cx).next().is_none()
     }
 
@@ -153,8 +156,11 @@ impl Files {
         };
         match (&mut mark.step, result) {
             (Step::Scanning(letter), Ok(Loaded::Page { items, next })) => {
+                let is_live = LETTERS[*letter] != ASIDE;
                 for item in &items {
-                    cx.files.note_item(&item.key, item.record.value.as_ref());
+                    if is_live || Rule::FreeingMarksAside.is_enforced() {
+                        cx.files.note_item(&item.key, item.record.value.as_ref());
+                    }
                 }
                 *letter += usize::from(next.is_none());
                 match LETTERS.get(*letter) {
@@ -164,7 +170,9 @@ impl Files {
                         self.send(cx, leader, FileMessage::Scanned(cycle));
                     }
                 }
-                self.expire_uploads(cx, items);
+                if is_live {
+                    self.expire_uploads(cx, items);
+                }
             }
             (Step::Dropping(after), Ok(Loaded::Heads { heads, next })) => {
                 *after = next;
@@ -175,6 +183,7 @@ impl Files {
                         .zip(in_use)
                         .is_some_and(|(it, all)| !all.may_contain(it))
                 };
+                // No record on any member refers to these extents, nor can one arrive (`cycle`).
                 let unused = heads.into_iter().filter(|(key, _)| is_unused(key));
                 let changes = unused.map(|(key, head)| Change::Drop {
                     key,
@@ -281,12 +290,18 @@ impl Files {
 }
 
 fn load_records(cx: &mut Context, (leader, cycle): (Id, u64), letter: &str, after: Option<Key>) {
-    let load = Load::Page {
-        after: after.or_else(|| Some(key::before(letter))),
-        prefix: letter.to_owned(),
-        which: ItemFilter::Own,
-        items_max: limit::PAGE_ITEMS_MAX,
-        bytes_max: limit::PAGE_BYTES_MAX,
+    let load = match letter {
+        ASIDE => Load::Aside {
+            after: after.or_else(|| Some(key::before(key::BUCKETS))),
+            items_max: limit::PAGE_ITEMS_MAX,
+        },
+        _ => Load::Page {
+            after: after.or_else(|| Some(key::before(letter))),
+            prefix: letter.to_owned(),
+            which: ItemFilter::Own,
+            items_max: limit::PAGE_ITEMS_MAX,
+            bytes_max: limit::PAGE_BYTES_MAX,
+        },
     };
     cx.load(load, LoadPurpose::Mark { leader, cycle });
 }

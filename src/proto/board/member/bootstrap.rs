@@ -183,6 +183,7 @@ impl Member {
     /// Founds a ring if an existing one has had its time to appear.
     fn found_when_due(&mut self, cx: &mut Context, is_opening: bool) {
         let mut due = match cx.roster {
+            _ if cx.data.awaits_ring => self.membership.since + cx.settings.grace_time,
             Some(_) => self.membership.since + LOWER_ID_TIMEOUT,
             None => self.membership.since + FOUND_DELAY,
         };
@@ -197,8 +198,13 @@ impl Member {
     }
 
     pub(in crate::board) fn found_cluster(&mut self, cx: &mut Context) {
+        let mut id = ClusterId(cx.rng.random());
+        if cx.data.awaits_ring {
+            // The former ring must survive a merge, even if its own id has the yielding prefix.
+            id.0[..YIELDING_ID_PREFIX.len() + 4].fill(0xff);
+        }
         let cluster = Cluster {
-            id: ClusterId(cx.rng.random()),
+            id,
             name: cx.settings.cluster_name.clone(),
             copies: limit::COPIES_MAX as u8,
             points: cx.settings.ring_mode.points(),

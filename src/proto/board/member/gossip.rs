@@ -176,6 +176,7 @@ impl Member {
         if theirs.mode != mine.mode || theirs.name != mine.name {
             cx.counters.count("merges_refused");
         } else if theirs.id < mine.id || cx.is_stranded() {
+            self.prepare_return(cx, theirs.id);
             self.request_join(cx, from);
         } else if !cx.is_diskless() {
             cx.push_roster(from, CallPurpose::Exchange);
@@ -255,6 +256,7 @@ impl Member {
             Standing::Member | Standing::Leaving => None,
         };
         cx.out.events.extend(event);
+        cx.notify(Notice::Data(DataEvent::Entry(entry.clone())));
         if !entry.standing.belongs() && entry.id != cx.me {
             cx.detector.remove(cx.now.time, &entry.id);
             self.check_caught_up(cx);

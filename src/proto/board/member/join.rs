@@ -299,8 +299,11 @@ impl Member {
         if standing.is_some_and(Standing::belongs) {
             self.end_rejoin(cx);
         }
+        // A board that came back online while it was joining could not be asked then.
+        let is_unasked = |id: &Id| cx.is_online(id) && !self.membership.requested.contains_key(id);
         match standing {
-            Some(Standing::Joining) => {
+            Some(Standing::Member) if !cx.unsynced.iter().any(is_unasked) => {}
+            Some(Standing::Joining | Standing::Member) => {
                 // The roster has changed, and perhaps also the boards to request ranges from.
                 let soon = cx.now.time + RANGE_REQUEST_DELAY;
                 let is_soon =
@@ -371,6 +374,7 @@ impl Member {
             cx.unsynced.remove(&from);
             self.check_caught_up(cx);
             self.clear_partition(cx);
+            cx.notify(Notice::Data(DataEvent::ReceivedAll(from)));
             self.check_coverage(cx);
         }
     }
@@ -443,7 +447,7 @@ impl Member {
             match std::mem::replace(&mut cx.leaving, Leaving::No) {
                 Leaving::Done => {
                     cx.phase = Phase::Alone;
-                    cx.discard();
+                    cx.discard(AsideReason::Moved);
                     self.begin_catch_up(cx);
                 }
                 // The board left immediately, without notice. As after a restart, its ring reports
@@ -483,7 +487,7 @@ impl Member {
             self.membership.join_address = None;
             self.answer_join_call(cx);
         } else if cx.is_discarding || cx.is_rejoining() {
-            // The old items are dropped first, and that time does not count towards the deadline.
+            // The old items are set aside first, and that time does not count towards the deadline.
             self.membership.join_deadline = cx.now.time + JOIN_TIME_MAX;
             cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         } else if cx.now.time >= self.membership.join_deadline {

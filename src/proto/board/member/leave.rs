@@ -21,7 +21,13 @@ impl Member {
         call: Option<CallId>,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_ring()?;
-        if cx.leaving != Leaving::No {
+        if let (Leaving::HandingOff(Some(earlier)), Some(_)) = (cx.leaving, call) {
+            // The leave goes on, and its result goes to the client that still waits for it.
+            cx.out
+                .answer(earlier, Err(Unavailability::LeaveInProgress.into()));
+            cx.leaving = Leaving::HandingOff(call);
+            return Ok(None);
+        } else if cx.leaving != Leaving::No {
             return Err(Unavailability::LeaveInProgress.into());
         }
         if cx.is_diskless() {
@@ -125,7 +131,27 @@ impl Member {
             }
             _ => cx.leaving = Leaving::No,
         }
-        let reason = self.leave_failure_reason(cx);
+        self.fail_leave(cx, call, self.leave_failure_reason(cx));
+    }
+
+    /// Postpones the deadline of a leave that makes progress, unless the board must stop.
+    pub(in crate::board) fn extend_leave(&mut self, cx: &mut Context) {
+        let left = self.membership.leave_deadline.since(cx.now.time);
+        if cx.is_leaving() && !self.membership.stopping && left < limit::LEAVE_TIME_MAX / 2 {
+            self.membership.leave_deadline = cx.now.time + limit::LEAVE_TIME_MAX;
+            cx.rearm(self.membership.leave_deadline, Timer::LeaveDeadline);
+        }
+    }
+
+    /// Ends a leave that has not been announced yet.
+    pub(in crate::board) fn refuse_leave(&mut self, cx: &mut Context, reason: Unavailability) {
+        if let Leaving::HandingOff(call) = cx.leaving {
+            cx.leaving = Leaving::No;
+            self.fail_leave(cx, call, reason);
+        }
+    }
+
+    fn fail_leave(&self, cx: &mut Context, call: Option<CallId>, reason: Unavailability) {
         match call {
             Some(call) => cx.out.answer(call, Err(reason.into())),
             None => tracing::debug!(

@@ -16,6 +16,7 @@
 mod bootstrap;
 mod catch_up;
 mod census;
+mod departed;
 mod diskless;
 mod gossip;
 mod join;
@@ -31,8 +32,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::context::{
-    BOOTSTRAP_PERIOD, CallPurpose, Context, LEAVE_CONFIRM_TIME, Leaving, Notice, Phase,
-    StorePurpose, Timer,
+    AsideReason, BOOTSTRAP_PERIOD, CallPurpose, Context, DataEvent, LEAVE_CONFIRM_TIME, Leaving,
+    Notice, Phase, StorePurpose, Timer,
 };
 use crate::detector::{Detector, Finding, Peer};
 use crate::roster::absence::{Absence, majority};
@@ -212,6 +213,7 @@ impl Member {
     ) {
         self.membership.since = cx.now.time;
         cx.phase = Phase::Alone;
+        let has_lost_roster = roster.is_none() && damage.is_some() && self.membership.had_others;
         let known = roster.filter(|roster| roster.cluster().name == cx.settings.cluster_name);
         if let Some(mut roster) = known {
             let last = roster.contact(&cx.me).map(|contact| contact.endpoint);
@@ -233,13 +235,16 @@ impl Member {
                 (Some(_), Some(mark)) if mark != DAMAGE_EMPTIED => self.discard_damaged(cx),
                 (Some(standing), None) if standing.belongs() => self.resume(cx),
                 // The store lacks some items, but holds nothing out of date.
-                (Some(Standing::Left), _) => cx.discard(),
+                (Some(Standing::Left), _) => cx.discard(AsideReason::Left),
                 (Some(_), _) => self.start_as_removed(cx),
                 (None, _) => {}
             }
         }
         let mine = cx.roster_entry(&cx.me);
-        if damage.is_some() && !mine.is_some_and(|mine| mine.standing.belongs()) {
+        if has_lost_roster {
+            self.membership.quarantine = quarantine::Quarantine::Discarding;
+            cx.discard(AsideReason::Damaged);
+        } else if damage.is_some() && !mine.is_some_and(|mine| mine.standing.belongs()) {
             // A non-member needs no quarantine.
             self.end_quarantine(cx);
         }

@@ -164,7 +164,7 @@ impl Member {
                 if cx.is_diskless() {
                     // A diskless board has nothing to offer.
                     cx.rejoin = Rejoin::Discarding;
-                    cx.discard();
+                    cx.discard(AsideReason::Removed);
                     cx.rearm(cx.now.time, Timer::Bootstrap);
                     return;
                 }
@@ -198,14 +198,14 @@ impl Member {
     }
 
     /// Handles a stored roster in which this board is removed. The board first offers the writes
-    /// that the ring cannot have seen, and drops the rest.
+    /// that the ring cannot have seen, and sets the rest aside.
     pub(in crate::board) fn start_as_removed(&mut self, cx: &mut Context) {
         match cx.partition {
             Some(_) => {
                 cx.phase = Phase::Joined;
                 self.apply_own_standing(cx);
             }
-            None => cx.discard(),
+            None => cx.discard(AsideReason::Removed),
         }
     }
 

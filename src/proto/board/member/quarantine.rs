@@ -4,8 +4,8 @@
 //! The items in such a store may since have been overwritten or removed, and their tombstones may
 //! have been collected everywhere. Serving reads would resurrect them. The ring therefore treats
 //! the board as lost, which counts as one of the board losses that an acknowledged write survives.
-//! The board drops its items and is resynchronised by the others. It keeps its id and its roster
-//! entry.
+//! The board sets its items aside and is resynchronised by the others. It keeps its id and its
+//! roster entry. `integrity` later restores the items that the others turn out not to have had.
 //!
 //! ```text
 //! opens damaged ──▶ Searching ──meets a board of a ring──▶ Discarding ──empty──▶ member, no vote
@@ -47,7 +47,7 @@ pub(super) enum Quarantine {
         /// Time of the next attempt to connect to the members.
         next_connect: Time,
     },
-    /// The board is dropping its items.
+    /// The board is setting its items aside.
     Discarding,
 }
 
@@ -112,7 +112,7 @@ impl Member {
         cx.partition = None;
         self.membership.partition.unconfirmed.clear();
         self.persist_roster(cx);
-        cx.discard();
+        cx.discard(AsideReason::Damaged);
     }
 
     /// Records that a peer without a ring is quarantined too.
@@ -148,20 +148,17 @@ impl Member {
             } => {
                 let waited = cx.now.time.since(*since);
                 if others.len() + 1 > lost_max.max(1) || waited >= cx.settings.grace_time {
-                    cx.counters.count("doubts_dismissed");
-                    self.end_quarantine(cx);
-                    self.resume_linked(cx);
-                    return;
+                    return self.resume_with_items(cx);
                 }
                 if *found_ring && waited >= DISCOVERY_WINDOW {
                     self.membership.quarantine = Quarantine::Discarding;
-                    cx.discard();
+                    cx.discard(AsideReason::Damaged);
                 }
             }
             Quarantine::Discarding if cx.is_discarding => {}
             Quarantine::Discarding => {
                 cx.counters.count("stores_emptied");
-                if self.is_alone_in_roster(cx) {
+                if cx.roster.is_none() || self.is_alone_in_roster(cx) {
                     return self.drop_roster(cx);
                 }
                 self.membership.quarantine = Quarantine::No;
@@ -173,6 +170,14 @@ impl Member {
         }
         self.connect_to_members(cx);
         cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
+    }
+
+    /// Ends the search, and serves the items although they may be outdated.
+    pub(super) fn resume_with_items(&mut self, cx: &mut Context) {
+        cx.counters.count("doubts_dismissed");
+        cx.notify(Notice::Data(DataEvent::DamageKept));
+        self.end_quarantine(cx);
+        self.resume_linked(cx);
     }
 
     /// Drops a roster that lists no board to resynchronise from. The board then joins a ring that

@@ -129,6 +129,7 @@ impl Member {
         cx.settings.boot = seen.boot + 1;
         self.membership.own_boot = cx.settings.boot;
         self.store_damage_mark(cx, Some(Bytes::from_static(DAMAGE_ROLLBACK)));
+        cx.notify(Notice::Data(DataEvent::Damaged));
         cx.notify(Notice::HandoffAborted);
         cx.notify(Notice::DropLinks);
         cx.phase = Phase::Alone;

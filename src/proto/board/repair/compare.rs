@@ -329,6 +329,9 @@ impl Repair {
         let before = self.anti_entropy.suspected.take();
         let Ok(cells) = result else { return };
         if cells.is_empty() {
+            if !self.handoff.is_busy() {
+                cx.notify(Notice::Data(DataEvent::Equal(peer)));
+            }
             return;
         }
         match before.filter(|(suspect, _)| *suspect == peer) {

@@ -1,15 +1,17 @@
-//! Drops all local items before a board that left or was removed joins again. Keys that were
-//! removed meanwhile must not reappear with it.
+//! Sets all local records aside before a board that was damaged, left or was removed serves its
+//! ring again. Keys that were removed meanwhile must not reappear with it, but it may also have the
+//! last replica of others. `integrity/aside.rs` tells them apart later.
 //!
-//! Each page is loaded and dropped, and the next is loaded once the drop is durable. The discard
-//! ends when a walk from the first key to the last finds nothing. The blocks of files stay: they
-//! cannot be outdated, and are visible only through a record.
+//! Each page is moved in one batch, and the next is loaded once that is durable. The discard ends
+//! when a walk from the first key to the last finds nothing. The blocks of files stay: they cannot
+//! be outdated, and are visible only through a record.
 
 use super::*;
 
 /// Progress of emptying the store.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::board) struct Discard {
+    reason: AsideReason,
     after: Option<Key>,
     /// The current walk has found an item.
     found: bool,
@@ -17,9 +19,13 @@ pub(in crate::board) struct Discard {
 
 impl Repair {
     /// Starts the discard unless it is running. [`Context::is_discarding`] is cleared when it ends.
-    pub(in crate::board) fn discard_items(&mut self, cx: &mut Context) {
+    pub(in crate::board) fn discard_items(&mut self, cx: &mut Context, reason: AsideReason) {
         if self.handoff.discard.is_none() {
-            self.handoff.discard = Some(Discard::default());
+            self.handoff.discard = Some(Discard {
+                reason,
+                after: None,
+                found: false,
+            });
             self.load_discard_page(cx);
         }
     }
@@ -52,15 +58,29 @@ impl Repair {
         };
         // Blocks sort last.
         discard.after = next.filter(|next| !is_block(next));
-        heads.retain(|(key, _)| !is_block(key));
-        if heads.is_empty() {
-            self.on_page_discarded(cx, true);
-            return;
+        heads.retain(|(key, head)| match discard.reason {
+            AsideReason::Returned(until) if head.version.stamp > until => false,
+            _ => !is_block(key),
+        });
+        let mut bytes = 0;
+        let last = heads.iter().position(|(_, head)| {
+            bytes += head.size.unwrap_or(0);
+            bytes >= limit::PAGE_BYTES_MAX
+        });
+        if let Some(last) = last {
+            heads.truncate(last + 1);
+            discard.after = Some(heads[last].0.clone());
         }
+        let Some(newest) = heads.iter().map(|(_, head)| head.version.stamp).max() else {
+            return self.on_page_discarded(cx, true);
+        };
         discard.found = true;
-        let changes = heads.into_iter().map(|(key, head)| Change::Drop {
-            key,
-            version: head.version,
+        cx.notify(Notice::Data(DataEvent::SetAside(newest)));
+        let changes = heads.into_iter().map(|(key, Head { version, .. })| {
+            match Rule::SetAside.is_enforced() {
+                true => Change::SetAside { key, version },
+                false => Change::Drop { key, version },
+            }
         });
         let batch = Batch {
             changes: changes.collect(),
@@ -70,13 +90,13 @@ impl Repair {
         cx.store(batch, StorePurpose::Discarded);
     }
 
-    /// Continues after a page was dropped. If the drop failed, restarts from the first key.
+    /// Continues after a page was moved. If that failed, restarts from the first key.
     pub(in crate::board) fn on_page_discarded(&mut self, cx: &mut Context, is_done: bool) {
         let Some(discard) = &mut self.handoff.discard else {
             return;
         };
         if !is_done {
-            *discard = Discard::default();
+            (discard.after, discard.found) = (None, false);
             cx.rearm(cx.now.time + STALL_TIME, Timer::Discard);
         } else if discard.after.is_some() || std::mem::take(&mut discard.found) {
             self.load_discard_page(cx);

@@ -38,8 +38,8 @@ use std::time::Duration;
 
 use self::compare::{CompareError, ComparePurpose};
 use super::context::{
-    AcceptedWrite, BOOTSTRAP_PERIOD, Context, LoadPurpose, Notice, Phase, Rejoin, StorePurpose,
-    Timer,
+    AcceptedWrite, AsideReason, BOOTSTRAP_PERIOD, Context, DataEvent, LoadPurpose, Notice, Phase,
+    Rejoin, Rule, StorePurpose, Timer,
 };
 use crate::placement::View;
 use crate::replication::needed;
@@ -285,6 +285,15 @@ impl Repair {
     /// Offers a key's cell to a replica that missed a write for which no hint is stored.
     pub(super) fn on_replica_lag(&mut self, cx: &mut Context, replica: Id, key: &Key) {
         self.repair_cells(cx, replica, &CellSet::from_iter([key.cell()]));
+    }
+
+    /// Schedules a comparison with a board, and the repair of what differs.
+    pub(super) fn compare_soon(&mut self, cx: &mut Context, peer: Id) {
+        self.handoff.lagging.insert(peer);
+        self.handoff.wanted = true;
+        if self.handoff.pass.is_none() && !cx.is_armed(Timer::Handoff) {
+            cx.arm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
+        }
     }
 
     /// Schedules a pass that offers the items in these cells to a peer that differs in them.

@@ -103,8 +103,11 @@ impl Repair {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
                 cx.counters.count("items_handed_over");
+                if cx.is_leaving() {
+                    cx.notify(Notice::LeaveProgress);
+                }
                 if is_block(&pass.page[position].key) {
-                    cx.notify(Notice::BlockCopied);
+                    cx.notify(Notice::Garbage);
                 }
             }
             WriteResult::OtherView => {

@@ -228,6 +228,8 @@ impl Repair {
         let strays: Vec<(Key, Version)> = strays
             .map(|offered| (offered.key.clone(), offered.head.version))
             .collect();
+        // This board is no replica, and all replicas have confirmed the item as durable, or a write
+        // quorum has for an old hint.
         let changes: Vec<Change> = confirmed
             .iter()
             .filter(|_| may_drop)
@@ -345,7 +347,7 @@ impl Repair {
     fn finish_offering(&mut self, cx: &mut Context, clean: bool) -> bool {
         if cx.rejoin == Rejoin::Offering && clean {
             cx.rejoin = Rejoin::Discarding;
-            cx.discard();
+            cx.discard(AsideReason::Removed);
             cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         }
         cx.rejoin == Rejoin::Discarding

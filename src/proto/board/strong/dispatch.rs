@@ -3,6 +3,7 @@
 use roundel_base::id::Id;
 use roundel_base::store::StoreId;
 use roundel_base::strong::request::Answer;
+use roundel_base::strong::request::Revision;
 use roundel_base::strong::{self as base, Ballot, LogPosition};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::strong::{
@@ -168,6 +169,14 @@ impl Strong {
         }
         if epoch < self.storage.meta.epoch {
             return self.send_known_voters(cx, from);
+        }
+        if let Consensus::Install {
+            snapshot, state, ..
+        } = &message
+            && Voter::decode_snapshot(Revision::new(epoch, snapshot.end.place), state).is_none()
+        {
+            // Installing it would replace the keys. Without a reply, the leader sends it again.
+            return cx.counters.count("snapshots_unreadable");
         }
         if epoch > self.storage.meta.epoch {
             self.enter_epoch(cx, epoch);

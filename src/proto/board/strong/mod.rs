@@ -89,6 +89,7 @@ use self::forward::Forwarder;
 use self::group::{Bootstrap, Leave, Recovery, Retirement, Shutdown};
 use self::leader::Leader;
 use self::snapshot::SnapshotTransfer;
+pub use self::storage::stored_strong_keys;
 use self::storage::{Loader, Storage, Voter};
 use self::stray::StrayPuts;
 use super::context::Context;

@@ -144,7 +144,14 @@ pub(super) fn timeout_error(
         outdated_names: names_of(cx, &legacy_boards(cx)),
     };
     CallError::NotServed {
-        reason: Unavailability::NoQuorum(Box::new(timeout)),
+        reason: match cause {
+            QuorumTimeoutCause::NoAnswer | QuorumTimeoutCause::Bootstrapping
+                if !cx.data.unwritable.is_empty() =>
+            {
+                Unavailability::DisksUnwritable(names_of(cx, &cx.data.unwritable))
+            }
+            _ => Unavailability::NoQuorum(Box::new(timeout)),
+        },
         outcome,
     }
 }

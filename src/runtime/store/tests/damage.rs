@@ -107,8 +107,8 @@ fn store_with_a_bad_block_is_salvaged() {
     assert_eq!(fixture.store.status().items, names.len() as u64);
     fixture.commit(vec![put("k0100", 7, "again")]).unwrap();
     assert_eq!(text(fixture.get("k0100")).as_deref(), Some("again"));
-    let left = std::fs::read_dir(temp.path()).unwrap().count();
-    assert_eq!(left, 3, "its format, its database, and that it is used");
+    let kept = ["db.damaged", "db.old", "db.new"].map(|it| temp.path().join(it).exists());
+    assert_eq!(kept, [true, false, false]);
     drop(fixture);
     let again = Fixture::start(temp.path(), no_thresholds()).1.unwrap();
     assert_eq!(again.high_water, opened.high_water);

@@ -79,13 +79,13 @@ fn bad_checksum_in_the_middle_loses_one_group_and_is_reported() {
 }
 
 #[test]
-fn malformed_entry_in_the_middle_ends_the_journal_and_is_reported() {
+fn malformed_entry_in_the_middle_loses_one_group_and_is_reported() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, ends) = written(temp.path());
     let mut bytes = data(&journal);
     bytes[ends[2]] = 77;
     fs::write(&journal, &bytes).unwrap();
-    assert_eq!(reopened(temp.path()), (vec![0, 1], true));
+    assert_eq!(reopened(temp.path()), (vec![0, 1, 3, 4, 5], true));
 }
 
 #[test]
@@ -118,19 +118,32 @@ fn others_marker_survives_journal_damage() {
 }
 
 #[test]
-fn torn_last_group_is_cut_off_and_is_no_damage() {
+fn torn_last_group_is_cut_off_and_is_damage_only_if_it_was_committed() {
     for hole in [0..1, 5..30, 20..60] {
         let temp = tempfile::tempdir().unwrap();
         let (journal, ends) = written(temp.path());
         let mut bytes = data(&journal);
         bytes[ends[5]..][hole.clone()].fill(0);
         fs::write(&journal, &bytes).unwrap();
+        let acknowledged = copy_of(temp.path());
+        assert_eq!(reopened(acknowledged.path()), (vec![0, 1, 2, 3, 4], true));
+        committed::clear(temp.path()).unwrap();
         assert_eq!(
             reopened(temp.path()),
             (vec![0, 1, 2, 3, 4], false),
             "{hole:?}"
         );
     }
+}
+
+#[test]
+fn writes_after_a_missing_journal_survive_the_next_start() {
+    let temp = tempfile::tempdir().unwrap();
+    let (journal, _) = written(temp.path());
+    with_database(temp.path(), |db| db.flush().unwrap());
+    fs::remove_file(journal).unwrap();
+    assert_eq!(reopened(temp.path()), (Vec::from_iter(0..GROUPS), true));
+    assert!(Fixture::open(temp.path()).get("after").is_some());
 }
 
 #[test]
@@ -143,7 +156,7 @@ fn value_that_looks_like_a_batch_is_not_taken_for_one() {
     bytes.extend([1, 2, 3]);
     bytes.extend(&whole[ends[1]..ends[2]]);
     fs::write(&journal, &bytes).unwrap();
-    let report = repair(&temp.path().join("db"), |_| Ok(())).unwrap();
+    let report = repair(&temp.path().join("db"), |_, _| Ok(())).unwrap();
     assert_eq!(report.damage, None, "its sequence is an older one");
     assert_eq!(data(&journal), whole[..ends[5]]);
 }
@@ -162,7 +175,7 @@ fn every_flipped_bit_is_noticed_and_costs_one_group_or_what_follows() {
         bytes[at] ^= 1 << bit;
         fs::write(&journal, &bytes).unwrap();
         let mut reported = 0;
-        let report = repair(&database, |_| {
+        let report = repair(&database, |_, _| {
             reported += 1;
             Ok(())
         })
@@ -185,7 +198,7 @@ fn every_flipped_bit_is_noticed_and_costs_one_group_or_what_follows() {
             assert_eq!(reported, u32::from(!is_last), "{what}");
             assert!(left.starts_with(&whole[..ends[group]]), "{what}");
         }
-        let again = repair(&database, |_| panic!("{what}: told twice")).unwrap();
+        let again = repair(&database, |_, _| panic!("{what}: told twice")).unwrap();
         let last = again.last;
         assert_eq!(
             again,

@@ -57,6 +57,7 @@ impl Fixture {
         let deadline = std::time::Instant::now() + REPLY_TIMEOUT;
         loop {
             match self.replies.try_recv() {
+                Ok(StoreReply::Disk(_)) => {}
                 Ok(reply) => return reply,
                 Err(error) => assert!(std::time::Instant::now() < deadline, "no reply: {error}"),
             }

@@ -12,6 +12,7 @@ use roundel_base::tree::Tree;
 enum Step {
     Merge(u8, u64, Option<u8>),
     Drop(u8, u64),
+    SetAside(u8, u64),
     Restart,
 }
 
@@ -20,6 +21,7 @@ fn steps() -> impl Strategy<Value = Vec<Vec<Step>>> {
         8 => (0u8..6, 1u64..8, proptest::option::of(any::<u8>()))
             .prop_map(|(key, stamp, value)| Step::Merge(key, stamp, value)),
         3 => (0u8..6, 1u64..8).prop_map(|(key, stamp)| Step::Drop(key, stamp)),
+        2 => (0u8..6, 1u64..8).prop_map(|(key, stamp)| Step::SetAside(key, stamp)),
         1 => Just(Step::Restart),
     ];
     proptest::collection::vec(proptest::collection::vec(step, 1..6), 1..12)
@@ -38,14 +40,18 @@ fn model(records: &mut BTreeMap<Key, Record>, change: &Change) -> Outcome {
                 }
             }
         }
-        Change::Drop { key, version } => match records.get(key).map(|stored| stored.version) {
-            Some(stored) if stored != *version => Outcome::Newer(stored),
-            _ => {
-                records.remove(key);
-                Outcome::Stored
+        Change::Drop { key, version } | Change::SetAside { key, version } => {
+            match records.get(key).map(|stored| stored.version) {
+                Some(stored) if stored != *version => Outcome::Newer(stored),
+                _ => {
+                    records.remove(key);
+                    Outcome::Stored
+                }
             }
-        },
-        Change::Meta { .. } | Change::Row { .. } | Change::ClearRows => Outcome::Stored,
+        }
+        Change::Meta { .. } | Change::Row { .. } | Change::ClearRows | Change::Release { .. } => {
+            Outcome::Stored
+        }
     }
 }
 
@@ -56,6 +62,10 @@ fn change_of(step: &Step) -> Option<Change> {
             merge(&format!("k{key}"), *stamp, value)
         }
         Step::Drop(key, stamp) => drop_version(&format!("k{key}"), *stamp),
+        Step::SetAside(name, stamp) => Change::SetAside {
+            key: key(&format!("k{name}")),
+            version: version(*stamp),
+        },
         Step::Restart => return None,
     })
 }

@@ -96,7 +96,39 @@ fn lost_table_lists_are_rebuilt() {
         for list in lists.iter().filter(is_list) {
             fs::write(list, b"").unwrap();
         }
-        assert_eq!(found(copy.path()), (KEYS as usize, true), "{name}");
+        assert_eq!(found(copy.path()), (KEYS as usize, false), "{name}");
+    }
+}
+
+#[test]
+fn missing_pointer_to_a_table_list_loses_nothing() {
+    let whole = store();
+    for keyspace in 0..3 {
+        let copy = copy_of(whole.path());
+        fs::remove_file(copy.path().join(format!("db/keyspaces/{keyspace}/current"))).unwrap();
+        assert_eq!(found(copy.path()), (KEYS as usize, false), "{keyspace}");
+    }
+}
+
+#[test]
+fn record_that_is_set_aside_survives_a_rescue_until_it_is_released() {
+    let temp = store();
+    let (key, version) = (key("key 00"), version(1));
+    let change = Change::SetAside {
+        key: key.clone(),
+        version,
+    };
+    Fixture::open(temp.path()).commit(vec![change]).unwrap();
+    fs::remove_file(temp.path().join("db/keyspaces/2/current")).unwrap();
+    let mut fixture = Fixture::open(temp.path());
+    assert_eq!(fixture.get("key 00"), None);
+    for (version, count) in [(super::version(2), 1), (version, 0)] {
+        let (key, after, items_max) = (key.clone(), None, 9);
+        fixture
+            .commit(vec![Change::Release { key, version }])
+            .unwrap();
+        let page = fixture.load(Load::Aside { after, items_max }).unwrap();
+        assert!(matches!(page, Loaded::Page { items, .. } if items.len() == count));
     }
 }
 

@@ -51,6 +51,8 @@ pub(super) const ADDED: &[&str] = &[
     "erase_disk",
     "use_old_store",
     "delete_old_store",
+    "get_data_state",
+    "check_data",
     "raise_ring",
     "get_file_state",
     "set_bucket",

@@ -102,7 +102,8 @@ export async function load() {
   if (routeOf(wanted) !== routeOf(folder)) {
     [folder, starts, next] = [wanted, [undefined], null];
     say(byId('file-done'), '');
-    report('file-fault', '');
+    report('file-fault', syncedMs === undefined ? ''
+      : `Only this board answers. Files that the others have received since ${moment(syncedMs)} are not listed.`);
     showRows(null);
   }
   showControls();
@@ -122,8 +123,8 @@ async function list() {
   const mine = loads;
   byId('files').setAttribute('aria-busy', 'true');
   try {
-    /** @type {Bucket[]} */
-    const all = (await call('_list_objects', {})).buckets;
+    /** @type {{buckets: Bucket[], synced_ms?: number}} */
+    const { buckets: all, synced_ms: syncedMs } = await call('_list_objects', { degraded: true });
     if (mine !== loads) return;
     buckets = all;
     const page = folder.bucket === '' ? bucketPage(all) : currentBucket() ? await folderPage(folder) : { rows: [], next: null };
@@ -163,7 +164,7 @@ function bucketPage(all) {
  */
 async function folderPage({ bucket, key: prefix }) {
   /** @type {import('./object.js').Listing} */
-  const page = await call('_list_objects', { bucket, prefix, delimiter: '/', after: starts.at(-1), limit: PAGE_ROWS });
+  const page = await call('_list_objects', { bucket, prefix, delimiter: '/', after: starts.at(-1), limit: PAGE_ROWS, degraded: true });
   /** @type {(kind: Row['kind'], key: string) => Row} */
   const row = (kind, key) => ({ kind, place: { bucket, key }, name: key.slice(prefix.length) });
   const files = page.objects.map((it) => ({ ...row('file', it.key), detail: bytes(it.size), timeMs: it.time_ms }));

@@ -108,6 +108,8 @@ function replicated(cluster, stats) {
     fact('health-copies', `no: ${stats.under_replicated} of ${keys} here have too few replicas${pending}`, 'warn');
   } else if (copies === 1) {
     fact('health-copies', `no: ${keys}, on this board only; add a board`, 'warn');
+  } else if (stats.replicated && stats.replicated !== 'yes') {
+    fact('health-copies', `${stats.replicated}: ${stats.unplug_reason}`, 'warn');
   } else {
     fact('health-copies', `yes: ${keys} here, each on ${copies} boards${pending}`, 'good');
   }

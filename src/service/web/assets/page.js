@@ -22,6 +22,7 @@ import * as run from './run.js';
 import * as script from './script.js';
 import * as setup from './setup.js';
 import * as site from './site.js';
+import * as check from './check.js';
 import * as space from './space.js';
 import * as verdict from './verdict.js';
 import * as zone from './zone.js';
@@ -76,6 +77,7 @@ if (!owner.isLocked) {
   ring.start(choose);
   privacy.start(owner.look);
   key.start(showAll);
+  check.start();
   space.start(showAll);
   for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access]) part.start();
   router.start((name, title) => {

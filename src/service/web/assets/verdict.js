@@ -49,7 +49,7 @@ function findings({ node, cluster, stats }) {
   if (boards.length <= 1) {
     return [{ tone: 'warn', canWait: true, text: 'This board is alone, so nothing is replicated. Plug a second board into the same network.' }];
   }
-  const isMoving = !cluster.settled || stats.under_replicated > 0;
+  const isMoving = !cluster.settled || stats.under_replicated > 0 || ['no', 'unknown'].includes(stats.replicated);
   return isMoving ? [{ tone: 'warn', canWait: true, text: 'Replicas are being copied. Do not unplug a board yet.' }] : [];
 }
 

@@ -24,6 +24,7 @@ fn variant(message: &Message) -> (u8, u8) {
         Message::Program(message) => (23, program_variant(&message.body)),
         Message::Privacy { .. } => (24, 0),
         Message::File(message) => (25, postcard::to_allocvec(message).unwrap()[0]),
+        Message::Integrity(message) => (26, postcard::to_allocvec(message).unwrap()[0]),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -209,7 +210,7 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 12,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 12 + 2,
         "{drawn:?}"
     );
 }
@@ -269,7 +270,7 @@ fn a_key_that_is_empty_or_too_long_is_refused() {
 fn reserved_and_unassigned_types_are_reported_by_number() {
     let known: Vec<u8> = (HELLO..=MARK)
         .chain([SYNC_REQUEST, SYNC_RESPONSE, STRONG, PROGRAM, READ_HEAD])
-        .chain([CODE, ERROR, PRIVACY, FILE])
+        .chain([CODE, ERROR, PRIVACY, FILE, INTEGRITY])
         .collect();
     for kind in 0..=u8::MAX {
         let payload = Bytes::new();

@@ -32,6 +32,7 @@ use roundel_base::store::{Batch, Change, META_VOTE, StoreId};
 use roundel_base::strong::{Ballot, Entry, LogId, LogPosition, Snapshot};
 
 pub(super) use self::load::Loader;
+pub use self::reader::stored_strong_keys;
 use self::segment::Segment;
 pub(super) use self::voter::{AppliedRequest, Voter};
 use crate::board::context::{Context, StorePurpose};

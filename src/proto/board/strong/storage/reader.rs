@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use roundel_base::item::{Key, Value};
+use roundel_base::strong::Command;
 use roundel_base::strong::request::Revision;
 
 use super::segment::Segment;
@@ -112,4 +114,25 @@ fn append_segment(log: &mut Log, first: u64, segment: Segment) -> Result<bool, D
         log.push(entry);
     }
     Ok(true)
+}
+
+/// Returns the strong keys without a lease that the rows of a store hold, as of the end of its log.
+/// Its last entries may not have been committed. Returns `None` if the rows are damaged.
+pub fn stored_strong_keys(rows: Vec<(Bytes, Bytes)>) -> Option<(Revision, Vec<(Key, Value)>)> {
+    let mut reader = RowReader::default();
+    reader.add_rows(rows).ok()?;
+    reader.has_damage_mark = false;
+    let epoch = reader.header.as_ref()?.epoch;
+    let (DurableState { entries, .. }, mut state) =
+        reader.finish(&mut Storage::default()).ok()??;
+    for index in entries.start().end.place + 1..=entries.end().place {
+        let revision = Revision::new(epoch, index);
+        match &entries.entry(index)?.command {
+            Command::Act(bytes) => drop(state.apply(revision, bytes).ok()?),
+            Command::Begin | Command::Voters(_) => state.skip_entry(revision),
+        }
+    }
+    let items = state.unleased_items().filter(|(key, ..)| !key.is_own());
+    let items = items.map(|(key, value, _)| (key.clone(), value.clone()));
+    Some((state.revision(), items.collect()))
 }

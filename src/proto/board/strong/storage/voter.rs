@@ -238,11 +238,16 @@ impl Voter {
         }
     }
 
+    /// Decodes the keys of a snapshot. Returns `None` if it is damaged, or from a newer release.
+    pub(in crate::board) fn decode_snapshot(revision: Revision, state: &[u8]) -> Option<State> {
+        let rows: Vec<(Bytes, Bytes)> = postcard::from_bytes(state).ok()?;
+        State::load(revision, rows).ok()
+    }
+
     fn install_snapshot(&mut self, snapshot: &Snapshot, state: &Bytes) {
         let revision = Revision::new(self.epoch, snapshot.end.place);
-        let rows: Vec<(Bytes, Bytes)> = postcard::from_bytes(state).unwrap_or_default();
-        // A snapshot that cannot be decoded counts as empty.
-        let state = State::load(revision, rows).unwrap_or_else(|_| State::new(revision));
+        let state = Voter::decode_snapshot(revision, state);
+        let state = state.expect("a snapshot is decoded before consensus accepts it");
         (self.state, self.applied) = (state, snapshot.end.place);
     }
 }

@@ -2,6 +2,7 @@
 
 mod etcd;
 mod file;
+mod integrity;
 mod program;
 mod strong;
 
@@ -465,6 +466,7 @@ pub(super) fn any_message() -> impl Strategy<Value = Message> {
     prop_oneof![
         strong::strong().prop_map(Message::Strong),
         program::program().prop_map(Message::Program),
+        integrity::message().prop_map(Message::Integrity),
         file::message().prop_map(Message::File),
         hello().prop_map(Message::Hello),
         (vec(any::<u8>(), 0..80), option::of(any::<[u8; 32]>()))

@@ -8,16 +8,19 @@
 //! - The last batch is *torn*: power failed before its fsync returned. It was never acknowledged,
 //!   and is truncated.
 //! - A batch is invalid and valid ones follow it: the journal is *damaged*. Acknowledged writes are
-//!   lost, and a removed key may reappear. Batches with only a wrong checksum are cut out; any
-//!   other malformed data ends the journal. [`RepairReport::damage`] reports this.
+//!   lost, and a removed key may reappear. The invalid part is cut out, and
+//!   [`RepairReport::damage`] reports this.
 //!
 //! The checksums do not cover the sequence numbers, so a number that does not increase, or that
 //! jumps too far, also counts as invalid.
 //!
-//! A value may contain bytes that look like a batch. They can make a torn journal count as damaged,
-//! but are never accepted as a batch. Nothing is written if the journals are intact.
+//! A value may contain bytes that look like batches, so those after malformed data count only if
+//! they reach the end of the journal or are too long for a value. Nothing is written if the
+//! journals are intact.
 //!
 //! Source: fjall 3.1, `src/journal/{entry,batch_reader,writer}.rs`.
+
+mod batch;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -26,21 +29,16 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use xxhash_rust::xxh3::Xxh3;
 
-/// The tags with which entries begin.
-const START: u8 = 1;
-const ITEM: u8 = 2;
-const END: u8 = 3;
-const CLEAR: u8 = 4;
-/// The last bytes of a batch.
-const MAGIC: [u8; 4] = *b"FJL\x03";
-/// Tag, count and sequence of a batch's start.
-const START_BYTES: usize = 13;
-/// Values are checksummed in chunks of this size.
-const CHUNK_BYTES: usize = 16 * 1_024;
+use self::batch::{Batch, read_batch, sequence_of};
+use super::entry::{Entry, PatchedFile};
+use roundel_base::limit;
+
 /// Maximum increase of the sequence number from one batch to the next.
 const SEQUENCE_GAP_MAX: u64 = 1 << 32;
+
+/// Receives each entry with the number of its keyspace.
+type Take<'a> = &'a mut dyn FnMut(u64, Entry<'_>) -> io::Result<()>;
 
 /// The findings of [`repair`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -70,16 +68,24 @@ struct Scan {
 }
 
 /// Checks and repairs the journals of a closed database. Before it changes a damaged journal, it
-/// calls `record_damage` with the reason, which must persist it.
+/// calls `record_damage` with the reason and the journal, and that must persist the reason.
 ///
 /// # Errors
 /// Any I/O error. No valid data was changed.
 pub(super) fn repair(
     database: &Path,
-    mut record_damage: impl FnMut(&str) -> io::Result<()>,
+    mut record_damage: impl FnMut(&str, &Path) -> io::Result<()>,
 ) -> io::Result<RepairReport> {
     let mut report = RepairReport::default();
-    let journals = journals(database)?;
+    let journals = list(database)?;
+    if journals.is_empty() {
+        // Without any journal, the database would start its sequence numbers again, and the next
+        // replay would skip the new writes.
+        let (path, reason) = (database.join("0.jnl"), "the journal is missing");
+        record_damage(reason, &path)?;
+        crate::datadir::write_atomically(&path, b"")?;
+        report.damage = Some(reason.to_owned());
+    }
     for (index, path) in journals.iter().enumerate() {
         let is_last = index + 1 == journals.len();
         let scan = read_journal(path)?;
@@ -90,17 +96,74 @@ pub(super) fn repair(
         if is_last && scan.is_torn() {
             let file = OpenOptions::new().write(true).open(path)?;
             report.torn_bytes += file.metadata()?.len().saturating_sub(first);
+            // The batch was never acknowledged. If it was, `committed` reveals the loss.
             file.set_len(first)?;
             file.sync_all()?;
             continue;
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let reason = format!("{name} is corrupt at byte {first}, with valid writes after it");
-        record_damage(&reason)?;
+        record_damage(&reason, path)?;
         rewrite(path, &scan.valid)?;
         report.damage.get_or_insert(reason);
     }
     Ok(report)
+}
+
+/// Copies the newest journal of a closed database to fresh blocks, after a failed sync. Linux has
+/// marked the unwritten pages as clean, so later writes would follow a hole on the disk.
+pub(super) fn rewrite_newest(database: &Path) -> io::Result<()> {
+    let Some(path) = list(database)?.pop() else {
+        return Ok(());
+    };
+    let end = data_end(&File::open(&path)?)?;
+    rewrite(&path, std::slice::from_ref(&(0..end)))
+}
+
+/// Returns whether a journal that may be in use is free of damage, or has been deleted.
+pub(super) fn is_intact(path: &Path) -> bool {
+    match read_journal(path) {
+        // The malformed data may have been a batch that was being written.
+        Ok(scan) => {
+            scan.bad.is_empty()
+                && scan
+                    .broken
+                    .is_none_or(|at| !scan.has_valid_tail || is_batch_at(path, at))
+        }
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
+fn is_batch_at(path: &Path, at: u64) -> bool {
+    let batch = File::open(path).and_then(|mut file| {
+        file.seek(SeekFrom::Start(at))?;
+        read_batch(&mut BufReader::new(file))
+    });
+    matches!(batch, Ok(Batch::Valid(_)))
+}
+
+/// Passes the entries of all valid batches to `take`, and returns whether the journal is intact or
+/// merely torn. With `is_lenient`, every valid batch after malformed data counts.
+pub(super) fn read(mut file: PatchedFile, is_lenient: bool, take: Take<'_>) -> io::Result<bool> {
+    let end = data_end(&file.file).unwrap_or(u64::MAX);
+    Ok(read_from(BufReader::new(&mut file), end, is_lenient, take)? && !file.has_bad_sector)
+}
+
+/// Like [`read`], for any source that has only zeros from `end` on.
+pub(super) fn read_from(
+    mut reader: impl Read + Seek,
+    end: u64,
+    is_lenient: bool,
+    take: Take<'_>,
+) -> io::Result<bool> {
+    let scan = scan(&mut reader, end, is_lenient)?;
+    for range in &scan.valid {
+        reader.seek(SeekFrom::Start(range.start))?;
+        while reader.stream_position()? < range.end {
+            batch::take_items(&mut reader, take)?;
+        }
+    }
+    Ok(scan.first_error().is_none() || scan.is_torn())
 }
 
 impl Scan {
@@ -134,7 +197,7 @@ impl Scan {
 }
 
 /// Lists the journals, oldest first.
-fn journals(database: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn list(database: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = Vec::new();
     for entry in fs::read_dir(database)? {
         let path = entry?.path();
@@ -165,13 +228,62 @@ fn rewrite(path: &Path, parts: &[Range<u64>]) -> io::Result<()> {
 }
 
 fn read_journal(path: &Path) -> io::Result<Scan> {
+    let file = File::open(path)?;
+    let end = data_end(&file)?;
+    scan(&mut BufReader::new(file), end, false)
+}
+
+fn scan(reader: &mut (impl Read + Seek), end: u64, is_lenient: bool) -> io::Result<Scan> {
+    let (mut scan, at) = scan_run(reader, 0, None)?;
+    let mut rest = Vec::new();
+    reader.seek(SeekFrom::Start(at))?;
+    reader.take(end.saturating_sub(at)).read_to_end(&mut rest)?;
+    // Trailing zeros are preallocated space that was never written.
+    rest.truncate(
+        rest.iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1),
+    );
+    scan.broken = (!rest.is_empty()).then_some(at);
+    let claimed = batch::claimed_bytes(&rest);
+    let mut next = find_batch(&rest, 1, scan.last);
+    while let Some(start) = next {
+        scan.has_valid_tail = true;
+        let (run, end) = scan_run(&mut io::Cursor::new(&rest), start as u64, scan.last)?;
+        let end = end as usize;
+        next = find_batch(&rest, end, scan.last);
+        let is_torn = sequence_of(&rest[end..]).is_some_and(|it| follows(it, run.last));
+        let is_last = next.is_none() && (end == rest.len() || is_torn) && end > claimed;
+        if is_lenient || is_last || end - start > limit::MESSAGE_BYTES_MAX {
+            for range in run.valid {
+                scan.accept(at + range.start..at + range.end);
+            }
+            scan.last = run.last;
+        }
+    }
+    Ok(scan)
+}
+
+/// Returns the offset, from `from` on, of the first valid batch that may follow `sequence`.
+fn find_batch(bytes: &[u8], from: usize, sequence: Option<u64>) -> Option<usize> {
+    (from..bytes.len()).find(|at| {
+        sequence_of(&bytes[*at..]).is_some_and(|number| follows(number, sequence))
+            && matches!(read_batch(&mut &bytes[*at..]), Ok(Batch::Valid(_)))
+    })
+}
+
+/// Scans the batches from `at` up to malformed data, and also returns the offset of that.
+fn scan_run(
+    reader: &mut (impl Read + Seek),
+    mut at: u64,
+    mut sequence: Option<u64>,
+) -> io::Result<(Scan, u64)> {
     let mut scan = Scan::default();
-    let mut reader = BufReader::new(File::open(path)?);
-    let (mut at, mut sequence) = (0, None);
+    reader.seek(SeekFrom::Start(at))?;
     // The last valid batch, and the sequence number before it.
     let mut last: Option<(Range<u64>, Option<u64>)> = None;
     loop {
-        let batch = read_batch(&mut reader)?;
+        let batch = read_batch(reader)?;
         let end = reader.stream_position()?;
         match batch {
             Batch::Valid(number) if !follows(number, sequence) => {
@@ -197,25 +309,7 @@ fn read_journal(path: &Path) -> io::Result<Scan> {
         at = end;
     }
     scan.last = sequence;
-    let rest = data_from(reader.get_ref(), at)?;
-    if rest.iter().all(|byte| *byte == 0) {
-        // The rest is preallocated space that was never written.
-        return Ok(scan);
-    }
-    scan.broken = Some(at);
-    let behind = 1..rest.len().saturating_sub(START_BYTES);
-    scan.has_valid_tail = behind.into_iter().any(|from| {
-        let bytes = &rest[from..];
-        let number = u64::from_le_bytes(
-            *bytes[5..]
-                .first_chunk()
-                .expect("the range leaves room for a batch header"),
-        );
-        bytes[0] == START
-            && follows(number, sequence)
-            && matches!(read_batch(&mut io::Cursor::new(bytes)), Ok(Batch::Valid(_)))
-    });
-    Ok(scan)
+    Ok((scan, at))
 }
 
 /// Returns whether `number` is a plausible sequence number after `before`.
@@ -224,9 +318,9 @@ fn follows(number: u64, before: Option<u64>) -> bool {
     rise.is_some_and(|rise| (1..=SEQUENCE_GAP_MAX).contains(&rise))
 }
 
-/// Reads the file from `from` onwards, without its trailing holes.
-fn data_from(file: &File, from: u64) -> io::Result<Vec<u8>> {
-    let mut end = from;
+/// Returns the offset at which the trailing hole of a file begins.
+fn data_end(file: &File) -> io::Result<u64> {
+    let mut end = 0;
     loop {
         let at = i64::try_from(end).map_err(io::Error::other)?;
         let data = match lseek(file, at, Whence::SeekData) {
@@ -237,83 +331,5 @@ fn data_from(file: &File, from: u64) -> io::Result<Vec<u8>> {
         };
         end = lseek(file, data, Whence::SeekHole)?.unsigned_abs();
     }
-    let mut bytes = Vec::new();
-    let mut file = file;
-    file.seek(SeekFrom::Start(from))?;
-    file.take(end - from).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-enum Batch {
-    /// A valid batch, with its sequence number.
-    Valid(u64),
-    /// The entries are well-formed, but the checksum is wrong.
-    Bad,
-    /// The bytes are not a batch.
-    Malformed,
-}
-
-fn read_batch(reader: &mut impl Read) -> io::Result<Batch> {
-    match parse_batch(reader) {
-        Ok(batch) => Ok(batch),
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Batch::Malformed),
-        Err(error) => Err(error),
-    }
-}
-
-fn parse_batch(reader: &mut impl Read) -> io::Result<Batch> {
-    let start: [u8; START_BYTES] = read_array(reader)?;
-    let (&count, rest) = start[1..].split_first_chunk().expect("four bytes");
-    let sequence = u64::from_le_bytes(*rest.first_chunk().expect("eight bytes"));
-    if start[0] != START {
-        return Ok(Batch::Malformed);
-    }
-    let mut checksum = Xxh3::new();
-    for _ in 0..u32::from_le_bytes(count) {
-        if !read_entry(reader, &mut checksum)? {
-            return Ok(Batch::Malformed);
-        }
-    }
-    let end: [u8; 13] = read_array(reader)?;
-    let expected = u64::from_le_bytes(*end[1..].first_chunk().expect("eight bytes"));
-    if end[0] != END || end[9..] != MAGIC {
-        return Ok(Batch::Malformed);
-    }
-    Ok(match checksum.digest() == expected {
-        true => Batch::Valid(sequence),
-        false => Batch::Bad,
-    })
-}
-
-/// Adds one item or keyspace-clear entry to the checksum. Returns false for any other entry.
-fn read_entry(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<bool> {
-    let [tag]: [u8; 1] = read_array(reader)?;
-    checksum.update(&[tag]);
-    if tag == CLEAR {
-        checksum.update(&read_array::<8>(reader)?);
-        return Ok(true);
-    }
-    if tag != ITEM {
-        return Ok(false);
-    }
-    // Value type, compression, keyspace, then the lengths of key, value and value as stored.
-    let head: [u8; 20] = read_array(reader)?;
-    checksum.update(&head);
-    let key = u16::from_le_bytes(*head[10..].first_chunk().expect("two bytes"));
-    let stored = u32::from_le_bytes(*head[16..].first_chunk().expect("four bytes"));
-    let mut left = usize::from(key) + stored as usize;
-    let mut chunk = [0; CHUNK_BYTES];
-    while left > 0 {
-        let length = left.min(CHUNK_BYTES);
-        reader.read_exact(&mut chunk[..length])?;
-        checksum.update(&chunk[..length]);
-        left -= length;
-    }
-    Ok(true)
-}
-
-fn read_array<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    reader.read_exact(&mut bytes)?;
-    Ok(bytes)
+    Ok(end)
 }

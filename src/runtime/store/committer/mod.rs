@@ -1,9 +1,12 @@
 //! The writer thread: opens the database, commits groups of batches with one fsync each, and
-//! recovers the store after a failed commit.
+//! recovers the store after a failed commit (`failure`).
 //!
 //! `group` computes the effect of a group, and `space` decides how full the disk may be.
 
+mod failure;
+
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,18 +20,12 @@ use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
 
 use super::block_writer::{INTERNAL, Job};
-use super::db::{self, Db, OpenError};
+use super::db::{Db, OpenError};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
 use super::space::{Kind, Space};
-use super::{Opened, Options, Shared, State, StoreReply, salvage, start};
+use super::{Opened, Options, Shared, State, StoreReply, committed, salvage, start};
 
-/// Maximum number of attempts to reopen the database after one failure.
-const REOPENINGS_MAX: u32 = 3;
-/// Delay between those attempts.
-const REOPENING_PAUSE: Duration = Duration::from_millis(100);
-/// Minimum interval at which a store that stopped on a full disk checks for free space.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between measurements of disk usage, which visit every file of the store.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -60,6 +57,10 @@ pub(super) struct Committer {
     rolled_back: bool,
     /// The `used` marker, which records that items were stored here, has been written.
     marked_used: bool,
+    /// The time of the next check of the disk; `None` unless the store has opened.
+    next_watch: Option<Instant>,
+    /// The sequence number in the file `committed`.
+    recorded: Option<u64>,
 }
 
 impl Committer {
@@ -86,12 +87,16 @@ impl Committer {
             measure_due: false,
             rolled_back: false,
             marked_used: false,
+            next_watch: None,
+            recorded: None,
         }
     }
 
     pub fn run(mut self) {
         match self.open() {
             Ok(opened) => {
+                self.shared.prober.attach(&self.path);
+                self.next_watch = Some(Instant::now());
                 self.space.allocate_reserve();
                 self.measure();
                 self.shared.status().state = State::Open;
@@ -120,6 +125,7 @@ impl Committer {
                 self.shared.blocks.send(job);
             }
         }
+        self.record_committed();
         self.set_db(None);
     }
 
@@ -163,18 +169,26 @@ impl Committer {
         next.map(|next| self.dequeue(next))
     }
 
-    /// Waits for a batch. Meanwhile measures disk usage if that is overdue. An idle store sleeps.
+    /// Waits for a batch. Meanwhile measures disk usage and checks the disk when those are due.
     fn next_batch(&mut self) -> Option<(StoreId, Batch)> {
-        while self.measure_due {
-            let since = self.measured.map_or(MEASURE_INTERVAL, |at| at.elapsed());
-            let wait = MEASURE_INTERVAL.saturating_sub(since);
-            match self.queue.recv_timeout(wait) {
+        loop {
+            let now = Instant::now();
+            self.watch_disk(now);
+            let measure = self.measured.map_or(now, |at| at + MEASURE_INTERVAL);
+            let times = [self.measure_due.then_some(measure), self.next_watch];
+            let Some(until) = times.into_iter().flatten().min() else {
+                return Some(self.dequeue(self.queue.recv().ok()?));
+            };
+            match self
+                .queue
+                .recv_timeout(until.saturating_duration_since(now))
+            {
                 Ok(batch) => return Some(self.dequeue(batch)),
-                Err(mpsc::RecvTimeoutError::Timeout) => self.measure(),
+                Err(mpsc::RecvTimeoutError::Timeout) if self.measure_due => self.measure(),
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return None,
             }
         }
-        Some(self.dequeue(self.queue.recv().ok()?))
     }
 
     fn dequeue(&self, batch: (StoreId, Batch)) -> (StoreId, Batch) {
@@ -191,7 +205,7 @@ impl Committer {
         for (id, batch) in batches {
             match self
                 .writable()
-                .and_then(|()| self.space.admit(group::kind(&batch)))
+                .and_then(|()| self.admit(group::kind(&batch)))
                 .and_then(|()| self.check_format(&batch))
             {
                 Ok(()) => admitted.push((id, batch)),
@@ -217,6 +231,21 @@ impl Committer {
         let is_certain = failure.is_none();
         self.finish_group(answers, change, failure);
         is_certain
+    }
+
+    /// Checks that there is room. Damaged databases make room for puts, but not for files.
+    fn admit(&mut self, kind: Kind) -> Result<(), StoreError> {
+        let is_rebuilt = |path: &Path| !path.join(salvage::UNREADABLE).exists();
+        match self.space.admit(kind) {
+            Err(StoreError::Full { .. })
+                if kind != Kind::Block
+                    && is_rebuilt(&self.path)
+                    && salvage::remove_damaged(&self.path) =>
+            {
+                self.space.admit(kind)
+            }
+            admitted => admitted,
+        }
     }
 
     /// Raises the store if the batch asks for that, and refuses own keys before.
@@ -264,6 +293,7 @@ impl Committer {
         let tree = db.scan_tree();
         db.write_tree(&tree)?;
         *self.shared.tree() = tree;
+        self.shared.unreadable.store(0, Ordering::Relaxed);
         Ok(())
     }
 
@@ -371,7 +401,8 @@ impl Committer {
             source,
         };
         let mut metas = Vec::new();
-        for guard in db.metas.iter() {
+        let before_aside = db.metas.range(..format::ASIDE_PREFIX);
+        for guard in before_aside.chain(db.metas.range(format::ASIDE_END..)) {
             let (name, value) = guard.into_inner().map_err(damaged)?;
             let name = String::from_utf8_lossy(&name).into_owned();
             if !name.starts_with(format::INTERNAL_PREFIX) {
@@ -397,127 +428,6 @@ impl Committer {
         Ok(Opened { metas, high_water })
     }
 
-    fn degrade(&self, error: &fjall::Error) {
-        let mut status = self.shared.status();
-        status.degraded = true;
-        status.reason = format!("a commit failed ({error}); reopening the store");
-    }
-
-    /// Recovers from a failed commit: closes and reopens the database. Writes resume if this was
-    /// the first failure in a row and a probe becomes durable.
-    fn recover(&mut self, error: &fjall::Error) {
-        self.failures_in_a_row += 1;
-        self.space.invalidate();
-        let full = db::is_full(error) || self.space.admit(Kind::Remove).is_err();
-        tracing::warn!(%error, full, "a commit failed; reopening the store");
-        self.set_db(None);
-        let reopened = self.reopen();
-        let reopened = match (reopened, error) {
-            // Background work of the database failed, perhaps the compaction of an unreadable
-            // table.
-            (Ok(()), fjall::Error::Poisoned) if !full => self.check_tables(),
-            (reopened, _) => reopened,
-        };
-        if let Err(error) = reopened {
-            if error.needs_restart() {
-                return self.request_restart(error);
-            }
-            self.stopped_full = full.then(Instant::now);
-            let advice = "check the storage (`dmesg`) and restart this board";
-            self.stop(
-                State::Closed,
-                format!("cannot reopen the store: {error}; {advice}"),
-            );
-            return;
-        }
-        if self.failures_in_a_row < 2 && self.probe().is_ok() {
-            return;
-        }
-        self.stopped_full = full.then(Instant::now);
-        let reason = match full {
-            true => format!("the disk is full ({error}); free some space"),
-            false => format!(
-                "commits keep failing ({error}); the store's device may be loose or worn out"
-            ),
-        };
-        // A failed probe poisons the database, but reads still work.
-        self.stop(State::ReadOnly, reason);
-    }
-
-    /// Closes the store and asks the board to restart, which is the only way to continue.
-    fn request_restart(&mut self, error: OpenError) {
-        self.set_db(None);
-        self.stopped_full = None;
-        self.stop(State::Closed, error.to_string());
-        self.reply(StoreReply::Opened(Err(error)));
-    }
-
-    /// Reads the whole store. An error requests a restart, during which the store is salvaged.
-    fn check_tables(&self) -> Result<(), OpenError> {
-        let db = read_lock(&self.shared.db);
-        let unreadable = db.as_ref().and_then(Db::find_unreadable);
-        match unreadable.and_then(|error| salvage::request(&self.path, &error)) {
-            Some(end) => Err(end),
-            None => Ok(()),
-        }
-    }
-
-    fn reopen(&mut self) -> Result<(), OpenError> {
-        self.shared.status().reopened += 1;
-        let mut attempts = 1;
-        loop {
-            match self.open() {
-                Ok(_) if self.rolled_back => {
-                    self.set_db(None);
-                    return Err(OpenError::FellBack(self.path.clone()));
-                }
-                Ok(_) => return Ok(()),
-                Err(error) if attempts == REOPENINGS_MAX => return Err(error),
-                Err(_) => attempts += 1,
-            }
-            thread::sleep(REOPENING_PAUSE);
-        }
-    }
-
-    /// Reopens a store that stopped on a full disk, once there is room again.
-    fn resume_if_space(&mut self) {
-        if self
-            .stopped_full
-            .is_none_or(|at| at.elapsed() < SPACE_CHECK_INTERVAL)
-        {
-            return;
-        }
-        self.stopped_full = Some(Instant::now());
-        self.space.invalidate();
-        if self.space.admit(Kind::Remove).is_err() {
-            return;
-        }
-        self.set_db(None);
-        let reopened = self.reopen();
-        if let Err(error) = reopened {
-            if error.needs_restart() {
-                self.request_restart(error);
-            }
-        } else if self.probe().is_ok() {
-            self.stopped_full = None;
-            self.failures_in_a_row = 0;
-            let mut status = self.shared.status();
-            status.state = State::Open;
-            "the disk was full; the store has been reopened".clone_into(&mut status.reason);
-        }
-    }
-
-    /// Makes a few bytes durable.
-    fn probe(&self) -> fjall::Result<()> {
-        let db = read_lock(&self.shared.db);
-        let db = db
-            .as_ref()
-            .expect("a store that was just opened has a database");
-        let mut batch = db.batch();
-        batch.insert(&db.metas, format::PROBE, [1]);
-        batch.commit()
-    }
-
     fn stop(&self, state: State, reason: String) {
         tracing::warn!(state = state.as_str(), %reason, "the store no longer accepts writes");
         let mut status = self.shared.status();
@@ -527,9 +437,23 @@ impl Committer {
 
     /// Installs a database, or closes the current one once no load is using it.
     fn set_db(&self, db: Option<Db>) {
+        self.shared
+            .is_closing
+            .store(db.is_none(), Ordering::Relaxed);
         let mut slot = write_lock(&self.shared.db);
         lock(&self.shared.cache).clear();
         *slot = db;
+    }
+
+    /// Updates the file `committed`. Only a successful group of this run proves durability.
+    fn record_committed(&mut self) {
+        let status = self.shared.status();
+        let is_durable = status.groups > 0 && !status.degraded;
+        drop(status);
+        let last = read_lock(&self.shared.db).as_ref().and_then(Db::last_seqno);
+        if let Some(number) = last.filter(|_| is_durable && last != self.recorded) {
+            self.recorded = committed::write(&self.path, number).ok().and(last);
+        }
     }
 
     /// Brings the byte counts of the status up to date.
@@ -542,6 +466,7 @@ impl Committer {
             return;
         }
         self.measured = Some(Instant::now());
+        self.record_committed();
         let db = read_lock(&self.shared.db);
         let [.., large_bytes] = lock(&self.shared.counts).totals();
         let disk_bytes = db.as_ref().map_or(0, Db::disk_bytes) + large_bytes;

@@ -2,8 +2,11 @@
 //!
 //! Call errors carry their own text, since boards send them to each other.
 
+pub(crate) mod data;
+
 use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;
+use roundel_base::integrity::Finding;
 use roundel_base::text::counted;
 
 fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
@@ -79,6 +82,13 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
             failures,
             wait,
         } => script_fails(name, *failures, wait.as_secs()),
+        HealthProblem::Data { board, finding } => data::describe_finding(board.as_deref(), finding),
+        HealthProblem::Damaged { lost: true } => {
+            data::describe_finding(None, &Finding::RecordsLost)
+        }
+        HealthProblem::Damaged { lost: false } => data::describe_finding(None, &Finding::Repairing),
+        HealthProblem::AwaitsRing { names, wait } => data::awaits_ring(names, *wait),
+        HealthProblem::Replaced { old, new } => data::replaced(old, new),
         HealthProblem::Site(text) => text.clone(),
         HealthProblem::TriggerOverflowed(name) => trigger_overflowed(name),
         HealthProblem::NamesUnknown(lacking) => names_unknown(lacking),
@@ -182,8 +192,7 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
         HealthProblem::InDoubt
         | HealthProblem::NoRing
         | HealthProblem::NoRingToFound
-        | HealthProblem::Left { .. }
-        | HealthProblem::Damaged { .. } => fixed_text(problem).to_owned(),
+        | HealthProblem::Left { .. } => fixed_text(problem).to_owned(),
     }
 }
 
@@ -225,9 +234,9 @@ fn fixed_text(problem: &HealthProblem) -> &'static str {
     match problem {
         HealthProblem::InDoubt => {
             "This board's storage was damaged or restored from a backup, so its data may be out \
-             of date. When it reaches the other boards, it discards that data and is \
-             resynchronised. If it finds none within the grace period, it continues with the data \
-             it has."
+             of date. When it reaches the other boards, it sets that data aside and is \
+             resynchronised. It continues with the data that it has after the grace period, or at \
+             once after `roundel check --resume`."
         }
         HealthProblem::NoRing => {
             "This board is not in a ring yet. Run `roundel doctor` to check the network."
@@ -242,15 +251,6 @@ fn fixed_text(problem: &HealthProblem) -> &'static str {
         HealthProblem::Left { handed_over: false } => {
             "This board has left without handing over its data, some of which may exist nowhere \
              else. Rejoin with `roundel join ADDRESS`."
-        }
-        HealthProblem::Damaged { lost: true } => {
-            "Part of this board's store was damaged and is lost, because no other board had a \
-             replica. The rest is still available. If this happens again, replace the device \
-             that holds the store."
-        }
-        HealthProblem::Damaged { lost: false } => {
-            "Part of this board's store was damaged and is being resynchronised from the other \
-             boards. If this happens again, replace the device that holds the store."
         }
         other => unreachable!("{other:?} has a sentence of its own"),
     }
@@ -307,6 +307,13 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
         }
         Some(Risk::Absent(names)) => {
             return format!("another board is already offline: {}", names.join(", "));
+        }
+        Some(Risk::Unwritable(names)) => {
+            return format!("the disk of {} is full or has failed", names.join(", "));
+        }
+        Some(Risk::Unconfirmed(names)) => {
+            let names = names.join(", ");
+            return format!("the replicas on {names} are not confirmed yet; wait a moment");
         }
         Some(Risk::Filling(names)) => {
             let names = names.join(", ");

@@ -1,0 +1,183 @@
+//! The values with which boards probe their disks, scrub their data and report the results.
+//!
+//! The layers share them, but they are not part of the stable interface. `proto/board/integrity`
+//! describes the protocol.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::Id;
+use crate::item::Key;
+use crate::object::key;
+
+/// Meta name of the sync horizons, the position of the scrub, and the state of losses.
+pub const META_INTEGRITY: &str = "integrity";
+/// Meta name of the list of damaged files.
+pub const META_LOST_FILES: &str = "lost_files";
+
+/// How thoroughly a disk is probed. Each level includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Probe {
+    /// Queries the free space, which does not wake a sleeping disk.
+    Space,
+    /// Reads a file past the page cache.
+    Read,
+    /// Writes and syncs a file.
+    Write,
+}
+
+/// The result of a probe that passed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskState {
+    /// Puts are refused for lack of space.
+    pub is_full: bool,
+    /// Blocks of files are refused for lack of space.
+    pub is_full_for_files: bool,
+    /// Bytes that the store occupies.
+    pub bytes: u64,
+}
+
+/// Something that the store noticed without being asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DiskEvent {
+    /// A damaged block of a file was dropped, so that repair replaces it.
+    BlockDropped,
+    /// The disk failed a probe, for this reason.
+    Failed(String),
+}
+
+/// One step of a scrub. A pass begins with `Records`, and the store names each next step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScrubStep {
+    /// Compares all records with the stored hash tree.
+    Records,
+    /// Verifies the next table or journal after the one of this name.
+    Database(String),
+    /// Verifies the next blocks after this key.
+    Blocks(Key),
+    /// Not part of a pass: updates the dump of the records of files.
+    DumpNames,
+    /// Not part of a pass: deletes the damaged databases that were kept for `roundel extract`.
+    DeleteDamaged,
+}
+
+/// A problem with the data or the disk of one board.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Finding {
+    /// The disk or the store failed, for this reason.
+    DiskFailed(String),
+    /// The disk refuses puts.
+    DiskFull,
+    /// The disk refuses blocks of files.
+    DiskFullForFiles,
+    /// Part of the store was damaged, and the repair has not ended.
+    Repairing,
+    /// Records were set aside, and no other board is known to have received them.
+    Undecided,
+    /// This many records were restored without proof that they had not been removed.
+    Restored(u64),
+    /// Records may have been lost, and no other board is known to have had them.
+    RecordsLost,
+    /// This many files lack a block on every board.
+    FilesDamaged(u64),
+    /// No scrub has ended within 45 days of running time.
+    Unverified,
+    /// The board of this name was removed automatically, which left fewer replicas than before.
+    BoardRemoved(String),
+}
+
+/// What a board knows about its own data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataState {
+    /// The current problems.
+    pub findings: Vec<Finding>,
+    /// The progress of the current pass of the scrub, if one has begun.
+    pub scrub_percent: Option<u8>,
+    /// Work that an [`Action`] started has not ended.
+    pub is_busy: bool,
+    /// The last audit of files could not ask every board.
+    pub is_incomplete: bool,
+    /// The end of the last complete pass, in milliseconds since 1970.
+    pub verified_ms: Option<u64>,
+    /// How often damage was found on this disk.
+    pub damage_count: u64,
+    /// Records that are set aside, as of the last time that they were examined.
+    pub aside_count: u64,
+}
+
+/// A file that lacks blocks on every board.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedFile {
+    /// `BUCKET/KEY`.
+    pub name: String,
+    /// The lost bytes. The last range may include intact ones if there are many gaps.
+    pub lost: Vec<Range<u64>>,
+}
+
+/// What a board does before it reports its [`DataState`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// Nothing.
+    Report,
+    /// Probes its disk with a read.
+    Probe,
+    /// Probes its disk with a write.
+    ProbeWrite,
+    /// Like `Probe`, and also lists its damaged files.
+    List,
+    /// Starts a scrub at full speed, unless one is running.
+    Scrub,
+    /// Stops reporting past losses, and releases what it kept because of them.
+    Accept,
+    /// Restores the records that are set aside and whose [`shown_name`] has this prefix.
+    Restore(String),
+}
+
+/// A call about the integrity of the data. Unless noted, it is answered by `Reply::Done`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckCall {
+    /// Sends an action to every storage member. Answered by [`CheckReply::Boards`].
+    Survey(Action),
+    /// Lists the records that this board has set aside, after this key. Answered by `Reply::Page`.
+    Aside(Option<Key>),
+    /// Makes a board that waits for its ring continue with its own data.
+    Resume,
+    /// Audits the files, because a download has found a lost block.
+    Audit,
+    /// Asks whether this board may stand in for a ring without a quorum. Answered by
+    /// [`CheckReply::Survivor`].
+    Survivor,
+}
+
+/// The reply to a [`CheckCall`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckReply {
+    /// Every storage member.
+    Boards(Vec<BoardData>),
+    /// The time up to which this board has every write, in milliseconds since 1970. `None` if its
+    /// store cannot stand in for the ring.
+    Survivor(Option<u64>),
+}
+
+/// One board's answer in a survey.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BoardData {
+    /// The board's id.
+    pub id: Id,
+    /// The board's name and short id.
+    pub name: String,
+    /// Its state, or the reason why that is unknown.
+    pub state: Result<DataState, &'static str>,
+    /// Its damaged files, for [`Action::List`].
+    pub files: Vec<DamagedFile>,
+}
+
+/// Returns the name under which the owner knows a record: a key, or `ring:BUCKET/KEY` for a file.
+/// Other own keys have none.
+pub fn shown_name(key: &Key) -> Option<String> {
+    match key.is_own() {
+        true => Some(format!("ring:{}", key::rest(key, key::OBJECTS)?)),
+        false => Some(key.to_string()),
+    }
+}

@@ -1,0 +1,318 @@
+//! `roundel check`: the scrub, damaged files, and the records that are set aside.
+
+use std::io::Write;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::args::ClientArgs;
+use crate::client::rpc::{Client, RpcError};
+use crate::client::target;
+use crate::failure::{Failure, Kind};
+use crate::output::out::{Out, counted, escaped, format_bytes, note, table};
+use crate::output::progress::StatusLine;
+use roundel_base::time::{UNSET_BELOW_MS, WallTime};
+use roundel_wire::jsonrpc::Code;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long to wait for a board that restarts or repairs itself after the scrub has found damage.
+const REPAIR_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Arguments of `roundel check`.
+#[derive(Debug, clap::Args)]
+#[command(
+    group = clap::ArgGroup::new("action").args(["now", "aside", "restore", "accept", "resume"]),
+    after_help = "\
+Every board reads all its data once a month, and repairs what is damaged. This command shows the \
+progress, and the files that no board has whole. Requires admin access: run it on a board, or add \
+--key FILE.
+Exit codes: 0 verified, 1 damaged, 4 not completely verified yet.
+Examples:
+  roundel check --now
+  roundel check --restore ring:photos/2026/"
+)]
+pub(crate) struct Args {
+    /// List only the damaged files in this bucket or folder.
+    #[arg(value_name = "ring:BUCKET/PREFIX")]
+    #[arg(conflicts_with_all = ["aside", "restore", "accept", "resume"])]
+    location: Option<String>,
+    /// Verify everything now, at full speed, and wait for the result.
+    #[arg(long)]
+    now: bool,
+    /// List the records that this board has set aside.
+    #[arg(long)]
+    aside: bool,
+    /// Bring back the keys and files that are set aside and whose names start with PREFIX.
+    #[arg(long, value_name = "PREFIX")]
+    restore: Option<String>,
+    /// Stop reporting past losses, and delete what was kept for their recovery.
+    #[arg(long)]
+    accept: bool,
+    /// Make a board that waits for its ring continue with its own data.
+    #[arg(long)]
+    resume: bool,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// The result of `get_data_state` and of `check_data`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct DataState {
+    verified_ms: Option<u64>,
+    boards: Vec<Board>,
+    files: Vec<DamagedFile>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Board {
+    name: String,
+    state: String,
+    reason: Option<String>,
+    busy: bool,
+    percent: Option<u8>,
+    verified_ms: Option<u64>,
+    damage_found: u64,
+    set_aside: u64,
+    problems: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct DamagedFile {
+    name: String,
+    lost: Vec<Range<u64>>,
+}
+
+impl DataState {
+    /// Has every board probe its disk. An older board does not know the method.
+    pub(crate) async fn fetch(client: &mut Client) -> Result<Self, RpcError> {
+        client.call_as("_get_data_state", &json!({})).await
+    }
+
+    /// Describes when every board had last read all its data.
+    pub(crate) fn verified(&self) -> String {
+        match (self.verified_ms, self.unknown().next()) {
+            (_, Some(unknown)) => format!("unknown for {unknown}"),
+            (None, None) => "not yet; the first check starts within an hour".to_owned(),
+            (verified_ms, None) => date(verified_ms),
+        }
+    }
+
+    /// Describes each board that gave no answer.
+    pub(crate) fn unknown(&self) -> impl Iterator<Item = String> {
+        let describe = |it: &Board| Some(escaped(&format!("{}: {}", it.name, it.reason.as_ref()?)));
+        self.boards.iter().filter_map(describe)
+    }
+
+    fn has(&self, state: &str) -> bool {
+        self.boards.iter().any(|it| it.state == state)
+    }
+}
+
+fn date(time_ms: Option<u64>) -> String {
+    match time_ms {
+        None => "never".to_owned(),
+        Some(..UNSET_BELOW_MS) => "while the clock was not set".to_owned(),
+        Some(time_ms) => format!("{} UTC", WallTime(time_ms)),
+    }
+}
+
+/// Runs the action, and prints the state of every board's data.
+///
+/// # Errors
+/// Fails if data is damaged, and with "unavailable" if it has not all been verified.
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let prefix = args.location.as_deref().map(prefix_of).transpose()?;
+    let mut client = target::connect(&args.client).await?;
+    if args.aside {
+        return list_aside(&mut client, args.client.json, out).await;
+    }
+    let action = match &args.restore {
+        Some(prefix) => Some(json!({"action": "restore", "prefix": prefix})),
+        None => [
+            (args.now, "scrub"),
+            (args.accept, "accept"),
+            (args.resume, "resume"),
+        ]
+        .into_iter()
+        .find_map(|(is_set, action)| is_set.then(|| json!({"action": action}))),
+    };
+    if let Some(action) = &action {
+        let started = call(&mut client, action).await?;
+        wait(&mut client, &parse(started)?).await?;
+    }
+    let mut result = call(&mut client, &json!({})).await?;
+    if let (Some(files), Some(prefix)) = (
+        result.get_mut("files").and_then(Value::as_array_mut),
+        prefix,
+    ) {
+        files.retain(|it| {
+            it["name"]
+                .as_str()
+                .is_some_and(|name| name.starts_with(&prefix))
+        });
+    }
+    let state = parse(result.clone())?;
+    match args.client.json {
+        true => writeln!(out, "{result}")?,
+        false => print(&state, out)?,
+    }
+    if action.is_some() && !args.now {
+        Ok(())
+    } else if state.has("damaged") || state.has("failed") {
+        let next = "see \"Recovery\" in the manual";
+        Err(Failure::new(
+            Kind::Failed,
+            "data or a disk is damaged",
+            next,
+        ))
+    } else if state.boards.is_empty() || state.boards.iter().any(|it| it.state != "verified") {
+        let next = "run `roundel check --now` while all boards are online";
+        Err(Failure::new(
+            Kind::Unavailable,
+            "not all data has been verified",
+            next,
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn prefix_of(location: &str) -> Result<String, Failure> {
+    match location.strip_prefix("ring:") {
+        Some(bucket) if !bucket.is_empty() && !bucket.contains('/') => Ok(format!("{bucket}/")),
+        Some(prefix) => Ok(prefix.to_owned()),
+        None => Err(Failure::usage(
+            format!("'{}' is not a place in the ring", escaped(location)),
+            "write it as ring:BUCKET or ring:BUCKET/PREFIX",
+        )),
+    }
+}
+
+async fn call(client: &mut Client, params: &Value) -> Result<Value, Failure> {
+    client
+        .call_as("_check_data", params)
+        .await
+        .map_err(|error| match error {
+            RpcError::Answer(answer) if answer.code == Code::MethodNotFound.number() => {
+                Failure::new(
+                    Kind::Failed,
+                    "this board's release has no scrub",
+                    "update all boards",
+                )
+            }
+            error => error.into(),
+        })
+}
+
+fn parse(result: Value) -> Result<DataState, Failure> {
+    serde_json::from_value(result).map_err(|_| Failure::failed("the board sent an invalid report"))
+}
+
+/// Waits until the boards that accepted an action have finished it.
+async fn wait(client: &mut Client, started: &DataState) -> Result<(), Failure> {
+    let (mut line, mut last_busy) = (StatusLine::default(), Instant::now());
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let is_overdue = last_busy.elapsed() > REPAIR_TIME_MAX;
+        let state = match DataState::fetch(client).await {
+            Err(_) if !is_overdue => continue,
+            state => state?,
+        };
+        let busy = state
+            .boards
+            .iter()
+            .filter(|it| it.busy && it.state != "failed");
+        if let Some(percent) = busy.map(|it| it.percent.unwrap_or(0)).min() {
+            line.show(&format!(
+                "checking: {percent} % (the boards go on after Ctrl-C)"
+            ));
+            last_busy = Instant::now();
+            continue;
+        }
+        let is_settling = state.has("repairing")
+            || state.has("failed") != started.has("failed")
+            || state.unknown().count() > started.unknown().count();
+        if !is_settling || is_overdue {
+            return Ok(());
+        }
+    }
+}
+
+fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
+    let header = [
+        "BOARD",
+        "STATE",
+        "LAST COMPLETE PASS",
+        "THIS PASS",
+        "DAMAGE FOUND",
+        "SET ASIDE",
+    ];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    for board in &state.boards {
+        let known = |text: String| {
+            if board.reason.is_some() {
+                "-".to_owned()
+            } else {
+                text
+            }
+        };
+        rows.push(vec![
+            escaped(&board.name),
+            escaped(&board.state),
+            known(date(board.verified_ms)),
+            board.percent.map_or("-".to_owned(), |it| format!("{it} %")),
+            known(board.damage_found.to_string()),
+            known(board.set_aside.to_string()),
+        ]);
+    }
+    writeln!(out, "{}", table(&rows, out.paint).trim_end())?;
+    let problems = state
+        .boards
+        .iter()
+        .flat_map(|it| &it.problems)
+        .map(|it| escaped(it));
+    let problems: std::collections::BTreeSet<String> = problems.chain(state.unknown()).collect();
+    for problem in problems {
+        writeln!(out, "{problem}")?;
+    }
+    for file in &state.files {
+        let bytes = file.lost.iter().map(|it| it.end.saturating_sub(it.start));
+        let bytes = format_bytes(bytes.fold(0, u64::saturating_add));
+        writeln!(out, "damaged: ring:{} ({bytes} lost)", escaped(&file.name))?;
+    }
+    Ok(())
+}
+
+async fn list_aside(client: &mut Client, is_json: bool, out: &mut Out) -> Result<(), Failure> {
+    let (mut params, mut count) = (json!({"action": "aside"}), 0);
+    loop {
+        let mut page = call(client, &params).await?;
+        for record in page["records"].as_array().into_iter().flatten() {
+            count += 1;
+            let time = WallTime(record["time_ms"].as_u64().unwrap_or(0));
+            match is_json {
+                true => writeln!(out, "{record}")?,
+                false => writeln!(
+                    out,
+                    "{time}\t{}",
+                    escaped(record["name"].as_str().unwrap_or(""))
+                )?,
+            }
+        }
+        if page["next"].is_null() || page["next"] == params["after"] {
+            break;
+        }
+        params["after"] = page["next"].take();
+    }
+    if !is_json {
+        note(&format!(
+            "{} set aside on this board",
+            counted(count, "record")
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Writes the keys and definitions of an extraction in the format of `roundel backup`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::Report;
+use crate::backup::{self, Header, Trailer};
+use crate::export::line;
+use roundel_base::item::{Item, Key, Value};
+use roundel_base::merge::{self, Kind};
+use roundel_proto::board::stored_strong_keys;
+use roundel_proto::program::Definitions;
+use roundel_runtime::store::extract::{Extraction, Source};
+
+const OMITTED: &str = "locks and keys that expire; credentials, S3 keys, sites and the council";
+
+/// Writes the backup. It has the secrets of devices, so only its owner may read it.
+pub(super) fn write(
+    data: &Extraction,
+    sources: Vec<Source>,
+    path: &Path,
+    report: &mut Report,
+) -> io::Result<()> {
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    let mut file = BufWriter::new(file);
+    let (header, is_whole) = (header(&sources)?, sources.iter().any(|it| it.is_whole));
+    writeln!(file, "{}", line(&header))?;
+    let has_rows = sources.iter().any(|it| !it.rows.is_empty());
+    let logs = sources
+        .into_iter()
+        .filter_map(|it| stored_strong_keys(it.rows));
+    let newest = logs.max_by_key(|(revision, _)| *revision);
+    if has_rows && newest.is_none() {
+        report.add_problem("the strong keys cannot be read")?;
+    }
+    let strong: BTreeMap<Key, Value> = newest.into_iter().flat_map(|(_, keys)| keys).collect();
+    for item in data.items(&[]) {
+        let Item { key, record } = item?;
+        if key.is_own() {
+            break;
+        } else if let Some(value) = record.value.filter(|_| !strong.contains_key(&key)) {
+            let value = merge::shown(value, &record.version);
+            write_item(&mut file, &key, &value, merge::kind_of(&record.version))?;
+            report.keys += 1;
+        }
+    }
+    for (key, value) in &strong {
+        write_item(&mut file, key, value, None)?;
+        report.keys += 1;
+    }
+    let (end, complete) = (report.keys, is_whole);
+    writeln!(file, "{}", line(&Trailer { end, complete }))?;
+    file.flush()
+}
+
+fn header(sources: &[Source]) -> io::Result<Header> {
+    let mut all = Definitions::default();
+    for stored in sources
+        .iter()
+        .filter_map(|it| Definitions::from_bytes(it.program.as_ref()?).ok())
+    {
+        all.merge(stored.compare(Vec::new()).0);
+    }
+    let program = roundel_service::program::exported_text(&all.program(Vec::new()));
+    Ok(Header {
+        backup: backup::FORMAT,
+        created: String::new(),
+        omitted: vec![OMITTED.to_owned()],
+        program: serde_json::from_str(&program)?,
+    })
+}
+
+fn write_item(
+    file: &mut impl Write,
+    key: &Key,
+    value: &Value,
+    kind: Option<Kind>,
+) -> io::Result<()> {
+    let value = match value {
+        Value::Json(text) => format!(
+            "\"value\":{}",
+            String::from_utf8_lossy(text).replace(['\n', '\r'], " ")
+        ),
+        Value::Binary(bytes) => format!("\"value_base64\":\"{}\"", STANDARD.encode(bytes)),
+    };
+    let kind = kind.map(|it| format!(",\"type\":\"{}\"", it.as_str()));
+    writeln!(
+        file,
+        "{{\"key\":{},{value}{}}}",
+        json!(key.as_str()),
+        kind.unwrap_or_default()
+    )
+}

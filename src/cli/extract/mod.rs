@@ -1,0 +1,195 @@
+//! `roundel extract`: saves the files and keys of a disk that no board runs on.
+//!
+//! | Module | |
+//! |---|---|
+//! | `source` | finds the stores, and checks that they may be read together |
+//! | `files` | writes the files, and the content that no record names |
+//! | `keys` | writes the keys and definitions as a backup |
+
+mod files;
+mod keys;
+mod source;
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use crate::failure::{Failure, Kind};
+use crate::file::download::unwritable;
+use crate::file::location::SCHEME;
+use crate::file::walk::shown;
+use crate::output::out::{Out, counted, escaped, format_bytes, note};
+use roundel_runtime::store::extract::{Extraction, Source};
+
+/// Arguments of `roundel extract`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Needs no ring and no network, and writes nothing to the disk that it reads. FOLDER gets \
+files/BUCKET/KEY, backup.jsonl for `roundel restore`, and report.txt. \
+A file with gaps ends in .partial, and \
+content whose name is lost goes to unnamed/. Several disks of one ring fill each other's gaps.
+The exit code is 1 if anything was damaged.
+Examples:
+  sudo roundel extract /mnt/disk --list
+  sudo roundel extract /mnt/disk --to saved --prefix photos/2026/")]
+pub(crate) struct Args {
+    /// A mounted disk, a data directory, or the store in one.
+    #[arg(value_name = "DIR", required = true)]
+    directories: Vec<PathBuf>,
+    /// The folder to write to. It must be new or empty.
+    #[arg(long, value_name = "FOLDER", required_unless_present = "list")]
+    to: Option<PathBuf>,
+    /// Only list the files.
+    #[arg(long)]
+    list: bool,
+    /// Take only the files whose BUCKET/KEY starts with this, and no keys.
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    /// Combine the stores of different rings.
+    #[arg(long)]
+    merge: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// What was written, and the file that lists what could not be.
+#[derive(Serialize)]
+struct Report {
+    files: u64,
+    bytes: u64,
+    unnamed: u64,
+    keys: u64,
+    problems: u64,
+    #[serde(skip)]
+    file: BufWriter<File>,
+}
+
+impl Report {
+    fn add_problem(&mut self, text: &str) -> io::Result<()> {
+        self.problems += 1;
+        writeln!(self.file, "{}", escaped(text))
+    }
+}
+
+/// A temporary directory, which is removed on drop.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn create(parent: &Path) -> io::Result<Self> {
+        let path = parent.join(format!(".roundel-extract-{}", std::process::id()));
+        DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(Scratch(path))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Extracts or lists the data.
+///
+/// # Errors
+/// Fails if a directory cannot be used, and, after writing all the rest, if anything was damaged.
+pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let (stores, _locks) = source::find_stores(&args.directories)?;
+    let to = args.to.clone().unwrap_or_else(std::env::temp_dir);
+    source::check_outside(&to, &args.directories)?;
+    fs::create_dir_all(&to).map_err(unwritable)?;
+    if !args.list && fs::read_dir(&to).map_err(unwritable)?.next().is_some() {
+        let what = format!("{} is not empty", shown(&to));
+        return Err(Failure::usage(
+            what,
+            "give a new folder, so that nothing is overwritten",
+        ));
+    }
+    let scratch = Scratch::create(&to).map_err(unwritable)?;
+    let mut data = Extraction::new(&scratch.0).map_err(unwritable)?;
+    let (mut sources, mut damaged) = (Vec::new(), Vec::new());
+    for store in &stores {
+        let found = data.add(store).map_err(unwritable)?;
+        damaged.extend(found.first().filter(|it| !it.is_whole).map(describe_damage));
+        sources.push(found);
+    }
+    if !args.merge {
+        source::check_one_ring(&sources)?;
+    }
+    let prefix = args.prefix.as_deref().unwrap_or_default();
+    let prefix = prefix.strip_prefix(SCHEME).unwrap_or(prefix);
+    if args.list {
+        damaged.iter().for_each(|text| note(text));
+        return files::list(&data, prefix, args.json, out);
+    }
+    let report = write(&data, sources, &damaged, prefix, &to).map_err(unwritable)?;
+    match args.json {
+        true => writeln!(out, "{}", serde_json::json!(report))?,
+        false => writeln!(out, "{} to {}", summary(&report), shown(&to))?,
+    }
+    match report.problems {
+        0 => Ok(()),
+        count => Err(Failure::new(
+            Kind::Failed,
+            format!("not everything is intact: {}", counted(count, "problem")),
+            format!(
+                "see {}; the disk of another board may fill the gaps",
+                shown(&to.join("report.txt"))
+            ),
+        )),
+    }
+}
+
+fn describe_damage(source: &Source) -> String {
+    let path = shown(&source.path);
+    format!("{path} is damaged or missing, so keys and names may be lost or outdated")
+}
+
+fn write(
+    data: &Extraction,
+    sources: Vec<Vec<Source>>,
+    damaged: &[String],
+    prefix: &str,
+    to: &Path,
+) -> io::Result<Report> {
+    let mut report = Report {
+        files: 0,
+        bytes: 0,
+        unnamed: 0,
+        keys: 0,
+        problems: 0,
+        file: BufWriter::new(File::create(to.join("report.txt"))?),
+    };
+    damaged
+        .iter()
+        .try_for_each(|text| report.add_problem(text))?;
+    files::write_all(data, prefix, &to.join("files"), &mut report)?;
+    if prefix.is_empty() {
+        let sources = sources.into_iter().flatten().collect();
+        keys::write(data, sources, &to.join("backup.jsonl"), &mut report)?;
+        files::write_unnamed(data, &to.join("unnamed"), &mut report)?;
+    }
+    let summary = summary(&report);
+    writeln!(report.file, "{summary}")?;
+    report.file.flush()?;
+    nix::unistd::syncfs(report.file.get_ref())?;
+    Ok(report)
+}
+
+fn summary(report: &Report) -> String {
+    let unnamed = match report.unnamed {
+        0 => String::new(),
+        count => format!(", {} without a name", counted(count, "piece")),
+    };
+    let (files, keys) = (
+        counted(report.files, "whole file"),
+        counted(report.keys, "key"),
+    );
+    format!(
+        "extracted {files} ({}){unnamed} and {keys}",
+        format_bytes(report.bytes)
+    )
+}

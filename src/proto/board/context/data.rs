@@ -1,0 +1,89 @@
+//! What the `integrity` part and the other parts tell each other.
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::id::Id;
+use roundel_base::member::{ClusterId, Entry};
+use roundel_base::version::Stamp;
+
+/// The reason why a board sets its records aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::board) enum AsideReason {
+    /// The store was damaged, or restored from a backup.
+    Damaged,
+    /// The ring removed the board.
+    Removed,
+    /// The board left after a complete handoff.
+    Left,
+    /// Like `Left`, and the owner has told it which ring to join.
+    Moved,
+    /// The board meets the ring that it once left, and has run without it since. Only records up
+    /// to this timestamp are set aside.
+    Returned(Stamp),
+}
+
+/// An event that concerns the integrity of the data.
+#[derive(Debug)]
+pub(in crate::board) enum DataEvent {
+    PeerOnline,
+    PeerOffline(Id),
+    /// An entry of the roster has changed.
+    Entry(Entry),
+    /// The roster or this board's place in it has changed.
+    MembersChanged,
+    /// This board has removed an offline one automatically, which had this name.
+    Removed(Id, String),
+    /// The store was found damaged or rolled back.
+    Damaged,
+    /// The damaged store is served as it is, without a verdict on its records.
+    DamageKept,
+    /// The local records are about to be set aside.
+    SettingAside(AsideReason),
+    /// Records up to this timestamp are being set aside.
+    SetAside(Stamp),
+    /// A handoff has given this board all local items that it should hold.
+    SentAll(Id),
+    /// This board has finished sending what the local one asked for.
+    ReceivedAll(Id),
+    /// A periodic comparison with this board found no difference.
+    Equal(Id),
+}
+
+/// The purpose of a load of the `integrity` part.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::board) enum DataLoad {
+    /// Whether any record is set aside at the start.
+    Start,
+    Probe,
+    /// A page for the review with this number.
+    Aside(u64),
+    /// A read of a lookup.
+    Version(u64),
+    Scrub,
+    /// A page of records for the audit.
+    Files,
+}
+
+/// The purpose of a store of the `integrity` part.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::board) enum DataStore {
+    Ledger,
+    /// A page of the review with this number.
+    Verdicts(u64),
+    LostFiles,
+}
+
+/// What the other parts need to know about the state of the data.
+#[derive(Debug, Default)]
+pub(in crate::board) struct DataFlags {
+    /// A key that no replica has may still be restored, so "not found" would be a guess.
+    pub(in crate::board) is_in_doubt: bool,
+    /// No block may be freed, because a record that refers to it may return.
+    pub(in crate::board) holds_blocks: bool,
+    /// This board has records that only its ring can judge, so it does not found another at once.
+    pub(in crate::board) awaits_ring: bool,
+    /// The ring whose records this board restored elsewhere, and their newest timestamp.
+    pub(in crate::board) former_ring: Option<(ClusterId, Stamp)>,
+    /// Online boards whose disks are full or have failed.
+    pub(in crate::board) unwritable: Vec<Id>,
+}

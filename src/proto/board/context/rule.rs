@@ -1,0 +1,48 @@
+//! The rules that protect the last replica. Tests disable one at a time and must detect it.
+
+/// A rule of `integrity`, wherever it is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::board) enum Rule {
+    /// Records that may be outdated are set aside, and not dropped.
+    SetAside,
+    /// A board that lost records is no witness.
+    LossResetsHorizons,
+    /// A board is no witness for what was written while it was cut off.
+    HorizonEndsOffline,
+    /// A record that a witness lacks is not restored.
+    WitnessProvesRemoval,
+    /// A board that returns to its former ring does not merge its old records into it.
+    ReturnSetsAside,
+    /// Freeing spares the blocks of records that are set aside.
+    FreeingMarksAside,
+    /// Freeing stops after a loss.
+    LossHoldsBlocks,
+    /// A failed probe counts.
+    ProbeCanFail,
+    /// A probe that passed is reported.
+    ProbeIsAnswered,
+    /// The position of the scrub survives a restart.
+    CursorIsStored,
+    /// The receivers verify their data before a board leaves.
+    LeaveIsVerified,
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The rule that is disabled on this thread.
+    pub(in crate::board) static BROKEN: std::cell::Cell<Option<Rule>> =
+        const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    /// Whether the rule is enforced: always, except in tests that disable it.
+    #[cfg(not(test))]
+    pub(in crate::board) const fn is_enforced(self) -> bool {
+        true
+    }
+
+    #[cfg(test)]
+    pub(in crate::board) fn is_enforced(self) -> bool {
+        BROKEN.get() != Some(self)
+    }
+}

@@ -1,0 +1,364 @@
+//! The audit: finds the files with a block that no board has.
+//!
+//! A board walks its own records of files and looks each block up: first in its own store, then at
+//! the block's replicas, and then at every storage member. A block is lost only if all of them deny
+//! it and none has a newer record of the file. A board that does not answer makes the audit
+//! incomplete. An audit runs after a start, after a pass of the scrub, after damage on any board,
+//! and after a removal. It writes only if its result has changed.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::aside::is_member;
+use super::lookup::{Answer, KEYS_MAX, Lookup};
+use super::{HOUR, Integrity};
+use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
+use roundel_base::integrity::{DamagedFile, META_LOST_FILES};
+use roundel_base::item::{Item, Key};
+use roundel_base::limit;
+use roundel_base::object::{BLOCK_BYTES, Object, Part, Stored, key};
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
+use roundel_base::time::Time;
+use roundel_base::version::Version;
+
+/// Requests within this time are combined into one audit.
+const DELAY: Duration = Duration::from_secs(1);
+/// Pause between lookups while clients are served.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Bytes of the list of damaged files, which must fit a frame. Further files are only counted.
+const LIST_BYTES_MAX: usize = 512 * 1_024;
+/// Lost ranges that are listed for one file, and the most bytes that one takes in the list.
+const RANGES_MAX: usize = 8;
+const RANGE_BYTES: usize = 20;
+
+/// The value of the meta [`META_LOST_FILES`].
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LostFiles {
+    /// Sorted by name.
+    pub(super) files: Vec<DamagedFile>,
+    /// The number of damaged files, including those that the list has no room for.
+    count: u64,
+    is_accepted: bool,
+}
+
+impl LostFiles {
+    pub(super) fn unaccepted(&self) -> u64 {
+        if self.is_accepted { 0 } else { self.count }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        let by_name = |file: &DamagedFile| file.name.as_str().cmp(name);
+        self.files.binary_search_by(by_name).is_ok()
+    }
+}
+
+/// A block that has not been found yet.
+#[derive(Debug)]
+struct Block {
+    key: Key,
+    file: (Key, Version),
+    /// The bytes of the file that it holds.
+    range: Range<u64>,
+}
+
+/// The blocks of one part of a file that are still to be looked up.
+#[derive(Debug)]
+struct Rest {
+    file: (Key, Version),
+    part: Part,
+    /// The position of the part in the file, and of the next block in the part.
+    start: u64,
+    offset: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Round {
+    #[default]
+    Local,
+    Replicas,
+    Everyone,
+}
+
+#[derive(Debug, Default)]
+struct Walk {
+    /// The key after which the next page of records begins; `None` after the last.
+    after: Option<Key>,
+    is_loading: bool,
+    parts: VecDeque<Rest>,
+    blocks: Vec<Block>,
+    round: Round,
+    not_before: Option<Time>,
+    found: LostFiles,
+    list_bytes: usize,
+    last_damaged: Option<Key>,
+    follows_scrub: bool,
+    is_incomplete: bool,
+    lacks_blocks: bool,
+}
+
+/// The state of the audits.
+#[derive(Debug, Default)]
+pub(super) struct Audit {
+    pub(super) lost: LostFiles,
+    pub(super) lookup: Lookup,
+    /// The last audit could not ask every board.
+    pub(super) is_incomplete: bool,
+    /// A damaged block was dropped here, and has been neither replaced nor reported as lost.
+    pub(super) lacks_blocks: bool,
+    requested: Option<Time>,
+    retry_delay: Duration,
+    walk: Option<Walk>,
+}
+
+impl Audit {
+    pub(super) fn restore(&mut self, cx: &Context, stored: Option<&Bytes>) {
+        let lost = stored.and_then(|bytes| postcard::from_bytes(bytes).ok());
+        self.lost = lost.unwrap_or_default();
+        self.request(cx);
+    }
+
+    pub(super) fn request(&mut self, cx: &Context) {
+        let soon = cx.now.time + DELAY;
+        self.requested = Some(self.requested.map_or(soon, |at| at.min(soon)));
+    }
+
+    pub(super) fn request_now(&mut self, now: Time) {
+        self.requested = Some(now);
+    }
+
+    /// Requests an audit if another board or a new item could change the last result.
+    pub(super) fn repeat_if_unsettled(&mut self, cx: &Context) {
+        if self.is_incomplete || self.lacks_blocks || self.lost.count > 0 {
+            self.request(cx);
+        }
+    }
+
+    pub(super) fn due(&self) -> Option<Time> {
+        match &self.walk {
+            Some(walk) => self.lookup.due().or(walk.not_before),
+            None => self.requested,
+        }
+    }
+
+    pub(super) fn accept(&mut self, cx: &mut Context) {
+        if self.lost.unaccepted() > 0 {
+            self.lost.is_accepted = true;
+            self.save(cx);
+        }
+    }
+
+    pub(super) fn on_page(&mut self, result: Result<Loaded, StoreError>) {
+        let Some(walk) = &mut self.walk else { return };
+        walk.is_loading = false;
+        let Ok(Loaded::Page { items, next }) = result else {
+            walk.is_incomplete = true;
+            return;
+        };
+        walk.after = next;
+        for Item { key, record } in items {
+            let object = record.value.as_ref().and_then(Object::from_value);
+            walk.is_incomplete |= object.is_none() && record.value.is_some();
+            let mut start = 0_u64;
+            for part in object.iter().flat_map(|it| it.content.parts()) {
+                walk.parts.push_back(Rest {
+                    file: (key.clone(), record.version),
+                    part: *part,
+                    start,
+                    offset: 0,
+                });
+                start = start.saturating_add(part.size);
+            }
+        }
+    }
+
+    /// Evaluates the lookup that has ended, and starts the next round for the missing blocks.
+    fn next_round(&mut self, cx: &mut Context, walk: &mut Walk) {
+        let lookup = std::mem::take(&mut self.lookup);
+        let mut rows = lookup.answers.iter();
+        let (view, everyone) = (cx.view(), cx.storage_member_ids());
+        for block in std::mem::take(&mut walk.blocks) {
+            let answers = rows.next().map_or(&[][..], Vec::as_slice);
+            let records = (walk.round == Round::Everyone)
+                .then(|| rows.next())
+                .flatten();
+            let versions = records
+                .into_iter()
+                .flatten()
+                .filter_map(|it| it.1.version());
+            let replicas = Vec::from_iter(view.iter().flat_map(|it| it.target(&block.key.point())));
+            let is_missing_here =
+                replicas.contains(&cx.me) && answers.contains(&(cx.me, Answer::Nothing));
+            if answers.iter().any(|(_, it)| it.version().is_some()) {
+                walk.lacks_blocks |= is_missing_here;
+            } else if walk.round == Round::Local {
+                self.lookup.add(cx, &block.key, &replicas);
+                walk.blocks.push(block);
+            } else if walk.round == Round::Replicas {
+                self.lookup.add(cx, &block.key, &everyone);
+                self.lookup.add(cx, &block.file.0, &everyone);
+                walk.blocks.push(block);
+            } else if versions.max() == Some(block.file.1) {
+                let is_unknown = answers.iter().any(|(_, it)| *it == Answer::Unknown);
+                let name = key::rest(&block.file.0, key::OBJECTS).unwrap_or_default();
+                walk.is_incomplete |= is_unknown;
+                match !is_unknown || self.lost.has(name) {
+                    true => walk.add_loss(name, &block),
+                    false => walk.lacks_blocks |= is_missing_here,
+                }
+            }
+        }
+        walk.round = match walk.round {
+            Round::Local => Round::Replicas,
+            _ => Round::Everyone,
+        };
+    }
+
+    fn look_up_next_blocks(&mut self, cx: &mut Context, walk: &mut Walk) {
+        walk.round = Round::Local;
+        while walk.blocks.len() < KEYS_MAX
+            && let Some(rest) = walk.parts.front_mut()
+        {
+            let end = rest.part.size.min(rest.offset + BLOCK_BYTES as u64);
+            if rest.offset == end {
+                walk.parts.pop_front();
+                continue;
+            }
+            let key = key::block(rest.part.extent, (rest.offset / BLOCK_BYTES as u64) as u32);
+            self.lookup.add(cx, &key, &[cx.me]);
+            walk.blocks.push(Block {
+                key,
+                file: rest.file.clone(),
+                range: rest.start.saturating_add(rest.offset)..rest.start.saturating_add(end),
+            });
+            rest.offset = end;
+        }
+    }
+
+    fn save(&self, cx: &mut Context) {
+        let bytes = postcard::to_allocvec(&self.lost).expect("the list can be serialized");
+        let batch = Batch {
+            changes: vec![Change::Meta {
+                name: META_LOST_FILES,
+                value: Some(bytes.into()),
+            }],
+            ..Batch::default()
+        };
+        cx.store(batch, StorePurpose::Data(DataStore::LostFiles));
+    }
+}
+
+impl Walk {
+    fn add_loss(&mut self, name: &str, block: &Block) {
+        if self.last_damaged.replace(block.file.0.clone()).as_ref() != Some(&block.file.0) {
+            self.found.count += 1;
+            if self.list_bytes < LIST_BYTES_MAX {
+                self.list_bytes += name.len();
+                let (name, lost) = (name.to_owned(), Vec::new());
+                self.found.files.push(DamagedFile { name, lost });
+            }
+        }
+        let Some(file) = self.found.files.last_mut().filter(|it| it.name == name) else {
+            return;
+        };
+        let is_full = file.lost.len() == RANGES_MAX;
+        match file.lost.last_mut() {
+            Some(last) if is_full || last.end == block.range.start => last.end = block.range.end,
+            _ => {
+                self.list_bytes += RANGE_BYTES;
+                file.lost.push(block.range.clone());
+            }
+        }
+    }
+}
+
+impl Integrity {
+    /// Handles a stored record or block of a file, which may replace or repair a damaged one.
+    pub(in crate::board) fn on_file_item(&mut self, cx: &mut Context) {
+        if self.audit.requested.is_none() {
+            self.audit.repeat_if_unsettled(cx);
+            if self.audit.requested.is_some() {
+                self.advance(cx);
+            }
+        }
+    }
+
+    pub(super) fn advance_audit(&mut self, cx: &mut Context) {
+        let now = cx.now.time;
+        while let Some(mut walk) = self.audit.walk.take().or_else(|| self.begin_audit(cx)) {
+            let audit = &mut self.audit;
+            walk.not_before.take_if(|at| *at <= now);
+            if walk.is_loading || !audit.lookup.is_done(now) || walk.not_before.is_some() {
+                audit.walk = Some(walk);
+                return;
+            } else if !walk.blocks.is_empty() {
+                audit.next_round(cx, &mut walk);
+                let is_paced = cx.pace.has_clients(now) && !self.ledger.scrub.is_urgent;
+                walk.not_before = (is_paced && !walk.parts.is_empty()).then_some(now + PAUSE);
+            } else if !walk.parts.is_empty() {
+                audit.look_up_next_blocks(cx, &mut walk);
+            } else if let Some(after) = walk.after.take() {
+                walk.is_loading = true;
+                let load = Load::Page {
+                    after: Some(after),
+                    prefix: key::OBJECTS.to_owned(),
+                    which: ItemFilter::Own,
+                    items_max: limit::PAGE_ITEMS_MAX,
+                    bytes_max: limit::PAGE_BYTES_MAX,
+                };
+                cx.load(load, LoadPurpose::Data(DataLoad::Files));
+            } else {
+                self.end_audit(cx, walk);
+                continue;
+            }
+            self.audit.walk = Some(walk);
+        }
+    }
+
+    fn begin_audit(&mut self, cx: &Context) -> Option<Walk> {
+        self.audit.requested.take_if(|at| *at <= cx.now.time)?;
+        let has_records = is_member(cx) && !cx.is_resyncing;
+        Some(Walk {
+            after: (cx.files.is_raised && has_records).then(|| key::before(key::OBJECTS)),
+            follows_scrub: self.ledger.scrub.awaits_audit,
+            is_incomplete: cx.files.is_raised && !has_records,
+            ..Walk::default()
+        })
+    }
+
+    fn end_audit(&mut self, cx: &mut Context, mut walk: Walk) {
+        let audit = &mut self.audit;
+        audit.is_incomplete = walk.is_incomplete;
+        // A board that was catching up does not announce when it has finished.
+        match walk.is_incomplete && cx.offline_storage_peers().is_empty() && is_member(cx) {
+            true => {
+                audit.retry_delay = (audit.retry_delay * 2).clamp(DELAY, HOUR);
+                audit
+                    .requested
+                    .get_or_insert(cx.now.time + audit.retry_delay);
+            }
+            false => audit.retry_delay = Duration::ZERO,
+        }
+        audit.lacks_blocks &= walk.lacks_blocks || walk.is_incomplete || audit.requested.is_some();
+        let (old, new) = (&audit.lost, &mut walk.found);
+        let is_known = new.count <= old.count && new.files.iter().all(|it| old.has(&it.name));
+        new.is_accepted = old.is_accepted && is_known && new.count > 0;
+        if new != old && !(walk.is_incomplete && is_known) {
+            audit.lost = walk.found;
+            audit.save(cx);
+        }
+        let position = &mut self.ledger.scrub;
+        if walk.follows_scrub && position.awaits_audit {
+            position.is_urgent = false;
+            if !walk.is_incomplete {
+                position.awaits_audit = false;
+                position.verified_ms = Some(cx.now.wall.0);
+                position.verified_hours = self.ledger.hours;
+            }
+            self.save(cx);
+        }
+    }
+}

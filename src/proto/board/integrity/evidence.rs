@@ -1,0 +1,182 @@
+//! Derives problems and risks from this board's state and the reports of the others.
+//!
+//! Two boards count as replicas of each other only while each reports a working disk and an open
+//! horizon for the other. A board requests whichever of that is missing.
+
+use super::horizon::IN_SYNC;
+use super::{Backoff, Integrity, has_reports, is_fully_replicated, replica_count};
+use crate::board::context::{Context, Notice, Phase};
+use roundel_base::call::{HealthProblem, Risk};
+use roundel_base::id::Id;
+use roundel_base::integrity::{Action, Finding};
+use roundel_wire::peer::Message;
+use roundel_wire::peer::integrity::IntegrityMessage;
+
+/// The largest ring in which every board keeps evidence about every other. In a larger one, that
+/// would need too many links, so boards report only their problems.
+const WATCHED_BOARDS_MAX: usize = 16;
+/// Hours of running time without a complete scrub after which that is a problem.
+const UNVERIFIED_HOURS_MAX: u32 = 45 * 24;
+
+impl Integrity {
+    /// Returns the problems of this board's own data.
+    pub(super) fn findings(&self, cx: &Context) -> Vec<Finding> {
+        let (ledger, reports) = (&self.ledger, &self.reports);
+        let is_full = reports.disk.is_full;
+        let is_repairing = ledger.unrepaired.is_some() || self.audit.lacks_blocks;
+        let unverified_hours = ledger.hours.saturating_sub(ledger.scrub.verified_hours);
+        let damaged = self.audit.lost.unaccepted();
+        let removed = ledger.removed.as_ref().filter(|(id, _)| {
+            !cx.is_member(id) && cx.storage_member_ids().len() < replica_count(cx)
+        });
+        let findings = [
+            reports.fault.clone().map(Finding::DiskFailed),
+            is_full.then_some(Finding::DiskFull),
+            (reports.lacks_room(cx) && !is_full).then_some(Finding::DiskFullForFiles),
+            is_repairing.then_some(Finding::Repairing),
+            self.lacks_witness(cx).then_some(Finding::Undecided),
+            (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
+            ledger.has_lost.then_some(Finding::RecordsLost),
+            (damaged > 0).then_some(Finding::FilesDamaged(damaged)),
+            (unverified_hours > UNVERIFIED_HOURS_MAX).then_some(Finding::Unverified),
+            removed.map(|(_, name)| Finding::BoardRemoved(name.clone())),
+        ];
+        findings.into_iter().flatten().collect()
+    }
+
+    /// Returns whether records are undecided, and no peer has received them all.
+    pub(super) fn lacks_witness(&self, cx: &Context) -> bool {
+        let newest = self
+            .ledger
+            .newest_aside
+            .filter(|_| cx.phase == Phase::Joined);
+        newest.is_some_and(|newest| {
+            let mut peers = cx.online_storage_peers().into_iter();
+            !peers.any(|id| self.testimony(cx, &id).covers(newest))
+        })
+    }
+
+    /// Returns the findings of every member. An offline one keeps only the failure of its disk.
+    fn all_findings(&self, cx: &Context) -> Vec<(Id, Finding)> {
+        let mut all: Vec<_> = self
+            .findings(cx)
+            .into_iter()
+            .map(|it| (cx.me, it))
+            .collect();
+        for (id, (_, report)) in &self.reports.received {
+            let is_current = |finding: &&Finding| match cx.is_online(id) {
+                _ if cx.phase != Phase::Joined => false,
+                true => self.reports.current(cx, id).is_some(),
+                false => matches!(finding, Finding::DiskFailed(_)),
+            };
+            let findings = report.state.findings.iter().filter(is_current);
+            all.extend(findings.map(|it| (*id, it.clone())));
+        }
+        all
+    }
+
+    pub(super) fn publish_flags(&mut self, cx: &mut Context) {
+        let findings = self.all_findings(cx);
+        cx.data.is_in_doubt = findings.iter().any(|(id, finding)| {
+            *finding == Finding::Undecided && (*id == cx.me || is_fully_replicated(cx))
+        });
+        let unwritable = findings.iter().filter(|(id, finding)| {
+            matches!(finding, Finding::DiskFailed(_) | Finding::DiskFull) && cx.is_online(id)
+        });
+        cx.data.unwritable = unwritable.map(|(id, _)| *id).collect();
+        cx.data.unwritable.dedup();
+        cx.data.holds_blocks = self.holds_blocks();
+        let ledger = &mut self.ledger;
+        cx.data.awaits_ring = ledger.newest_aside.is_some();
+        cx.data.former_ring = ledger.former_ring;
+        ledger
+            .removed
+            .take_if(|_| cx.storage_member_ids().len() >= replica_count(cx));
+    }
+
+    /// Returns the problems of all members. One that concerns the whole ring appears once.
+    pub(in crate::board) fn problems(&self, cx: &Context) -> Vec<HealthProblem> {
+        let (mut problems, mut shared) = (Vec::new(), Vec::new());
+        for (id, finding) in self.all_findings(cx) {
+            if matches!(finding, Finding::FilesDamaged(_) | Finding::BoardRemoved(_)) {
+                let kind = std::mem::discriminant(&finding);
+                if shared.contains(&kind) {
+                    continue;
+                }
+                shared.push(kind);
+            }
+            let board = (id != cx.me).then(|| cx.name_of(&id));
+            problems.push(HealthProblem::Data { board, finding });
+        }
+        problems
+    }
+
+    /// Returns the reason why the other boards are not known to have all of this board's data.
+    pub(in crate::board) fn risk(&self, cx: &Context) -> Option<Risk> {
+        let names = |ids: &[Id]| ids.iter().map(|id| cx.name_of(id)).collect();
+        if !cx.data.unwritable.is_empty() {
+            return Some(Risk::Unwritable(names(&cx.data.unwritable)));
+        }
+        let repairing = self.all_findings(cx).into_iter();
+        let repairing = repairing.filter(|(_, it)| *it == Finding::Repairing);
+        let mut unconfirmed = self.unconfirmed(cx);
+        unconfirmed.extend(repairing.map(|(id, _)| id));
+        unconfirmed.extend(self.ledger.undecided.map(|_| cx.me));
+        unconfirmed.sort();
+        unconfirmed.dedup();
+        (!unconfirmed.is_empty()).then(|| Risk::Unconfirmed(names(&unconfirmed)))
+    }
+
+    /// Returns the online storage members about which evidence is missing.
+    fn unconfirmed(&self, cx: &Context) -> Vec<Id> {
+        let roster = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined);
+        let is_small = roster.is_some_and(|it| it.members().nth(WATCHED_BOARDS_MAX).is_none());
+        let is_needed = is_small || self.ledger.unrepaired.is_some();
+        if !is_needed || roster.is_none() || cx.is_partial() || cx.is_rejoining() {
+            return Vec::new();
+        }
+        let is_confirmed = |id: &Id| match self.reports.current(cx, id) {
+            None => !has_reports(cx, id),
+            Some(_) if cx.is_diskless() => true,
+            Some(report) => {
+                let horizons = [report.horizon, self.ledger.horizons.get(id).copied()];
+                !report.is_undecided && horizons == [Some(IN_SYNC); 2]
+            }
+        };
+        let mut peers = cx.online_storage_peers();
+        peers.retain(|id| !is_confirmed(id));
+        peers
+    }
+
+    /// Requests the evidence that is missing, at growing intervals.
+    pub(super) fn request_evidence(&mut self, cx: &mut Context) {
+        let peers = self.unconfirmed(cx);
+        if peers.is_empty() {
+            self.reminder = Backoff::default();
+            return;
+        } else if self.reminder.is_waiting(cx.now.time) {
+            return;
+        }
+        self.reminder.schedule(cx.now.time);
+        let is_settled = cx.roster.as_ref().is_some_and(|it| it.is_settled());
+        for peer in peers {
+            if !is_settled && !cx.is_linked(&peer) {
+                continue;
+            }
+            let (request, action) = (0, Action::Probe);
+            if self.reports.current(cx, &peer).is_none() {
+                cx.send(
+                    &peer,
+                    &Message::Integrity(IntegrityMessage::Ask { request, action }),
+                );
+            }
+            if cx.is_diskless() {
+                continue;
+            }
+            self.send_report(cx, peer, self.report_for(cx, &peer));
+            if is_settled && self.may_announce_sync(cx) && !self.is_known_in_sync(cx, &peer) {
+                cx.notify(Notice::Compare(peer));
+            }
+        }
+    }
+}

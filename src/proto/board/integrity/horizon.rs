@@ -1,0 +1,216 @@
+//! Sync horizons: for each other board, the timestamp up to which this one has received its
+//! records. A replica that lacks a record below its horizon is a *witness* of its removal.
+//!
+//! | Event | This board's horizon for X |
+//! |---|---|
+//! | X confirms that it has sent everything, or joins as a new board | [`IN_SYNC`] |
+//! | X goes offline or leaves; this board restarts or fails a write | the newest timestamp |
+//! | a board with a later horizon for X has sent everything | that horizon |
+//! | this board's store is damaged | none |
+//!
+//! The witness keeps the horizon, because the store of a damaged board cannot be trusted to. A
+//! board confirms nothing while it has undecided records, so horizons never pass over those.
+
+use super::{Integrity, has_reports, is_fully_replicated};
+use crate::board::context::{AsideReason, Context, Phase, Rule};
+use roundel_base::id::Id;
+use roundel_base::integrity::Probe;
+use roundel_base::limit;
+use roundel_base::member::{Entry, Standing};
+use roundel_base::version::Stamp;
+
+/// The horizon for a board whose writes this one currently receives.
+pub(super) const IN_SYNC: Stamp = Stamp(u64::MAX);
+/// Horizons that are kept. The oldest make room.
+const HORIZONS_MAX: usize = 2 * limit::ROSTER_MAX;
+
+/// What a peer can say about the records that this board had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Testimony {
+    /// It is offline, or has not reported.
+    Unknown,
+    /// It is no witness.
+    Nothing,
+    /// It has received them up to this timestamp.
+    Until(Stamp),
+}
+
+impl Testimony {
+    pub(super) fn covers(self, stamp: Stamp) -> bool {
+        matches!(self, Testimony::Until(horizon) if stamp <= horizon)
+    }
+}
+
+impl Integrity {
+    /// Ends the horizon for a board that has gone offline.
+    pub(super) fn end_horizon(&mut self, cx: &mut Context, id: &Id) {
+        if self.ledger.horizons.get(id) == Some(&IN_SYNC) && Rule::HorizonEndsOffline.is_enforced()
+        {
+            self.ledger.horizons.insert(*id, cx.clock.high_water());
+            self.save(cx);
+        }
+    }
+
+    /// Ends every open horizon at `stamp`. Returns whether there was one.
+    pub(super) fn end_all_horizons(&mut self, stamp: Stamp) -> bool {
+        let mut has_changed = false;
+        for horizon in self.ledger.horizons.values_mut() {
+            if *horizon == IN_SYNC && Rule::HorizonEndsOffline.is_enforced() {
+                (*horizon, has_changed) = (stamp, true);
+            }
+        }
+        has_changed
+    }
+
+    /// Handles a batch that the store refused. `stamp` is that of its item, if it had one.
+    pub(in crate::board) fn on_store_failed(&mut self, cx: &mut Context, stamp: Option<Stamp>) {
+        if cx.is_diskless() {
+            return;
+        }
+        if stamp.is_some_and(|it| self.end_all_horizons(Stamp(it.0.saturating_sub(1)))) {
+            self.save(cx);
+            self.broadcast(cx);
+        }
+        self.probe(cx, Probe::Space);
+    }
+
+    pub(super) fn on_entry_changed(&mut self, cx: &mut Context, entry: &Entry) {
+        let (own, ledger) = (cx.standing_of(&cx.me), &mut self.ledger);
+        let is_known = ledger.horizons.contains_key(&entry.id);
+        match entry.standing {
+            _ if entry.id == cx.me || cx.is_partial() => return,
+            // A board that was never in a ring brings no records.
+            Standing::Joining if entry.generation == 1 && !cx.is_behind() => {
+                ledger.horizons.insert(entry.id, IN_SYNC);
+                self.synced_since_start.insert(entry.id);
+            }
+            // A board leaves only once every replica has confirmed its records.
+            Standing::Left if is_known && own == Some(Standing::Member) && !cx.is_behind() => {
+                let now = Stamp::new(cx.now.wall.0, 0).max(cx.clock.high_water());
+                ledger.horizons.insert(entry.id, now);
+            }
+            Standing::Forgotten => {
+                let is_undecided = own == Some(Standing::Member) && ledger.undecided.is_some();
+                if own == Some(Standing::Forgotten) || is_undecided {
+                    ledger.removed_meanwhile.insert(entry.id);
+                }
+                self.end_horizon(cx, &entry.id);
+                self.audit.request(cx);
+            }
+            Standing::Left => self.end_horizon(cx, &entry.id),
+            _ => return,
+        }
+        self.save_soon(cx);
+    }
+
+    /// Returns whether a peer that has all of this board's items has everything that it ever had.
+    pub(super) fn may_announce_sync(&self, cx: &Context) -> bool {
+        let ledger = &self.ledger;
+        ledger.undecided.is_none() && ledger.unrepaired.is_none() && !cx.is_rejoining()
+    }
+
+    /// Tells a peer that it has all of this board's items.
+    pub(super) fn announce_sync(&mut self, cx: &mut Context, to: Id) {
+        if cx.is_partial() {
+            return;
+        }
+        let mut report = self.report_for(cx, &to);
+        if self.may_announce_sync(cx) {
+            // In a larger ring the peer has only part of this board's items, and hears from each
+            // member itself.
+            let (is_whole, newest) = (is_fully_replicated(cx), cx.clock.high_water());
+            let horizons = self.ledger.horizons.iter();
+            let shared = horizons.filter(|(id, _)| is_whole || !cx.is_member(id));
+            let ended = |stamp: Stamp| if stamp == IN_SYNC { newest } else { stamp };
+            report.synced = Some(shared.map(|(id, stamp)| (*id, ended(*stamp))).collect());
+        }
+        self.send_report(cx, to, report);
+    }
+
+    /// Handles a peer's confirmation that this board has all of its records.
+    pub(super) fn on_synced(&mut self, cx: &mut Context, from: Id, inherited: Vec<(Id, Stamp)>) {
+        // A confirmation that does not follow this board's own request may predate its restart.
+        let is_current = cx.is_online(&from) && !cx.unsynced.contains(&from);
+        if !is_current || cx.phase != Phase::Joined || cx.is_partial() || cx.is_discarding {
+            return;
+        }
+        let horizons = &mut self.ledger.horizons;
+        for (id, stamp) in inherited.into_iter().take(HORIZONS_MAX) {
+            if id != cx.me && stamp != IN_SYNC && horizons.get(&id) < Some(&stamp) {
+                horizons.insert(id, stamp);
+            }
+        }
+        let is_news = horizons.insert(from, IN_SYNC) != Some(IN_SYNC);
+        while horizons.len() > HORIZONS_MAX
+            && let Some((&oldest, _)) = horizons.iter().min_by_key(|(_, stamp)| **stamp)
+        {
+            horizons.remove(&oldest);
+            self.synced_since_start.remove(&oldest);
+        }
+        self.synced_since_start.insert(from);
+        self.save_soon(cx);
+        if is_news {
+            self.send_report(cx, from, self.report_for(cx, &from));
+        }
+    }
+
+    /// Returns whether a peer has reported that it receives all of this board's writes.
+    pub(super) fn is_known_in_sync(&self, cx: &Context, id: &Id) -> bool {
+        let report = self.reports.current(cx, id);
+        report.is_some_and(|it| it.horizon == Some(IN_SYNC))
+    }
+
+    /// Returns whether this board is in the ring of its origin.
+    pub(super) fn is_at_origin(&self, cx: &Context) -> bool {
+        let origin = self.ledger.origin.as_ref();
+        origin.is_some_and(|it| cx.is_own_ring(&it.ring))
+    }
+
+    /// Returns what a peer can say about the records that this board had in its origin.
+    pub(super) fn testimony(&self, cx: &Context, id: &Id) -> Testimony {
+        let is_new_here = cx.roster_entry(&cx.me).is_none_or(|it| it.generation <= 1);
+        if is_new_here && !self.is_at_origin(cx) {
+            return Testimony::Nothing;
+        } else if !cx.is_online(id) {
+            return Testimony::Unknown;
+        } else if cx.is_partial() {
+            // Neighbours change too often for horizons.
+            return Testimony::Until(IN_SYNC);
+        }
+        let horizon = match self.reports.current(cx, id) {
+            _ if !has_reports(cx, id) => self.horizon_of_older_release(cx, id),
+            Some(report) => report.horizon.filter(|_| !report.is_undecided),
+            None => return Testimony::Unknown,
+        };
+        horizon.map_or(Testimony::Nothing, Testimony::Until)
+    }
+
+    /// Estimates the horizon of a peer that keeps none, from this board's own records.
+    fn horizon_of_older_release(&self, cx: &Context, id: &Id) -> Option<Stamp> {
+        let origin = self.ledger.origin.as_ref();
+        let origin = origin.filter(|_| self.is_at_origin(cx))?;
+        let before = origin.members.iter().find(|it| it.id == *id)?;
+        let reason = self.ledger.undecided;
+        if reason.is_some_and(|it| it != AsideReason::Damaged) {
+            // The ring confirmed every record that it had not seen.
+            return Some(IN_SYNC);
+        }
+        let cut_off = origin.partition.as_ref().filter(|it| it.from.contains(id));
+        (cx.roster_entry(id)?.generation == before.generation)
+            .then(|| cut_off.map_or(IN_SYNC, |it| Stamp(it.since)))
+    }
+
+    /// Returns the time up to which this board alone has every write of the ring, if it is a
+    /// complete replica of everything and some storage member is offline.
+    pub(super) fn survivor_ms(&self, cx: &Context) -> Option<u64> {
+        let is_complete = cx.phase == Phase::Joined
+            && cx.standing_of(&cx.me) == Some(Standing::Member)
+            && is_fully_replicated(cx)
+            && self.may_announce_sync(cx)
+            && !cx.is_resyncing;
+        let offline = cx.offline_storage_peers();
+        let oldest = offline.iter().map(|id| self.ledger.horizons.get(id)).min();
+        let oldest = *oldest.flatten().filter(|_| is_complete)?;
+        Some(oldest.min(cx.clock.high_water()).wall_ms())
+    }
+}

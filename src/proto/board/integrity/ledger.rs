@@ -1,0 +1,138 @@
+//! The state of the integrity part that survives a restart, and when it is stored.
+//!
+//! Periods are counted in hours of running time, because a board may have no clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::horizon::IN_SYNC;
+use super::scrub::Position;
+use super::{Backoff, Integrity};
+use crate::board::context::{AsideReason, Context, DataStore, PartitionRecord, StorePurpose};
+use roundel_base::id::Id;
+use roundel_base::integrity::META_INTEGRITY;
+use roundel_base::member::{ClusterId, Entry};
+use roundel_base::store::{Batch, Change};
+use roundel_base::version::Stamp;
+
+/// The value of the meta [`META_INTEGRITY`]. A later release may append fields.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ledger {
+    /// Hours of running time.
+    pub(super) hours: u32,
+    /// For each other board, the timestamp up to which this one has received its records.
+    pub(super) horizons: BTreeMap<Id, Stamp>,
+    /// The ring as this board knew it when its store was damaged or its records were set aside.
+    pub(super) origin: Option<Origin>,
+    /// Set while some record that is set aside has no verdict.
+    pub(super) undecided: Option<AsideReason>,
+    /// The newest timestamp among those records.
+    pub(super) newest_aside: Option<Stamp>,
+    /// Boards that the ring removed together with this one, or while it was undecided.
+    pub(super) removed_meanwhile: BTreeSet<Id>,
+    /// The number of records that the last review left aside.
+    pub(super) aside_count: u64,
+    /// The hour at which the records that count as removed are released.
+    pub(super) kept_until: Option<u32>,
+    /// Records that were restored without a witness, until the owner accepts that.
+    pub(super) restored_count: u64,
+    /// The ring whose records were restored in another, and their newest timestamp.
+    pub(super) former_ring: Option<(ClusterId, Stamp)>,
+    /// Set while it is unknown whether damage cost any records: the store's newest timestamp then.
+    pub(super) unrepaired: Option<Stamp>,
+    /// Records are lost, and the owner has not accepted that.
+    pub(super) has_lost: bool,
+    /// The hour until which damaged databases are kept and, after a loss, no block is freed.
+    pub(super) damage_kept_until: Option<u32>,
+    /// How often damage was found.
+    pub(super) damage_count: u64,
+    /// The board that this one last removed automatically, with its name.
+    pub(super) removed: Option<(Id, String)>,
+    pub(super) scrub: Position,
+}
+
+/// A ring at some earlier time.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Origin {
+    pub(super) ring: ClusterId,
+    /// The other storage members.
+    pub(super) members: Vec<Entry>,
+    pub(super) partition: Option<PartitionRecord>,
+}
+
+/// What the store has of the ledger.
+#[derive(Debug, Default)]
+pub(super) struct Saved {
+    bytes: Bytes,
+    pub(super) retry: Backoff,
+}
+
+impl Integrity {
+    /// Restores the ledger. An undecodable one is replaced by one that claims nothing.
+    pub(super) fn restore_ledger(&mut self, stored: Option<&Bytes>, known: &[Id]) {
+        match stored {
+            Some(bytes) => {
+                self.ledger = postcard::from_bytes(bytes).unwrap_or_default();
+                self.saved.bytes = bytes.clone();
+            }
+            // An older release kept this store in sync without recording it.
+            None => self.ledger.horizons = known.iter().map(|id| (*id, IN_SYNC)).collect(),
+        }
+    }
+
+    /// Records the current ring as the origin, unless an earlier one is still needed.
+    pub(super) fn note_origin(&mut self, cx: &Context) {
+        let ledger = &mut self.ledger;
+        if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
+            ledger.origin = cx.roster.as_ref().map(|roster| Origin {
+                ring: roster.cluster().id,
+                members: Vec::from_iter(roster.holders().filter(|it| it.id != cx.me).cloned()),
+                partition: cx.partition.clone(),
+            });
+        }
+    }
+
+    /// Stores the ledger, if it has changed, before any batch that is queued later.
+    pub(super) fn save(&mut self, cx: &mut Context) {
+        self.saved.retry.due = None;
+        let bytes = postcard::to_allocvec(&self.ledger).expect("the ledger can be serialized");
+        if bytes == self.saved.bytes || cx.is_diskless() {
+            self.saved.retry = Backoff::default();
+            return;
+        }
+        self.saved.bytes = bytes.into();
+        let batch = Batch {
+            changes: vec![Change::Meta {
+                name: META_INTEGRITY,
+                value: Some(self.saved.bytes.clone()),
+            }],
+            high_water: None,
+            patient: true,
+        };
+        cx.store(batch, StorePurpose::Data(DataStore::Ledger));
+    }
+
+    /// Stores the ledger after a short delay. For changes whose loss is harmless.
+    pub(super) fn save_soon(&mut self, cx: &Context) {
+        if self.saved.retry.due.is_none() {
+            self.saved.retry.schedule(cx.now.time);
+        }
+    }
+
+    pub(super) fn save_if_due(&mut self, cx: &mut Context) {
+        if self.saved.retry.due.is_some_and(|at| at <= cx.now.time) {
+            self.save(cx);
+        }
+    }
+
+    pub(super) fn on_saved(&mut self, cx: &Context, is_stored: bool) {
+        if is_stored {
+            self.saved.retry.delay = Default::default();
+        } else {
+            self.saved.bytes.clear();
+            self.save_soon(cx);
+        }
+    }
+}

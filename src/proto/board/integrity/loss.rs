@@ -1,0 +1,124 @@
+//! Decides whether damage to the store was repaired, or has cost records.
+//!
+//! A damaged store does not know what it lacks. The damage counts as repaired only if the boards
+//! that resynchronised it had everything: one that stayed up and in sync until this board stopped,
+//! or two that lost nothing, since every acknowledged write reached one of them.
+//!
+//! After a loss no block is freed for 30 days, so that `roundel extract` can still recover the
+//! content of files whose records are gone.
+
+use super::aside::{Goal, is_member};
+use super::horizon::Testimony;
+use super::{Backoff, Integrity, KEEP_HOURS};
+use crate::board::context::{Context, Notice, Rule};
+use roundel_base::id::Id;
+use roundel_base::integrity::{DiskEvent, ScrubStep};
+
+impl Integrity {
+    /// Handles a store that was found damaged or rolled back.
+    pub(super) fn on_damage(&mut self, cx: &mut Context) {
+        self.note_origin(cx);
+        let ledger = &mut self.ledger;
+        // The mark stays across restarts until the board is resynchronised.
+        ledger.damage_count += u64::from(ledger.unrepaired.is_none());
+        ledger.unrepaired.get_or_insert(cx.clock.high_water());
+        ledger.damage_kept_until = Some(ledger.hours + KEEP_HOURS);
+        if Rule::LossResetsHorizons.is_enforced() {
+            ledger.horizons.clear();
+        }
+        self.scrub.widen(cx, &mut ledger.scrub);
+        self.save(cx);
+    }
+
+    pub(in crate::board) fn handle_disk_event(&mut self, cx: &mut Context, event: DiskEvent) {
+        match event {
+            DiskEvent::Failed(reason) => self.reports.note_fault(cx, &reason),
+            DiskEvent::BlockDropped => {
+                self.ledger.damage_count += 1;
+                self.scrub.widen(cx, &mut self.ledger.scrub);
+                self.audit.lacks_blocks = true;
+                self.audit.request(cx);
+                self.save_soon(cx);
+                for peer in cx.online_storage_peers() {
+                    cx.notify(Notice::Compare(peer));
+                }
+            }
+        }
+        self.advance(cx);
+    }
+
+    pub(super) fn judge_loss(&mut self, cx: &mut Context) {
+        let Some(newest) = self.ledger.unrepaired else {
+            return;
+        };
+        if !is_member(cx) || cx.is_resyncing || cx.is_behind() {
+            return;
+        }
+        let peers = cx
+            .storage_member_ids()
+            .into_iter()
+            .filter(|id| *id != cx.me);
+        let peers: Vec<(Id, Testimony)> = peers.map(|id| (id, self.testimony(cx, &id))).collect();
+        let report = |id: &Id| self.reports.current(cx, id);
+        let saw_all = |(id, says): &(Id, Testimony)| {
+            says.covers(newest) && report(id).is_some_and(|it| it.has_stayed_up)
+        };
+        let intact = peers
+            .iter()
+            .filter(|it| matches!(it.1, Testimony::Until(_)));
+        let is_repaired = peers.iter().any(saw_all) || intact.count() >= 2;
+        let may_testify = |(id, says): &(Id, Testimony)| {
+            *says == Testimony::Unknown || report(id).is_some_and(|it| it.is_undecided)
+        };
+        if !is_repaired && peers.iter().any(may_testify) {
+            return;
+        }
+        self.ledger.unrepaired = None;
+        self.ledger.has_lost |= !is_repaired;
+        self.reminder = Backoff::default();
+        self.audit.request(cx);
+        self.save(cx);
+    }
+
+    /// Returns whether a record may return, or be recovered by hand, that no filter of a freeing
+    /// cycle would include.
+    pub(super) fn holds_blocks(&self) -> bool {
+        let ledger = &self.ledger;
+        let has_lost = ledger.has_lost && ledger.damage_kept_until.is_some();
+        let is_open = ledger.undecided.is_some() || ledger.unrepaired.is_some();
+        is_open || (has_lost && Rule::LossHoldsBlocks.is_enforced())
+    }
+
+    /// Accepts past losses on the owner's behalf. Undecided records stay.
+    pub(super) fn accept(&mut self, cx: &mut Context) {
+        let ledger = &mut self.ledger;
+        (ledger.has_lost, ledger.restored_count, ledger.removed) = (false, 0, None);
+        for until in [&mut ledger.kept_until, &mut ledger.damage_kept_until] {
+            if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
+                *until = until.map(|_| ledger.hours);
+            }
+        }
+        self.audit.accept(cx);
+        self.expire(cx);
+        self.save(cx);
+    }
+
+    /// Releases what has been kept for long enough.
+    pub(super) fn expire(&mut self, cx: &mut Context) {
+        let (hours, ledger) = (self.ledger.hours, &mut self.ledger);
+        if ledger.undecided.is_some() || ledger.unrepaired.is_some() {
+            return;
+        }
+        if ledger.kept_until.is_some_and(|until| until <= hours) {
+            self.review.requested.get_or_insert(Goal::ReleaseKept);
+        }
+        if ledger
+            .damage_kept_until
+            .take_if(|it| *it <= hours)
+            .is_some()
+        {
+            self.scrub.add_chore(ScrubStep::DeleteDamaged);
+            cx.notify(Notice::Garbage);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Integrity: a board never destroys what no other board has, and reports health only on evidence.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `ledger` | the state that survives a restart |
+//! | `horizon` | which records of each other board this one has received |
+//! | `aside`, `verdict` | restores, keeps or releases the records that were set aside |
+//! | `loss` | whether damage was repaired, or records are lost |
+//! | `report`, `survey` | disk probes, and the reports that boards exchange |
+//! | `evidence` | the problems and risks that follow from those reports |
+//! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
+//! | `lookup` | reads the versions of keys from chosen boards |
+//! | `leave` | checks the receivers before this board leaves |
+//!
+//! Every input ends in [`Integrity::advance`], which starts whatever has become possible and arms
+//! the one timer. An idle board wakes once an hour, and writes once a day.
+
+mod aside;
+mod audit;
+mod evidence;
+mod horizon;
+mod leave;
+mod ledger;
+mod lookup;
+mod loss;
+mod report;
+mod scrub;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::ledger::Ledger;
+use super::context::{Context, DataEvent, DataLoad, DataStore, LoadPurpose, Phase, Timer};
+use crate::session::VERSION_INTEGRITY;
+use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::id::Id;
+use roundel_base::integrity::{CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, Probe};
+use roundel_base::store::{Loaded, StoreError};
+use roundel_base::time::Time;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+/// Hours of running time for which doubtful records, blocks and damaged databases are kept.
+const KEEP_HOURS: u32 = 30 * 24;
+/// The first and the longest delay before something that had no result is tried again.
+const RETRY_TIMES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+
+/// The state of the integrity part.
+#[derive(Debug, Default)]
+pub(super) struct Integrity {
+    ledger: Ledger,
+    saved: ledger::Saved,
+    /// Boards with which this one has been in sync since it started.
+    synced_since_start: BTreeSet<Id>,
+    reports: report::Reports,
+    surveys: BTreeMap<u64, survey::Survey>,
+    review: aside::Review,
+    scrub: scrub::Scrub,
+    audit: audit::Audit,
+    leave: Option<leave::Leave>,
+    /// Paces the requests for missing evidence.
+    reminder: Backoff,
+    /// The end of the current hour of running time; `None` until the store is open.
+    next_hour: Option<Time>,
+    /// The time for which the timer is armed.
+    armed: Option<Time>,
+}
+
+/// A retry whose delay doubles.
+#[derive(Debug, Default)]
+struct Backoff {
+    due: Option<Time>,
+    delay: Duration,
+}
+
+impl Backoff {
+    fn schedule(&mut self, now: Time) {
+        self.delay = (self.delay * 2).clamp(RETRY_TIMES.0, RETRY_TIMES.1);
+        self.due = Some(now + self.delay);
+    }
+
+    fn is_waiting(&self, now: Time) -> bool {
+        self.due.is_some_and(|due| now < due)
+    }
+}
+
+/// Returns whether both this board and another one use protocol 6.
+fn has_reports(cx: &Context, id: &Id) -> bool {
+    cx.lists_protocol(&cx.me, VERSION_INTEGRITY) && cx.lists_protocol(id, VERSION_INTEGRITY)
+}
+
+/// Returns the number of replicas that the ring aims for.
+fn replica_count(cx: &Context) -> usize {
+    let roster = cx.roster.as_ref();
+    roster.map_or(1, |it| usize::from(it.cluster().copies))
+}
+
+/// Returns whether every storage member is a replica of every key.
+fn is_fully_replicated(cx: &Context) -> bool {
+    !cx.is_partial() && cx.storage_member_ids().len() <= replica_count(cx)
+}
+
+impl Integrity {
+    /// Restores the stored state. `known` are the boards of the stored roster.
+    pub(super) fn open(&mut self, cx: &mut Context, metas: &BTreeMap<String, Bytes>, known: &[Id]) {
+        self.next_hour = Some(cx.now.time + HOUR);
+        if cx.is_diskless() {
+            return;
+        }
+        self.restore_ledger(metas.get(META_INTEGRITY), known);
+        self.ledger.horizons.remove(&cx.me);
+        self.end_all_horizons(cx.clock.high_water());
+        self.save(cx);
+        self.audit.restore(cx, metas.get(META_LOST_FILES));
+        self.scrub.start(cx, &mut self.ledger.scrub);
+        cx.load(aside::page_after(None), LoadPurpose::Data(DataLoad::Start));
+        self.probe(cx, Probe::Space);
+        self.publish_flags(cx);
+    }
+
+    /// Handles an event of another part.
+    pub(super) fn handle_event(&mut self, cx: &mut Context, event: DataEvent) {
+        match event {
+            DataEvent::PeerOnline | DataEvent::MembersChanged => {
+                (self.reminder, self.review.retry) = Default::default();
+                self.reports.prune(cx);
+                self.audit.repeat_if_unsettled(cx);
+            }
+            DataEvent::PeerOffline(id) => self.end_horizon(cx, &id),
+            _ if cx.is_diskless() => {}
+            // `MembersChanged` follows.
+            DataEvent::Entry(entry) => return self.on_entry_changed(cx, &entry),
+            DataEvent::Damaged => self.on_damage(cx),
+            DataEvent::DamageKept => {
+                self.ledger.has_lost = true;
+                self.save(cx);
+            }
+            DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
+            DataEvent::SetAside(newest) => self.note_aside(cx, newest),
+            DataEvent::SentAll(id) => self.announce_sync(cx, id),
+            DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
+            DataEvent::Equal(id) => self.announce_sync(cx, id),
+            DataEvent::ReceivedAll(id) if has_reports(cx, &id) => {
+                self.audit.repeat_if_unsettled(cx)
+            }
+            DataEvent::ReceivedAll(id) => self.on_synced(cx, id, Vec::new()),
+            DataEvent::Removed(id, name) => {
+                self.ledger.removed = Some((id, name));
+                self.save_soon(cx);
+            }
+        }
+        self.advance(cx);
+    }
+
+    /// Handles a client's call, except [`CheckCall::Resume`], which belongs to `member`.
+    pub(super) fn handle_call(
+        &mut self,
+        cx: &mut Context,
+        id: CallId,
+        call: CheckCall,
+    ) -> Result<Option<Reply>, CallError> {
+        cx.check_store()?;
+        let reply = match call {
+            CheckCall::Survey(action) => {
+                self.survey_for_client(cx, id, action)?;
+                None
+            }
+            CheckCall::Aside(after) => {
+                cx.load(aside::page_after(after), LoadPurpose::List(id));
+                None
+            }
+            CheckCall::Audit | CheckCall::Resume => {
+                self.audit.request(cx);
+                Some(Reply::Done)
+            }
+            CheckCall::Survivor => Some(Reply::Check(CheckReply::Survivor(self.survivor_ms(cx)))),
+        };
+        self.advance(cx);
+        Ok(reply)
+    }
+
+    pub(super) fn handle_loaded(
+        &mut self,
+        cx: &mut Context,
+        purpose: DataLoad,
+        result: Result<Loaded, StoreError>,
+    ) {
+        match purpose {
+            DataLoad::Start => self.on_first_page(cx, result),
+            DataLoad::Probe => self.on_probed(cx, result),
+            DataLoad::Aside(pass) => self.on_aside_page(cx, pass, result),
+            DataLoad::Scrub => self.on_scrubbed(cx, result),
+            DataLoad::Files => self.audit.on_page(result),
+            DataLoad::Version(operation) => {
+                return self.on_version(cx, cx.me, operation, lookup::Answer::local(result));
+            }
+        }
+        self.advance(cx);
+    }
+
+    pub(super) fn handle_stored(&mut self, cx: &mut Context, purpose: DataStore, is_stored: bool) {
+        match purpose {
+            DataStore::Ledger => self.on_saved(cx, is_stored),
+            DataStore::Verdicts(pass) => self.on_verdicts_stored(cx, pass, is_stored),
+            // The next start repeats the audit.
+            DataStore::LostFiles => {}
+        }
+        self.advance(cx);
+    }
+
+    /// Starts whatever is due or has become possible, and arms the timer.
+    pub(super) fn advance(&mut self, cx: &mut Context) {
+        let now = cx.now.time;
+        if self.next_hour.is_none() {
+            return;
+        }
+        self.end_surveys(cx);
+        if !cx.is_diskless() && !matches!(cx.phase, Phase::Failed(_)) {
+            if self.next_hour.is_some_and(|at| at <= now) {
+                self.next_hour = Some(now + HOUR);
+                self.ledger.hours += 1;
+                self.expire(cx);
+            }
+            self.advance_review(cx);
+            self.judge_loss(cx);
+            self.advance_scrub(cx);
+            self.advance_audit(cx);
+            self.advance_leave(cx);
+            self.advance_reports(cx);
+            self.save_if_due(cx);
+        }
+        self.request_evidence(cx);
+        self.publish_flags(cx);
+        self.arm(cx);
+    }
+
+    fn arm(&mut self, cx: &mut Context) {
+        let deadlines = self.surveys.values().map(|it| Some(it.deadline));
+        let others = [
+            self.next_hour,
+            self.saved.retry.due,
+            self.reminder.due,
+            self.reports.next_probe,
+            self.review.due(),
+            self.scrub.due(),
+            self.audit.due(),
+            self.leave.as_ref().and_then(|it| it.poll.due),
+        ];
+        // A time in the past belongs to work that waits for another input.
+        let times = deadlines.chain(others).flatten();
+        let next = times.filter(|at| *at > cx.now.time).min();
+        if let Some(armed) = std::mem::replace(&mut self.armed, next) {
+            cx.timers.remove(&(armed, Timer::Integrity));
+        }
+        if let Some(next) = next {
+            cx.arm(next, Timer::Integrity);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Tests of integrity with boards in memory: `scenario` has chosen faults, and `campaign` has pairs
+//! of faults drawn from a seed. They are unit tests so that they can disable a [`Rule`].
+
+mod campaign;
+mod scenario;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::board::context::Rule;
+use crate::board::context::rule::BROKEN;
+use crate::board::world::World;
+use roundel_base::call::{Call, CallError, Consistency, HealthProblem, Reply};
+use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding};
+use roundel_base::item::{Key, Value};
+use roundel_base::object::{Content, Extent, FileCall, Object, Part, Stored, key};
+use roundel_base::version::Version;
+use roundel_security::hex;
+
+const SECOND: Duration = Duration::from_secs(1);
+const GRACE_TIME: Duration = Duration::from_secs(40);
+
+fn identity(number: usize) -> Vec<u8> {
+    let mut lines = include_str!("../../../../../tests/sim/identity.txt")
+        .lines()
+        .cycle();
+    hex::decode::<138>(lines.nth(number).unwrap())
+        .unwrap()
+        .to_vec()
+}
+
+/// Starts a raised ring whose boards have the identities from `first` on.
+fn formed_with(boards: usize, first: usize, older: Option<usize>) -> World {
+    let mut world = World::with_keys(&Vec::from_iter((first..first + boards).map(identity)));
+    (world.grace_time, world.tombstone_age) = (GRACE_TIME, SECOND * 10);
+    if let Some(older) = older {
+        world.nodes[older].lacks_reports = true;
+    }
+    world.start_all();
+    world.converge(&Vec::from_iter(0..boards), SECOND * 10);
+    world.request(0, Call::File(FileCall::Raise)).unwrap();
+    world.run_for(SECOND);
+    world
+}
+
+fn file_key(number: u8) -> Key {
+    Key::own(&format!("oalbum/{number}")).unwrap()
+}
+
+fn block_key(number: u8) -> Key {
+    key::block(Extent([number; 16]), 0)
+}
+
+/// Puts a value, or removes the key.
+fn write(
+    world: &mut World,
+    at: usize,
+    key: Key,
+    value: Option<Value>,
+) -> Result<Version, CallError> {
+    let consistency = Consistency::Quorum;
+    let call = match value {
+        Some(value) => Call::Put {
+            key,
+            value,
+            consistency,
+        },
+        None => Call::Remove { key, consistency },
+    };
+    match world.request_within(at, call, SECOND * 30)? {
+        Reply::Written { version, .. } => Ok(version),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Writes a file of one block. Returns the versions of the block and of the record.
+fn put_file(world: &mut World, at: usize, number: u8) -> Result<[Version; 2], CallError> {
+    // Large enough that a handoff reads the block by itself, and so meets its damage.
+    let (extent, size) = (Extent([number; 16]), 2_100);
+    let object = Object {
+        time_ms: 0,
+        md5: [0; 16],
+        upload: None,
+        metadata: Vec::new(),
+        checksum: None,
+        content: Content::Parts(vec![Part { extent, size }]),
+    };
+    let block = write(
+        world,
+        at,
+        block_key(number),
+        Some(Value::Binary(Bytes::from(vec![number; size as usize]))),
+    )?;
+    Ok([
+        block,
+        write(world, at, file_key(number), Some(object.to_value()))?,
+    ])
+}
+
+fn read(world: &mut World, at: usize, key: Key) -> Result<Version, CallError> {
+    let consistency = Consistency::Quorum;
+    match world.request_within(at, Call::Get { key, consistency }, SECOND * 30)? {
+        Reply::Value { version, .. } => Ok(version),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn survey(world: &mut World, at: usize, action: Action) -> Vec<BoardData> {
+    match world.request(at, Call::Check(CheckCall::Survey(action))) {
+        Ok(Reply::Check(CheckReply::Boards(boards))) => boards,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn findings(world: &mut World, at: usize) -> Vec<Finding> {
+    let problems = world.overview(at).health.troubles.into_iter();
+    let findings = problems.filter_map(|problem| match problem {
+        HealthProblem::Data { finding, .. } => Some(finding),
+        _ => None,
+    });
+    findings.collect()
+}
+
+/// Stops a board as SIGTERM does.
+fn terminate(world: &mut World, board: usize) {
+    world.stop(board, SECOND * 2);
+    world.run_for(SECOND * 3);
+    world.kill(board);
+}
+
+/// Stops a board, and damages its journal so that it loses one record.
+fn lose_record(world: &mut World, board: usize, key: &Key) {
+    world.kill(board);
+    let mut store = world.nodes[board].storage.clone();
+    store.items.remove(key);
+    world.damage(board, store);
+}
+
+/// Returns whether a test fails while a rule is disabled.
+fn fails_without(rule: Rule, test: fn()) -> bool {
+    BROKEN.set(Some(rule));
+    let has_failed = std::panic::catch_unwind(test).is_err();
+    BROKEN.set(None);
+    has_failed
+}

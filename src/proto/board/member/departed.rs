@@ -1,0 +1,55 @@
+//! A board that left its ring or was removed, and starts again with that ring's records set aside.
+//!
+//! Only its ring knows which of them were removed since, so the board waits for it. After the grace
+//! time, or at the owner's command, it founds a ring and restores them all. If it meets its former
+//! ring after that, it sets those records aside again before it joins.
+
+use super::*;
+use crate::board::context::Rule;
+use roundel_base::call::HealthProblem;
+
+impl Member {
+    /// Returns the problem of a board without a ring that waits for its former one.
+    pub(in crate::board) fn awaited_ring(&self, cx: &Context) -> Option<HealthProblem> {
+        let others = cx
+            .storage_member_ids()
+            .into_iter()
+            .filter(|id| *id != cx.me);
+        cx.data.awaits_ring.then(|| HealthProblem::AwaitsRing {
+            names: others.map(|id| cx.name_of(&id)).collect(),
+            wait: (self.membership.since + cx.settings.grace_time).since(cx.now.time),
+        })
+    }
+
+    /// Continues with the local data at once, if this board is waiting for its ring.
+    pub(in crate::board) fn stop_waiting(&mut self, cx: &mut Context) {
+        let is_busy = cx.is_discarding || self.membership.founding;
+        if cx.phase != Phase::Alone || is_busy {
+            return;
+        }
+        if self.has_outdated_store() {
+            self.resume_with_items(cx);
+        } else if cx.data.awaits_ring && !self.membership.is_quarantined() {
+            self.found_cluster(cx);
+        }
+    }
+
+    /// Gives up the current ring and sets the old records aside, if `ring` is where they are from.
+    pub(super) fn prepare_return(&mut self, cx: &mut Context, ring: ClusterId) {
+        let former = cx.data.former_ring.filter(|(id, _)| *id == ring);
+        let Some((_, until)) = former.filter(|_| Rule::ReturnSetsAside.is_enforced()) else {
+            return;
+        };
+        if cx.is_leaving() || cx.is_rejoining() {
+            return;
+        }
+        cx.notify(Notice::HandoffAborted);
+        cx.phase = Phase::Alone;
+        cx.pointers = None;
+        self.membership.since = cx.now.time;
+        self.membership.established = None;
+        self.membership.joining = None;
+        self.reset_detector(cx, cx.detector.me().renewal + 1);
+        cx.discard(AsideReason::Returned(until));
+    }
+}

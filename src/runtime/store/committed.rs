@@ -1,0 +1,36 @@
+//! The file `committed`: a sequence number that the database has durably reached.
+//!
+//! A journal that has lost its end looks like one whose last write a power cut has torn. Only a
+//! record outside it tells them apart. The file follows the commits by up to two seconds and is
+//! never synced, since an older number is true as well. It holds the number and its complement.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+const FILE: &str = "committed";
+
+/// Returns the number, unless the file is missing or damaged.
+pub(super) fn read(store: &Path) -> Option<u64> {
+    let bytes = fs::read(store.join(FILE)).ok()?;
+    let number = u64::from_be_bytes(*bytes.first_chunk()?);
+    (bytes == encode(number)).then_some(number)
+}
+
+pub(super) fn write(store: &Path, number: u64) -> io::Result<()> {
+    let mut options = File::options();
+    let options = options.write(true).create(true).truncate(false);
+    options.open(store.join(FILE))?.write_all(&encode(number))
+}
+
+/// Removes the file, before the sequence numbers start again.
+pub(super) fn clear(store: &Path) -> io::Result<()> {
+    match fs::remove_file(store.join(FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn encode(number: u64) -> Vec<u8> {
+    [number.to_be_bytes(), (!number).to_be_bytes()].concat()
+}

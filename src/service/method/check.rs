@@ -1,0 +1,153 @@
+//! The methods that probe the disks, run the scrub and report damaged files.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::argument::Args;
+use super::shape::{json, unexpected_reply};
+use super::{Method, Outcome, Param, Run, Scope, Takes};
+use crate::words::data::describe_finding;
+use crate::{Environment, Failure};
+use roundel_base::call::{Call, Reply};
+use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding, shown_name};
+use roundel_base::item::{Item, Key};
+
+/// Bytes of names in one result. Each board lists at most half as many.
+const NAMES_BYTES_MAX: usize = 1_024 * 1_024;
+
+/// The methods for the integrity of data.
+pub(super) const METHODS: &[Method] = &[
+    Method {
+        name: "get_data_state",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Read,
+        takes: Takes::Params(&[]),
+        result: "{verified_ms, boards: [{id, name, state, reason?, busy, percent, verified_ms, \
+                 damage_found, set_aside, problems}]}",
+        doc: "Probes the disk of every board, and reports the progress of its scrub.",
+        run: Run::Board {
+            call: |_| Ok(Call::Check(CheckCall::Survey(Action::Probe))),
+            result,
+        },
+    },
+    Method {
+        name: "check_data",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[
+            Param::optional(
+                "action",
+                "\"list\" (the default), \"scrub\", \"accept\", \"aside\", \"restore\" \
+                 or \"resume\"",
+            ),
+            Param::optional(
+                "prefix",
+                "for restore: the start of a key or of ring:BUCKET/KEY",
+            ),
+            Param::optional("after", "for aside: the next of the previous page"),
+        ]),
+        result: "as get_data_state, with files?: [{name, lost}]; for aside {records, next}",
+        doc: "Lists damaged files, starts a scrub, or decides about records that are set aside.",
+        run: Run::Board { call, result },
+    },
+];
+
+fn call(args: &Args<'_>) -> Result<Call, Failure> {
+    let action = args.text_of("action")?;
+    Ok(Call::Check(match action.as_deref().unwrap_or("list") {
+        "list" => CheckCall::Survey(Action::List),
+        "scrub" => CheckCall::Survey(Action::Scrub),
+        "accept" => CheckCall::Survey(Action::Accept),
+        "restore" if args.text_of("prefix")?.is_none() => {
+            return Err(Failure::params(
+                "restore needs a 'prefix'; \"\" restores every record",
+            ));
+        }
+        "restore" => CheckCall::Survey(Action::Restore(args.prefix()?)),
+        "aside" => {
+            let invalid = || Failure::params("parameter 'after' must be the 'next' of a page");
+            let after = args.base64("after")?;
+            CheckCall::Aside(
+                after
+                    .map(|it| Key::from_bytes(&it).ok_or_else(invalid))
+                    .transpose()?,
+            )
+        }
+        "resume" => CheckCall::Resume,
+        _ => {
+            return Err(Failure::params(
+                "parameter 'action' must be list, scrub, accept, aside, restore or resume",
+            ));
+        }
+    }))
+}
+
+fn result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
+    json(&match reply {
+        Reply::Check(CheckReply::Boards(boards)) => survey(&boards),
+        Reply::Page { items, next, .. } => {
+            let row = |Item { key, record }: &Item| {
+                Some(json!({"name": shown_name(key)?, "time_ms": record.version.stamp.wall_ms()}))
+            };
+            json!({"records": items.iter().filter_map(row).collect::<Value>(),
+                "next": next.map(|key| STANDARD.encode(key.to_bytes()))})
+        }
+        Reply::Done => json!({}),
+        _ => return Err(unexpected_reply()),
+    })
+}
+
+fn survey(boards: &[BoardData]) -> Value {
+    let verified = boards.iter().map(|it| it.state.as_ref().ok()?.verified_ms);
+    let mut result = json!({"verified_ms": verified.min().flatten(),
+        "boards": boards.iter().map(board_row).collect::<Value>()});
+    let files = boards.iter().flat_map(|board| &board.files);
+    let files: BTreeMap<_, _> = files.map(|file| (&file.name, &file.lost)).collect();
+    if !files.is_empty() {
+        let mut bytes = 0;
+        let listed = files.into_iter().take_while(|(name, _)| {
+            bytes += name.len();
+            bytes <= NAMES_BYTES_MAX
+        });
+        result["files"] = listed
+            .map(|(name, lost)| json!({"name": name, "lost": lost}))
+            .collect();
+    }
+    result
+}
+
+fn board_row(board: &BoardData) -> Value {
+    let (id, name) = (board.id.to_string(), &board.name);
+    let data = match &board.state {
+        Ok(data) => data,
+        Err(reason) => return json!({"id": id, "name": name, "state": "unknown", "reason": reason}),
+    };
+    let has = |is_wanted: fn(&Finding) -> bool| data.findings.iter().any(is_wanted);
+    let state = if has(|it| matches!(it, Finding::DiskFailed(_))) {
+        "failed"
+    } else if has(|it| matches!(it, Finding::FilesDamaged(_) | Finding::RecordsLost)) {
+        "damaged"
+    } else if has(|it| matches!(it, Finding::Repairing)) {
+        "repairing"
+    } else if has(|it| matches!(it, Finding::Undecided | Finding::Unverified))
+        || data.is_incomplete
+        || data.verified_ms.is_none()
+    {
+        "incomplete"
+    } else {
+        "verified"
+    };
+    let problems = data
+        .findings
+        .iter()
+        .map(|it| describe_finding(Some(name), it));
+    json!({"id": id, "name": name, "state": state, "busy": data.is_busy,
+        "percent": data.scrub_percent, "verified_ms": data.verified_ms,
+        "damage_found": data.damage_count, "set_aside": data.aside_count,
+        "problems": problems.collect::<Value>()})
+}

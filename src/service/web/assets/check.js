@@ -1,0 +1,90 @@
+// The scrub of every board and the damaged files, as `roundel check` shows them.
+
+import { call, poll } from './wire.js';
+import { icon, make, many, moment } from './word.js';
+import { button, byId, render } from './dom.js';
+import { ask } from './dialog.js';
+import * as owner from './owner.js';
+
+/**
+ * @typedef {object} BoardData
+ * @property {string} name
+ * @property {string} state
+ * @property {string} [reason]
+ * @property {boolean} [busy]
+ * @property {?number} [percent]
+ * @property {?number} [verified_ms]
+ * @property {number} [damage_found]
+ * @property {number} [set_aside]
+ * @property {string[]} [problems]
+ */
+
+const REFRESH_MS = 5000;
+const BOARDS_SHOWN_MAX = 8;
+const FILES_SHOWN_MAX = 50;
+/** @type {Record<string, [string, string]>} */
+const MARKS = { verified: ['circle', 'good'], damaged: ['cross', 'bad'], failed: ['cross', 'bad'] };
+
+/** @type {BoardData[]} */
+let boards = [];
+/** @type {{name: string}[]} */
+let files = [];
+/** The problems for which `files` was fetched. That call is audited, so it is not repeated. */
+let listedFor = '';
+
+export function start() {
+  setInterval(load, REFRESH_MS);
+  load();
+}
+
+/** Each call reads from every disk, so only a visible card makes one. */
+async function load() {
+  if (document.hidden || byId('check').offsetParent === null) return;
+  boards = (await poll('_get_data_state'))?.boards ?? boards;
+  const damaged = boards.filter((it) => it.state === 'damaged' && owner.rules());
+  const problems = damaged.flatMap((it) => it.problems).join();
+  if (problems !== listedFor) {
+    const answer = problems ? await poll('_check_data') : {};
+    if (answer) [files, listedFor] = [answer.files ?? [], problems];
+  }
+  render(byId('check-state'), [boards, files, owner.rules()], build);
+}
+
+/** @param {BoardData} board */
+function describe(board) {
+  const verified = board.verified_ms ? `last checked ${moment(board.verified_ms)}` : 'not checked completely yet';
+  return [
+    board.reason ?? (board.state === 'failed' ? 'its disk has failed' : verified),
+    typeof board.percent === 'number' && `checking, ${board.percent} % done`,
+    board.damage_found && `damage found ${many(board.damage_found, 'time')}`,
+    board.set_aside && `${many(board.set_aside, 'record')} set aside`,
+  ].filter(Boolean).join('; ');
+}
+
+/**
+ * @param {string} label
+ * @param {string} action
+ * @param {string} effect
+ */
+const control = (label, action, effect) => button(`${label}…`,
+  () => ask(`${label}?`, [effect], label, () => call('_check_data', { action }).then(load)));
+
+function build() {
+  const worstFirst = [...boards].sort((a, b) => Number(a.state === 'verified') - Number(b.state === 'verified'));
+  const parts = worstFirst.slice(0, BOARDS_SHOWN_MAX).map((board) => {
+    const [shape, tone] = MARKS[board.state] ?? ['diamond', 'warn'];
+    return make('div', { class: 'fact' }, icon(shape, tone), make('p', {}, make('b', {}, board.name), `: ${describe(board)}`));
+  });
+  if (files.length) {
+    const more = files.length > FILES_SHOWN_MAX ? [make('li', {}, `and ${files.length - FILES_SHOWN_MAX} more`)] : [];
+    parts.push(make('p', {}, 'These files are damaged on every board. Upload them again:'),
+      make('ul', { id: 'check-files' }, ...files.slice(0, FILES_SHOWN_MAX).map((it) => make('li', {}, it.name)), ...more));
+  }
+  if (!owner.rules()) return parts;
+  const controls = [control('Check now', 'scrub', 'Every board reads all its data, and repairs what is damaged. The ring is slower meanwhile.')];
+  if (boards.some((it) => it.state === 'damaged' || it.problems?.some((text) => text.includes('--accept')))) {
+    controls.push(control('Accept the losses', 'accept',
+      'The boards stop reporting them, and delete what they kept for a recovery. This cannot be undone.'));
+  }
+  return [...parts, make('div', { class: 'buttons' }, ...controls)];
+}

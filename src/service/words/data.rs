@@ -1,0 +1,89 @@
+//! Describes the problems with a board's data and disk, and whether its data is replicated.
+
+use std::time::Duration;
+
+use roundel_base::call::{Health, Risk};
+use roundel_base::integrity::Finding;
+use roundel_base::text::counted;
+
+/// Describes a finding of the board with this name, or of this board.
+pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String {
+    let board = board.unwrap_or("this board");
+    match finding {
+        Finding::DiskFailed(reason) => format!(
+            "The disk of {board} has failed: {reason}. Its replicas cannot be relied on. Check the \
+             disk and its cable, or replace it, and restart that board."
+        ),
+        Finding::DiskFull => format!(
+            "The disk of {board} is full, so it refuses puts. Free some space, or use a larger SD \
+             card or disk."
+        ),
+        Finding::DiskFullForFiles => format!(
+            "The disk of {board} has no room for more files, so uploads fail or lack a replica. \
+             Remove files, or use a larger disk."
+        ),
+        Finding::Repairing => format!(
+            "Part of the store of {board} was damaged and is being resynchronised from the other \
+             boards. If this happens again, replace the device that holds the store."
+        ),
+        Finding::Undecided => format!(
+            "Records are set aside on {board} that no online board is known to have. They are \
+             restored once every board is online or has been removed. Do not erase that board."
+        ),
+        Finding::Restored(count) => format!(
+            "No other board had {} that {board} has restored, so removed keys or files may have \
+             come back. Dismiss this with `roundel check --accept`.",
+            counted(*count, "record")
+        ),
+        Finding::RecordsLost => format!(
+            "Part of the store of {board} was damaged, and no other board is known to have had it \
+             all. Keys or files may be lost or outdated, and removed ones may have come back. For \
+             30 days no space is freed, so that `roundel extract` can save what is left. Dismiss \
+             this with `roundel check --accept`."
+        ),
+        Finding::FilesDamaged(count) => format!(
+            "Parts of {} are damaged on every board. List them with `roundel check`, and upload \
+             them again.",
+            counted(*count, "file")
+        ),
+        Finding::Unverified => format!(
+            "The data of {board} has not been verified for 45 days. Run `roundel check --now` \
+             while all boards are online."
+        ),
+        Finding::BoardRemoved(name) => format!(
+            "{name} stayed offline and was removed, so two replicas are left of three. Add a \
+             board, or dismiss this with `roundel check --accept`."
+        ),
+    }
+}
+
+pub(super) fn awaits_ring(names: &[String], wait: Duration) -> String {
+    let boards = match names.is_empty() {
+        true => "its other boards".to_owned(),
+        false => names.join(", "),
+    };
+    format!(
+        "This board still has its data, and waits for the ring that it was in, which may have \
+         newer data. Start {boards}. Otherwise it continues with its own data in {} s, or at once \
+         after `roundel check --resume`.",
+        wait.as_secs().max(1)
+    )
+}
+
+pub(super) fn replaced(old: &str, new: &str) -> String {
+    format!(
+        "A new board, {new}, has taken the place of {old}, without its data. If the disk of that \
+         board is not mounted, mount it and restart the board. If it was replaced on purpose, \
+         remove the old one with `roundel nodes --forget ID`."
+    )
+}
+
+/// Returns "yes", "no" or "unknown": whether the other replicas have all of this board's data. The
+/// reason for any other answer than "yes" is that of the risk.
+pub(crate) fn replicated(health: &Health) -> &'static str {
+    match health.risk {
+        None => "yes",
+        Some(Risk::Unconfirmed(_) | Risk::Unsettled | Risk::Copying(_)) => "unknown",
+        Some(_) => "no",
+    }
+}

@@ -1,0 +1,41 @@
+//! Messages about the integrity of data, from protocol 6 on. Not part of the stable interface.
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::id::Id;
+use roundel_base::integrity::{Action, DamagedFile, DataState};
+use roundel_base::version::Stamp;
+
+/// A message about integrity. `proto/board/integrity` describes the protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IntegrityMessage {
+    /// Requests a report.
+    Ask {
+        /// Returned in [`Report::request`].
+        request: u64,
+        /// What the receiver does first.
+        action: Action,
+    },
+    /// The sender's state, on request or because it has changed.
+    Report(Box<Report>),
+}
+
+/// One board's report to another.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The number of the request that this answers, or 0.
+    pub request: u64,
+    /// The state of the sender's data.
+    pub state: DataState,
+    /// The sender has records set aside that it may still restore, so it is no witness.
+    pub is_undecided: bool,
+    /// The sender has received all of the receiver's records up to this timestamp.
+    pub horizon: Option<Stamp>,
+    /// The sender has been running since it was last in sync with the receiver.
+    pub has_stayed_up: bool,
+    /// Present if the receiver now has all of the sender's records: the sender's horizons for other
+    /// boards, which then hold for the receiver too.
+    pub synced: Option<Vec<(Id, Stamp)>>,
+    /// The sender's damaged files, for [`Action::List`].
+    pub files: Vec<DamagedFile>,
+}

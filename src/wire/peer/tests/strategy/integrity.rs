@@ -1,0 +1,48 @@
+//! Strategies for the messages about integrity.
+
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+
+use super::{id, text};
+use crate::peer::integrity::{IntegrityMessage, Report};
+use roundel_base::integrity::{Action, DamagedFile, DataState, Finding};
+use roundel_base::version::Stamp;
+
+pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
+    let action = prop_oneof![Just(Action::Scrub), text(20).prop_map(Action::Restore)];
+    let finding = prop_oneof![
+        text(20).prop_map(Finding::DiskFailed),
+        any::<u64>().prop_map(Finding::Restored)
+    ];
+    let stamp = || any::<u64>().prop_map(Stamp);
+    let file = (text(20), vec(any::<std::ops::Range<u64>>(), 0..3));
+    let files = vec(
+        file.prop_map(|(name, lost)| DamagedFile { name, lost }),
+        0..3,
+    );
+    let synced = option::of(vec((id(), stamp()), 0..3));
+    let report = (
+        any::<u64>(),
+        vec(finding, 0..3),
+        option::of(stamp()),
+        synced,
+        files,
+    );
+    let report = report.prop_map(|(request, findings, horizon, synced, files)| Report {
+        request,
+        state: DataState {
+            findings,
+            ..DataState::default()
+        },
+        horizon,
+        synced,
+        files,
+        ..Report::default()
+    });
+    prop_oneof![
+        (any::<u64>(), action)
+            .prop_map(|(request, action)| IntegrityMessage::Ask { request, action }),
+        report.prop_map(|report| IntegrityMessage::Report(Box::new(report))),
+    ]
+}
