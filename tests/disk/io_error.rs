@@ -1,6 +1,7 @@
 //! Disks that return errors: the board keeps doing what it can, and reports the problem.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -105,6 +106,7 @@ fn single_sync_failure_leaves_put_indeterminate_and_reopens_store() {
         let directory = tempfile::tempdir().expect("a directory");
         let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
+        let journal = File::open(directory.path().join("data/store/db/0.jnl")).unwrap();
         let fault = Fault::start(&board, "fdatasync:error=EIO:when=1");
         let error = put(&board, "meanwhile").expect_err("its sync failed");
         assert_eq!(error["code"], UNAVAILABLE, "{error}");
@@ -118,6 +120,11 @@ fn single_sync_failure_leaves_put_indeterminate_and_reopens_store() {
         assert_reported(&board, "a commit failed");
         drop(fault);
         put(&board, "after").expect("the store was opened anew");
+        let links = journal.metadata().unwrap().nlink();
+        assert_eq!(
+            links, 0,
+            "nothing is appended after pages that may be unwritten"
+        );
         for key in ["before", "after"] {
             assert_holds(&board, key);
         }
