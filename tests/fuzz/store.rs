@@ -135,3 +135,8 @@ pub fn recover(input: &[u8]) {
     }
     store.close();
 }
+
+/// Parses the input as each kind of file that `roundel extract` reads.
+pub fn extract(bytes: &[u8]) {
+    roundel::runtime::store::extract::parse_any(bytes);
+}

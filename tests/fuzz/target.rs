@@ -85,6 +85,7 @@ pub const TARGETS: &[Target] = &[
     ("session", session::session),
     ("swim", secret::swim),
     ("store", store::recover),
+    ("extract", store::extract),
     ("discovery", machine::discovery),
     ("messaging", machine::messaging),
     ("board", board::board),

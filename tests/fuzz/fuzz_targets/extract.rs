@@ -1,0 +1,5 @@
+//! Fuzzes `extract` of `target.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::store::extract(bytes));
