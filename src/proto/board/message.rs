@@ -96,7 +96,7 @@ impl Board {
                     .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
                 self.repair.discard_items(&mut self.cx, reason);
             }
-            Notice::Data(event) => self.integrity.handle_event(&mut self.cx, event),
+            Notice::Data(event) => self.handle_data_event(event),
             Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
             Notice::LookUp { operation, key } => {
                 if !self.look_up_coordinator(operation, &key) {
@@ -263,6 +263,13 @@ impl Board {
                 self.cx.counters.count("frames_misplaced");
             }
         }
+    }
+
+    fn handle_data_event(&mut self, event: DataEvent) {
+        if let DataEvent::Equal(id) = &event {
+            self.member.membership.end_resync_of(id);
+        }
+        self.integrity.handle_event(&mut self.cx, event);
     }
 
     fn on_frame_refused(&mut self, from: Id, kind: u8, text: &str) {

@@ -41,6 +41,8 @@ pub(in crate::board) enum DataEvent {
     SettingAside(AsideReason),
     /// Records up to this timestamp are being set aside.
     SetAside(Stamp),
+    /// After its removal, the local board has given this one a record with this timestamp.
+    BroughtBack(Id, Stamp),
     /// A handoff has given this board all local items that it should hold.
     SentAll(Id),
     /// This board has finished sending what the local one asked for.

@@ -142,6 +142,12 @@ impl Integrity {
             }
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
             DataEvent::SetAside(newest) => self.note_aside(cx, newest),
+            DataEvent::BroughtBack(id, stamp) => {
+                // The ring may have received and removed what was written just before a partition.
+                let horizon = self.ledger.horizons.get(&id);
+                self.ledger.restored_count += u64::from(horizon.is_none_or(|it| stamp <= *it));
+                self.save_soon(cx);
+            }
             DataEvent::SentAll(id) => self.announce_sync(cx, id),
             DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
             DataEvent::Equal(id) => self.announce_sync(cx, id),

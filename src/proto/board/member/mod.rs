@@ -201,6 +201,11 @@ impl Membership {
     pub(in crate::board) fn is_resyncing(&self, id: &Id) -> bool {
         self.resyncing.contains(id)
     }
+
+    /// Records that a damaged peer has all items, although it never asked this board for them.
+    pub(in crate::board) fn end_resync_of(&mut self, id: &Id) {
+        self.resyncing.remove(id);
+    }
 }
 
 impl Member {

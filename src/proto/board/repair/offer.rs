@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::board::tag::tag;
+use roundel_base::integrity::shown_name;
 
 impl Repair {
     pub(super) fn offer_page(&mut self, cx: &mut Context) {
@@ -103,6 +104,16 @@ impl Repair {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
                 cx.counters.count("items_handed_over");
+                let item = &pass.page[position];
+                let is_lacked = item.head.size.is_some() && *result == WriteResult::Stored;
+                if cx.is_rejoining()
+                    && is_lacked
+                    && item.unconfirmed.is_empty()
+                    && shown_name(&item.key).is_some()
+                {
+                    let stamp = item.head.version.stamp;
+                    cx.notify(Notice::Data(DataEvent::BroughtBack(from, stamp)));
+                }
                 if cx.is_leaving() {
                     cx.notify(Notice::LeaveProgress);
                 }

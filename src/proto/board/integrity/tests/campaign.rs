@@ -17,6 +17,9 @@ use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
+/// Seeds that have found a fault.
+const REGRESSIONS: [u64; 8] = [271, 636, 2_414, 3_639, 4_843, 5_671, 7_069, 7_861];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     BadBit,
@@ -315,7 +318,7 @@ impl Run {
         }
     }
 
-    /// Whether a replica of every key ran throughout, within reach of the others.
+    /// Whether a replica of every key ran throughout, within reach and in the same ring.
     fn has_witness(&self) -> bool {
         let is_damage = |it: &(Fault, usize)| matches!(it.0, Fault::BadBit | Fault::OldImage);
         if self.faults.iter().all(is_damage) {
@@ -327,7 +330,9 @@ impl Run {
             .iter()
             .filter(|(fault, _)| *fault != Fault::BadBlock);
         let hit: BTreeSet<usize> = harmful.map(|(_, board)| *board).collect();
-        hit.len() < self.images.len().min(3) && self.faults.iter().all(|it| it.0 != Fault::CutOff)
+        self.world.board(0).cx.is_own_ring(&self.ring)
+            && hit.len() < self.images.len().min(3)
+            && self.faults.iter().all(|it| it.0 != Fault::CutOff)
     }
 }
 
@@ -404,8 +409,15 @@ fn no_intact_record_is_lost_under_any_two_faults() {
     let one = std::env::var("ROUNDEL_SEED")
         .ok()
         .and_then(|it| it.parse().ok());
-    let seeds = one.map_or(0..count, |seed| seed..seed + 1);
-    let failed = seeds.filter(|seed| {
+    let all = || {
+        REGRESSIONS
+            .into_iter()
+            .filter(|it| *it >= count)
+            .chain(0..count)
+            .collect()
+    };
+    let seeds: Vec<u64> = one.map_or_else(all, |seed| vec![seed]);
+    let failed = seeds.into_iter().filter(|seed| {
         println!("seed {seed}");
         std::panic::catch_unwind(|| run(*seed)).is_err()
     });
