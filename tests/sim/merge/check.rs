@@ -188,9 +188,16 @@ impl View<'_> {
         let writes = || of_kind().filter(|it| it.action == Action::Write(name));
         let removals = || of_kind().filter(|it| it.action == Action::Discard(name));
         let included = || writes().filter(|it| self.includes(it));
+        // As in `may_be_ended`: a put or remove from a wrong clock may end any later change.
+        let is_ahead = |it: &Operation| it.ends_until > Some(self.circumstances.future);
+        let is_reliable = !self
+            .operations()
+            .any(|it| it.action.is_reset() && is_ahead(it));
         let is_gone = |write: &Operation| {
             let others = included().filter(|it| it.slot != write.slot);
-            let mut later = removals().filter(|it| self.is_due(it)).chain(others);
+            let mut later = removals()
+                .filter(|it| is_reliable && self.is_due(it))
+                .chain(others);
             later.any(|it| has_seen(it, write))
         };
         let may_be_gone = |write: &Operation| {
