@@ -7,6 +7,7 @@
 
 mod bucket;
 mod canned;
+mod check;
 mod client;
 mod file;
 mod first_hour;

@@ -499,7 +499,7 @@ fn join_and_leave_print_their_outcome() {
         printed,
         "left the ring; handed over 5 items to 1 other board\n"
     );
-    assert!(fake.requests()[1].contains("\"mode\":\"orderly\""));
+    assert!(fake.requests()[2].contains("\"mode\":\"orderly\""));
 }
 
 #[test]

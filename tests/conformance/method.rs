@@ -231,7 +231,7 @@ async fn state_methods_return_rounds_result_format() {
         json!({"hash": id, "name": "fake", "uptime_ms": 1500, "state": "active", "items": 0,
             "tombstones": 0, "tree_digest": "0".repeat(32), "handover_pending": 0,
             "under_replicated": 0, "safe_to_unplug": true, "unplug_reason": "", "problems": [],
-            "store": "open",
+            "store": "open", "replicated": "yes",
             "counters": {"syncs": 12}, "memory_bytes": 9_000_000, "written_bytes": 70_000,
             "operations": null})
     );

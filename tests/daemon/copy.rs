@@ -351,8 +351,9 @@ fn forgetting_a_removed_board_ends_the_wait_for_it() {
         expect(&first, &["status"], 0, "no space is freed");
         expect(&first, &["nodes", "--forget", short], 0, "removed");
         until_true("the wait has ended", DEADLINE, || {
-            !roundel(&first, &["status"]).1.contains(short)
+            !roundel(&first, &["status"]).1.contains("no space is freed")
         });
+        expect(&first, &["status"], 0, "two replicas are left of three");
         expect(&first, &["nodes", "--forget", short], 3, "no board matches");
     });
 }

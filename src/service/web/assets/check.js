@@ -34,6 +34,7 @@ let listedFor = '';
 
 export function start() {
   setInterval(load, REFRESH_MS);
+  addEventListener('hashchange', () => setTimeout(load));
   load();
 }
 
