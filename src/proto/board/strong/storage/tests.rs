@@ -291,3 +291,12 @@ fn keys_survive_a_restart_after_compaction() {
         assert_eq!(voter.state.rows(), keys);
     }
 }
+
+#[test]
+fn damaged_snapshot_is_not_taken_for_an_empty_one() {
+    let is_valid = |bytes: &[u8]| Voter::decode_snapshot(Revision::new(0, 9), bytes).is_some();
+    assert!(is_valid(&[0]), "no rows");
+    for bytes in [&[][..], &[1], &[1, 1, 99, 0]] {
+        assert!(!is_valid(bytes), "{bytes:?}");
+    }
+}

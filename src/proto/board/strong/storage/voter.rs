@@ -246,7 +246,11 @@ impl Voter {
 
     fn install_snapshot(&mut self, snapshot: &Snapshot, state: &Bytes) {
         let revision = Revision::new(self.epoch, snapshot.end.place);
-        let state = Voter::decode_snapshot(revision, state);
+        let state = match snapshot.end.place {
+            // Consensus has reset a log that lost acknowledged entries.
+            0 => Some(State::new(revision)),
+            _ => Voter::decode_snapshot(revision, state),
+        };
         let state = state.expect("a snapshot is decoded before consensus accepts it");
         (self.state, self.applied) = (state, snapshot.end.place);
     }
