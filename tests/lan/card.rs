@@ -113,7 +113,7 @@ fn truncated_store_is_resynchronised_or_reports_loss_when_alone() {
                 let is_complete = stats["items"] == items_before;
                 items_before = stats["items"].clone();
                 assert!(
-                    is_complete || problems.contains("is lost"),
+                    is_complete || problems.contains("may be lost"),
                     "{name}: {stats}"
                 );
             }

@@ -126,8 +126,17 @@ fn corrupt_record_is_restored_from_replica_reported_and_never_served() {
         .call("get_node_stats", json!({}))
         .expect("it says how it is");
     assert_eq!(stats["counters"]["logs_damaged"], 1, "{stats}");
-    let problems = stats["problems"].to_string();
-    assert!(problems.contains("store was damaged"), "{problems}");
+    wait::until(
+        "the repair ends, and is counted",
+        ring::SETTLE_TIMEOUT,
+        || {
+            let state = nodes[1].call("get_data_state", json!({})).unwrap();
+            let mut boards = state["boards"].as_array().unwrap().iter();
+            let is_repaired =
+                boards.any(|it| it["damage_found"] == 1 && it["problems"] == json!([]));
+            is_repaired.then_some(()).ok_or(state.to_string())
+        },
+    );
     assert_eq!(nodes[1].stdout().matches("ready ").count(), 1);
     // The record is repaired: the board serves it with the other two offline.
     nodes[0].kill();

@@ -458,6 +458,10 @@ impl Committer {
 
     /// Brings the byte counts of the status up to date.
     fn measure(&mut self) {
+        if self.recorded.is_none() {
+            // After a salvage or an upgrade, nothing protects the journal until this is written.
+            self.record_committed();
+        }
         if self
             .measured
             .is_some_and(|at| at.elapsed() < MEASURE_INTERVAL)
