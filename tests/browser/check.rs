@@ -1,12 +1,13 @@
-//! The card "Data check": the owner starts a scrub, and sees which file is damaged.
+//! The page after failures: the card "Data check", and the files of the only board left.
 
 use std::fs;
 
 use roundel_test_support::browser::Browser;
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until_true;
 use serde_json::json;
 
-use crate::process::Ring;
+use crate::process::{DEADLINE, Ring};
 
 #[test]
 fn scrub_names_the_damaged_file_as_text() {
@@ -36,5 +37,29 @@ fn scrub_names_the_damaged_file_as_text() {
         browser.wait_for_text("#check-state", "last checked");
         browser.capture_page("data-check", None);
         browser.assert_console_clean();
+    });
+}
+
+#[test]
+fn only_board_left_lists_its_buckets_with_a_warning() {
+    exclusive(|| {
+        let mut ring = Ring::of(&["attic", "cellar"]);
+        ring.board(0)
+            .call("set_bucket", json!({"bucket": "album"}))
+            .unwrap();
+        let browser = Browser::start();
+        until_true("the boards are in sync", DEADLINE, || {
+            ring.board(0).call("get_node_stats", json!({})).unwrap()["replicated"] == "yes"
+        });
+        ring.board(1).kill();
+        until_true("the board answers alone", DEADLINE, || {
+            let listed = ring
+                .board(0)
+                .call("list_objects", json!({"degraded": true}));
+            listed.is_ok_and(|it| it["synced_ms"].is_u64())
+        });
+        browser.open(&ring.board(0).view("data/files"));
+        browser.wait_for_text("#file-fault", "Only this board answers");
+        browser.wait_for_text("#files", "album");
     });
 }

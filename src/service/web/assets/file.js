@@ -102,8 +102,7 @@ export async function load() {
   if (routeOf(wanted) !== routeOf(folder)) {
     [folder, starts, next] = [wanted, [undefined], null];
     say(byId('file-done'), '');
-    report('file-fault', syncedMs === undefined ? ''
-      : `Only this board answers. Files that the others have received since ${moment(syncedMs)} are not listed.`);
+    report('file-fault', '');
     showRows(null);
   }
   showControls();
@@ -134,7 +133,8 @@ async function list() {
       return;
     }
     next = page.next;
-    report('file-fault', '');
+    report('file-fault', syncedMs === undefined ? ''
+      : `Only this board answers. Files that the others have received since ${moment(syncedMs)} are not listed.`);
     showRows(page.rows);
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
