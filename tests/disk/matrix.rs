@@ -262,7 +262,7 @@ fn run(case: Case, template: &Home, dead_file: &Path) -> &'static str {
     }
     // The scrub may find damage that restarts a board.
     for _ in 0..2 {
-        if case.peers == Peers::Offline {
+        if case.peers == Peers::Offline || is_waiting_in_vain(&home, case) {
             home.cli(0, &["check", "--resume"]);
         }
         home.settle();
@@ -270,6 +270,14 @@ fn run(case: Case, template: &Home, dead_file: &Path) -> &'static str {
     }
     home.settle();
     judge(home, &expected)
+}
+
+/// Returns whether the first board keeps waiting for a ring that no other board has. It would do so
+/// for the grace time, and `status` says how to end that.
+fn is_waiting_in_vain(home: &Home, case: Case) -> bool {
+    let waits = || home.cli(0, &["status"]).1.contains("check --resume");
+    let has_ring = case.boards > 1 && matches!(case.peers, Peers::Healthy | Peers::Behind);
+    !has_ring && (0..16).all(|_| waits().then(|| thread::sleep(DEADLINE / 120)).is_some())
 }
 
 fn judge(mut home: Home, expected: &[[bool; 2]]) -> &'static str {
