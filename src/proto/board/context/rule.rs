@@ -5,6 +5,8 @@
 pub(in crate::board) enum Rule {
     /// Records that may be outdated are set aside, and not dropped.
     SetAside,
+    /// Boards that took this one for new are no witnesses, even after a merge of rings.
+    AdmissionIsRemembered,
     /// A board that lost records is no witness.
     LossResetsHorizons,
     /// A board is no witness for what was written while it was cut off.

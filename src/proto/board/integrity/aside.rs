@@ -114,6 +114,8 @@ impl Integrity {
         let has_records = matches!(result, Ok(Loaded::Page { items, .. }) if !items.is_empty());
         if has_records && self.ledger.undecided.is_none() && self.ledger.kept_until.is_none() {
             self.begin_aside(cx, AsideReason::Damaged);
+            // It is unknown which ring they are from, so no board is a witness.
+            (self.ledger.origin, self.ledger.was_taken_for_new) = (None, true);
             self.note_aside(cx, cx.clock.high_water());
         }
     }

@@ -166,10 +166,24 @@ impl Integrity {
         origin.is_some_and(|it| cx.is_own_ring(&it.ring))
     }
 
+    fn is_new_here(&self, cx: &Context) -> bool {
+        cx.roster_entry(&cx.me).is_none_or(|it| it.generation <= 1) && !self.is_at_origin(cx)
+    }
+
+    /// Remembers an admission as a new board, which a later merge of rings would hide.
+    pub(super) fn note_admission(&mut self, cx: &mut Context) {
+        let needs_witness = self.ledger.undecided.is_some() || self.ledger.unrepaired.is_some();
+        if needs_witness && cx.phase == Phase::Joined && self.is_new_here(cx) {
+            self.ledger.was_taken_for_new = Rule::AdmissionIsRemembered.is_enforced();
+            self.save(cx);
+        }
+    }
+
     /// Returns what a peer can say about the records that this board had in its origin.
     pub(super) fn testimony(&self, cx: &Context, id: &Id) -> Testimony {
-        let is_new_here = cx.roster_entry(&cx.me).is_none_or(|it| it.generation <= 1);
-        if is_new_here && !self.is_at_origin(cx) {
+        let mut known = self.ledger.origin.iter().flat_map(|it| &it.members);
+        if self.is_new_here(cx) || (self.ledger.was_taken_for_new && !known.any(|it| it.id == *id))
+        {
             return Testimony::Nothing;
         } else if !cx.is_online(id) {
             return Testimony::Unknown;

@@ -26,6 +26,8 @@ pub(super) struct Ledger {
     pub(super) horizons: BTreeMap<Id, Stamp>,
     /// The ring as this board knew it when its store was damaged or its records were set aside.
     pub(super) origin: Option<Origin>,
+    /// Since then, a ring has admitted this board as a new one, and so presumes that it was empty.
+    pub(super) was_taken_for_new: bool,
     /// Set while some record that is set aside has no verdict.
     pub(super) undecided: Option<AsideReason>,
     /// The newest timestamp among those records.
@@ -86,6 +88,7 @@ impl Integrity {
     pub(super) fn note_origin(&mut self, cx: &Context) {
         let ledger = &mut self.ledger;
         if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
+            ledger.was_taken_for_new = false;
             ledger.origin = cx.roster.as_ref().map(|roster| Origin {
                 ring: roster.cluster().id,
                 members: Vec::from_iter(roster.holders().filter(|it| it.id != cx.me).cloned()),

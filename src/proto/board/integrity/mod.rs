@@ -129,6 +129,7 @@ impl Integrity {
             DataEvent::PeerOnline | DataEvent::MembersChanged => {
                 (self.reminder, self.review.retry) = Default::default();
                 self.reports.prune(cx);
+                self.note_admission(cx);
                 self.audit.repeat_if_unsettled(cx);
             }
             DataEvent::PeerOffline(id) => self.end_horizon(cx, &id),

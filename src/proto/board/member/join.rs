@@ -248,6 +248,7 @@ impl Member {
         cx.notify(Notice::YieldCredential);
         self.roster_changed(cx, changes, false);
         self.publish_contact(cx);
+        self.offer_brought_items(cx);
         if let (Some(_), Some(former)) = (ended, former) {
             let new_members = cx.member_ids().into_iter().filter(|id| !former.has(id));
             let new_members: Vec<Id> = new_members.collect();
@@ -268,6 +269,17 @@ impl Member {
             }
         }
         self.answer_join_call(cx);
+    }
+
+    fn offer_brought_items(&mut self, cx: &mut Context) {
+        if std::mem::take(&mut self.membership.brings_items) {
+            // The members take a new board to be empty, and request nothing from it.
+            for id in cx.storage_member_ids() {
+                if id != cx.me {
+                    cx.notify(Notice::Compare(id));
+                }
+            }
+        }
     }
 
     fn answer_join_call(&mut self, cx: &mut Context) {

@@ -124,6 +124,8 @@ pub(in crate::board) struct Membership {
     acknowledged: Table<Id, Stamp>,
     /// Boards that were in quarantine and are not yet confirmed to hold all their items.
     resyncing: BTreeSet<Id>,
+    /// The store has items but no roster entry for this board, as after the loss of its identity.
+    brings_items: bool,
 }
 
 /// The membership part of a board, including roster gossip.
@@ -165,6 +167,7 @@ impl Default for Membership {
             verify_attempts: 0,
             acknowledged: Table::new(),
             resyncing: BTreeSet::new(),
+            brings_items: false,
         }
     }
 }
@@ -246,6 +249,7 @@ impl Member {
             }
         }
         let mine = cx.roster_entry(&cx.me);
+        self.membership.brings_items = mine.is_none() && cx.clock.high_water().0 > 0;
         if has_lost_roster {
             self.membership.quarantine = quarantine::Quarantine::Discarding;
             cx.discard(AsideReason::Damaged);

@@ -2,6 +2,7 @@
 
 use super::*;
 use roundel_base::call::{LeaveMode, Risk};
+use roundel_base::store::{META_DAMAGE, META_ROSTER};
 
 /// A ring with the keys `k0` to `k9` and the files 0 to 2.
 fn filled(boards: usize) -> World {
@@ -38,6 +39,59 @@ fn damaged_board_beside_a_blank_one_keeps_its_records() {
     assert_eq!(world.replicas_of("k1"), 2);
     assert!(has_file(&mut world, 1, 0));
     assert!(findings(&mut world, 1).contains(&Finding::RecordsLost));
+}
+
+#[test]
+fn blank_boards_are_no_witnesses_even_if_their_rings_merge_during_the_review() {
+    for (first, second, is_already_aside) in [(1, 2, false), (2, 1, false), (1, 2, true)] {
+        let mut world = filled(3);
+        lose_record(&mut world, 0, &named("k0"));
+        let store = &mut world.nodes[0].storage;
+        store.metas.remove(META_ROSTER);
+        if is_already_aside {
+            store.metas.remove(META_DAMAGE);
+            let items = std::mem::take(&mut store.items).into_iter();
+            (store.items, store.aside) = items.partition(|(key, _)| key::is_block(key));
+        }
+        world.partition(&[&[0, first], &[second]]);
+        for board in [1, 2] {
+            world.kill(board);
+            world.change_identity(board, identity(9 + board));
+            world.start(board);
+        }
+        world.run_for(SECOND * 5);
+        world.delays.load = SECOND / 2;
+        world.start(0);
+        assert!((0..100).any(|_| {
+            world.announce(0);
+            world.run_for(SECOND / 10);
+            world.board(0).cx.roster.is_some()
+        }));
+        world.heal();
+        world.announce(second);
+        world.run_for(SECOND * 90);
+        assert_eq!(world.replicas_of("k1"), 3);
+    }
+}
+
+#[test]
+fn board_that_lost_its_identity_hands_over_its_items_before_it_is_safe_to_unplug() {
+    let mut world = filled(2);
+    let store = world.nodes[0].storage.clone();
+    for board in [0, 1] {
+        world.kill(board);
+        world.change_identity(board, identity(9 + board));
+    }
+    world.nodes[0].storage = store;
+    world.start(1);
+    world.run_for(SECOND * 5);
+    world.start(0);
+    world.announce(0);
+    for _ in 0..200 {
+        world.run_for(SECOND / 20);
+        assert!(world.overview(0).health.risk.is_some() || world.replicas_of("k1") == 2);
+    }
+    assert_eq!(world.overview(0).health.risk, None);
 }
 
 #[test]
@@ -254,7 +308,11 @@ fn automatic_removal_is_reported_until_a_board_takes_its_place() {
 #[test]
 fn each_disabled_rule_is_caught() {
     let kept = removed_file_of_an_old_image_is_kept_with_its_blocks_until_restored_or_accepted;
-    let mutants: [(Rule, fn()); 11] = [
+    let mutants: [(Rule, fn()); 12] = [
+        (
+            Rule::AdmissionIsRemembered,
+            blank_boards_are_no_witnesses_even_if_their_rings_merge_during_the_review,
+        ),
         (
             Rule::SetAside,
             damaged_board_beside_a_blank_one_keeps_its_records,
