@@ -78,6 +78,7 @@ impl Board {
             }
             Notice::HandoffWanted => self.repair.request_handoff(&mut self.cx),
             Notice::HandoffUrgent => self.repair.hurry_handoff(&mut self.cx),
+            Notice::Restored => self.repair.abandon_comparisons(),
             Notice::HandoffAborted => self.repair.abandon_pass(),
             Notice::Lagging(id) => self.repair.handoff.note_lagging(id),
             Notice::CompareReplicas => {

@@ -95,6 +95,8 @@ pub(in crate::board) enum Notice {
     HandoffUrgent,
     /// Abort the handoff in progress.
     HandoffAborted,
+    /// Records that were set aside are back in the store, and no other board has been offered them.
+    Restored,
     /// The board may lack items and needs anti-entropy.
     Lagging(Id),
     /// A storage member went down, so the remaining replicas must be compared.

@@ -330,7 +330,8 @@ impl Integrity {
 
     fn end_review(&mut self, cx: &mut Context, pass: &Pass) {
         if std::mem::take(&mut self.review.has_restored) {
-            // A handoff that is under way may have passed the restored keys.
+            // A comparison or handoff that is under way may have missed the restored keys.
+            cx.notify(Notice::Restored);
             cx.notify(Notice::HandoffAborted);
             cx.notify(Notice::CompareReplicas);
             cx.notify(Notice::HandoffUrgent);

@@ -361,6 +361,14 @@ impl Repair {
         }
     }
 
+    /// Drops the repair comparisons whose results are not used yet, so that they are repeated.
+    pub(in crate::board) fn abandon_comparisons(&mut self) {
+        let (running, handoff) = (&mut self.anti_entropy.running, &mut self.handoff);
+        running.retain(|_, it| it.purpose != ComparePurpose::Repair);
+        handoff.lagging.append(&mut handoff.comparing);
+        handoff.lagging.append(&mut handoff.compared);
+    }
+
     /// Fails all comparisons with an unreachable board.
     pub(in crate::board) fn fail_comparisons(&mut self, cx: &mut Context, peer: &Id) {
         let running = self.anti_entropy.running.iter();

@@ -151,6 +151,25 @@ fn write_that_a_board_took_alone_survives_damage_beside_it() {
 }
 
 #[test]
+fn restored_record_is_replicated_before_its_board_is_safe_to_unplug() {
+    for (network_ms, load_ms) in (1..40).flat_map(|it| [(it, 0), (it, 9), (1, it)]) {
+        let mut world = filled(2);
+        world.kill(1);
+        world.run_for(SECOND * 10);
+        world.put(0, "alone", "v").unwrap();
+        lose_record(&mut world, 0, &named("k0"));
+        world.delays.network = Duration::from_millis(network_ms);
+        world.delays.load = Duration::from_millis(load_ms);
+        world.start_all();
+        assert!((0..300).any(|_| {
+            world.run_for(SECOND / 10);
+            world.overview(0).health.risk.is_none()
+        }));
+        assert_eq!(world.replicas_of("alone"), 2, "{network_ms} {load_ms}");
+    }
+}
+
+#[test]
 fn board_that_lost_a_record_is_no_witness_of_its_removal() {
     let mut world = filled(2);
     terminate(&mut world, 1);
