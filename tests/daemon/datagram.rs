@@ -82,7 +82,7 @@ fn malformed_datagrams_are_dropped_silently() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         let socket = socket();
         let whole = Message::Hello(hello(&new_identity())).encode();
         let mut damaged = whole.to_vec();
@@ -148,7 +148,7 @@ fn bad_requests_get_error_in_one_small_datagram() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         let socket = socket();
         let (at, json) = (daemon.address, "Content-Type: application/json");
         let post = format!("POST /rpc HTTP/1.1\r\nHost: {at}\r\n{json}");
@@ -229,7 +229,7 @@ fn forged_announcements_add_no_member_and_bounded_memory() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         let socket = socket();
         for index in 0..10_000 {
             socket.send_to(&notify(index, ""), SSDP).expect("lo is up");
@@ -250,7 +250,7 @@ fn discovery_survives_malformed_datagrams() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         let socket = socket();
         let good = notify(1, "");
         let mut cases: Vec<Vec<u8>> = vec![

@@ -20,7 +20,7 @@ fn with_board(work: impl FnOnce(&Daemon) + Send) {
         let data = tempfile::tempdir().expect("a directory");
         install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         work(&daemon);
         assert_memory_bounded(&daemon, before_bytes);
         assert_healthy(&mut daemon);

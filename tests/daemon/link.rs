@@ -28,7 +28,7 @@ fn with_board(work: impl FnOnce(&Daemon) + Send) {
         install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);
         assert_healthy(&mut daemon);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         work(&daemon);
         assert_memory_bounded(&daemon, before_bytes);
         assert_healthy(&mut daemon);

@@ -97,7 +97,7 @@ pub fn assert_healthy(daemon: &mut Daemon) {
 
 /// Asserts that memory has grown by less than `GROWTH_BYTES_MAX` since `before_bytes` was measured.
 pub fn assert_memory_bounded(daemon: &Daemon, before_bytes: u64) {
-    let rss_bytes = daemon.rss_bytes();
+    let rss_bytes = daemon.anonymous_bytes();
     assert!(
         rss_bytes < before_bytes + GROWTH_BYTES_MAX,
         "it grew from {before_bytes} to {rss_bytes} bytes"

@@ -198,7 +198,7 @@ fn slow_handshakes_time_out_without_blocking_others() {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         let start = Instant::now();
         let mut slow: Vec<_> = (0..200)
             .map(|_| {

@@ -26,7 +26,7 @@ fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
         std::fs::write(&file, settings).expect("the settings are written");
         let file = file.display().to_string();
         let mut daemon = start_board(data.path(), &["--config", &file]);
-        let before_bytes = daemon.rss_bytes();
+        let before_bytes = daemon.anonymous_bytes();
         work(&daemon);
         assert_memory_bounded(&daemon, before_bytes);
         assert_healthy(&mut daemon);

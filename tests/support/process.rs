@@ -105,6 +105,11 @@ impl Process {
         proc_field(self.pid(), "status", "VmRSS:").expect("the process runs") * 1_024
     }
 
+    /// The resident memory without the program's code, which a board unmaps after its start.
+    pub fn anonymous_bytes(&self) -> u64 {
+        proc_field(self.pid(), "status", "RssAnon:").expect("the process runs") * 1_024
+    }
+
     /// The processor time of the running process, in steps of 10 ms.
     pub fn cpu(&self) -> Duration {
         cpu_time(self.pid()).expect("the process runs")

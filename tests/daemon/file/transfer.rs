@@ -47,7 +47,7 @@ fn memory_does_not_grow_with_the_size_of_a_file() {
     with_board(|board| {
         expect(board, 201, "PUT /files/box/small", &[], &content(60_000));
         assert!(!has_checksum_thread(board));
-        let (before, piece, count) = (board.rss_bytes(), content(BLOCK + 1), 128);
+        let (before, piece, count) = (board.anonymous_bytes(), content(BLOCK + 1), 128);
         let mut connection = Connection::local(board);
         connection.send_head("PUT /files/box/a", &["Transfer-Encoding: chunked"]);
         connection.send(format!("{:x}\r\n", count * piece.len()).as_bytes());
