@@ -87,7 +87,7 @@ pub enum Finding {
     BoardRemoved(String),
 }
 
-/// What a board knows about its own data.
+/// The problems and the scrub progress of one board.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataState {
     /// The current problems.
@@ -115,7 +115,7 @@ pub struct DamagedFile {
     pub lost: Vec<Range<u64>>,
 }
 
-/// What a board does before it reports its [`DataState`].
+/// The action that a board runs before it reports its [`DataState`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Nothing.

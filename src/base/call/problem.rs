@@ -192,6 +192,6 @@ pub enum Risk {
     Copying(Option<u64>),
     /// The disks of these boards are full or have failed.
     Unwritable(Vec<String>),
-    /// It is not known that these boards have a working disk and the same data.
+    /// These boards have not confirmed that their disks work and their data is in sync.
     Unconfirmed(Vec<String>),
 }

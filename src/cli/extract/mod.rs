@@ -56,7 +56,7 @@ pub(crate) struct Args {
     pub(crate) json: bool,
 }
 
-/// What was written, and the file that lists what could not be.
+/// The totals of an extraction, and the file that lists its problems.
 #[derive(Serialize)]
 struct Report {
     files: u64,
