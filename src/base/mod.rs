@@ -24,6 +24,7 @@ pub mod pace;
 pub mod pointer;
 pub mod problem;
 pub mod program;
+pub mod rate;
 pub mod rng;
 pub mod site;
 pub mod store;

@@ -1,4 +1,4 @@
-//! A token bucket in virtual time, for the rates of links and of a council.
+//! A token bucket in virtual time, on which all limits of a rate are built.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use crate::time::Time;
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// The time by which the units so far would have passed at the rate.
-    paid_until: Time,
+    pub(crate) paid_until: Time,
     /// Units that take this long at the rate may pass at once.
     burst: Duration,
 }
 
 impl Pace {
     /// Creates a pace that allows a burst at once.
-    pub fn new(now: Time, burst: Duration) -> Self {
+    pub const fn new(now: Time, burst: Duration) -> Self {
         let paid_until = now;
         Pace { paid_until, burst }
     }
@@ -23,6 +23,10 @@ impl Pace {
     /// Counts units that have passed.
     pub fn add(&mut self, now: Time, units: usize, per_second: u64) {
         let time = Duration::from_micros(units as u64 * 1_000_000 / per_second.max(1));
+        self.spend(now, time);
+    }
+
+    pub(crate) fn spend(&mut self, now: Time, time: Duration) {
         self.paid_until = self.paid_until.max(now) + time;
     }
 

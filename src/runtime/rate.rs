@@ -6,25 +6,29 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use roundel_base::rate::TokenBucket;
+use roundel_base::time::Time;
+
 /// Maximum number of sources with their own bucket. Further sources share one.
 const SOURCES_MAX: usize = 256;
 
 /// Token buckets by source address.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
-    burst: u32,
-    interval: Duration,
-    /// When each bucket is full again. The key `None` is the shared bucket.
-    full_at: BTreeMap<Option<IpAddr>, Instant>,
+    full: TokenBucket,
+    /// The time of the first event.
+    origin: Option<Instant>,
+    /// The key `None` is the shared bucket.
+    buckets: BTreeMap<Option<IpAddr>, TokenBucket>,
 }
 
 impl RateLimiter {
     /// Allows `burst` events at once, and then one in each `interval`.
     pub(crate) fn new(burst: u32, interval: Duration) -> Self {
         RateLimiter {
-            burst,
-            interval,
-            full_at: BTreeMap::new(),
+            full: TokenBucket::new(burst, interval),
+            origin: None,
+            buckets: BTreeMap::new(),
         }
     }
 
@@ -33,19 +37,15 @@ impl RateLimiter {
     /// # Errors
     /// The time at which the source may try again.
     pub(crate) fn admit(&mut self, now: Instant, source: Option<IpAddr>) -> Result<(), Instant> {
-        if !self.full_at.contains_key(&source) {
-            self.full_at.retain(|_, at| *at > now);
+        let time = Time::ZERO + (now - *self.origin.get_or_insert(now));
+        if !self.buckets.contains_key(&source) {
+            self.buckets.retain(|_, it| it.full_at() > time);
         }
-        let has_room = self.full_at.len() < SOURCES_MAX || self.full_at.contains_key(&source);
-        let bucket = self.full_at.entry(source.filter(|_| has_room));
-        let full_at = bucket.or_insert(now);
-        let next = now.max(*full_at) + self.interval;
-        let excess = (next - now).saturating_sub(self.interval * self.burst);
-        if !excess.is_zero() {
-            return Err(now + excess);
-        }
-        *full_at = next;
-        Ok(())
+        let has_room = self.buckets.len() < SOURCES_MAX || self.buckets.contains_key(&source);
+        let entry = self.buckets.entry(source.filter(|_| has_room));
+        let bucket = entry.or_insert(self.full);
+        let ready_at = now + bucket.ready_at().since(time);
+        bucket.take(time).then_some(()).ok_or(ready_at)
     }
 }
 

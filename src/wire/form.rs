@@ -52,14 +52,7 @@ pub fn decode(text: &str) -> Result<String, FormError> {
 
 /// Percent-encodes everything except unreserved characters and slashes.
 pub fn encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    percent::escape(text, "-._~/")
 }
 
 /// Parses a query or a form into names and values, in order. A name without `=` has an empty value.
@@ -144,7 +137,7 @@ fn storable(text: &str) -> Result<&str, Fault> {
 }
 
 fn decode_with_plus(text: &str, plus: u8) -> Result<String, FormError> {
-    let bytes = percent::decode(text, plus).ok_or(FormError::Escape)?;
+    let bytes = percent::decode(text, plus).map_err(|_| FormError::Escape)?;
     String::from_utf8(bytes).map_err(|_| FormError::Encoding)
 }
 

@@ -15,7 +15,7 @@ pub mod httpu;
 pub mod jsonrpc;
 pub mod mdns;
 pub mod peer;
-mod percent;
+pub mod percent;
 pub mod relay;
 pub mod s3;
 pub mod scpd;

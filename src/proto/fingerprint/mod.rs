@@ -56,6 +56,7 @@ use sha2::{Digest, Sha256};
 use roundel_base::id::Id;
 use roundel_base::keys::Digits;
 use roundel_base::limit;
+use roundel_base::rate::TokenBucket;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -106,14 +107,6 @@ pub struct Fingerprint {
     refused: u64,
 }
 
-/// A token bucket that limits how often a new nonce is generated.
-#[derive(Debug)]
-struct TokenBucket {
-    left: u32,
-    /// When the next token is added, unless the bucket is full.
-    next: Time,
-}
-
 /// One round of commit and reveal.
 #[derive(Debug)]
 struct Round {
@@ -129,44 +122,13 @@ struct Round {
     digits: Option<Digits>,
 }
 
-impl TokenBucket {
-    fn refill(&mut self, now: Time) {
-        while self.left < limit::FINGERPRINT_DRAWS_MAX && now >= self.next {
-            self.left += 1;
-            self.next = self.next + limit::FINGERPRINT_DRAW_TIME;
-        }
-    }
-
-    /// Takes a token. Returns false if none is left.
-    fn take(&mut self, now: Time) -> bool {
-        self.refill(now);
-        if self.left == limit::FINGERPRINT_DRAWS_MAX {
-            self.next = now + limit::FINGERPRINT_DRAW_TIME;
-        }
-        let any = self.left > 0;
-        self.left -= u32::from(any);
-        any
-    }
-
-    /// Returns when a token is available.
-    fn due(&self) -> Time {
-        match self.left {
-            0 => self.next,
-            _ => Time::ZERO,
-        }
-    }
-}
-
 impl Fingerprint {
     /// Creates the state without a group.
     pub fn new(me: Id, rng: Rng) -> Self {
         Fingerprint {
             me,
             rng,
-            tokens: TokenBucket {
-                left: limit::FINGERPRINT_DRAWS_MAX,
-                next: Time::ZERO,
-            },
+            tokens: TokenBucket::new(limit::FINGERPRINT_DRAWS_MAX, limit::FINGERPRINT_DRAW_TIME),
             group: None,
             settled_at: Time::ZERO,
             pending_round: None,
@@ -246,7 +208,7 @@ impl Fingerprint {
     pub fn poll_timeout(&self) -> Option<Time> {
         let start_round = self
             .pending_round
-            .map(|_| self.settled_at.max(self.tokens.due()));
+            .map(|_| self.settled_at.max(self.tokens.ready_at()));
         let request = self.is_incomplete().then_some(self.request_at);
         start_round.into_iter().chain(request).min()
     }

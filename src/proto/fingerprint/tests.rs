@@ -503,24 +503,6 @@ fn forcing_new_rounds_is_rate_limited() {
     }
 }
 
-#[test]
-fn tokens_refill_one_at_a_time_up_to_the_limit() {
-    let mut tokens = TokenBucket {
-        left: limit::FINGERPRINT_DRAWS_MAX,
-        next: Time::ZERO,
-    };
-    let day = Time::ZERO + SECOND * 24 * 3_600;
-    for _ in 0..limit::FINGERPRINT_DRAWS_MAX {
-        assert!(tokens.take(day));
-    }
-    assert!(!tokens.take(day));
-    assert_eq!(tokens.due(), day + limit::FINGERPRINT_DRAW_TIME);
-    assert!(tokens.take(tokens.due()));
-    let later = day + SECOND * 10 * 24 * 3_600;
-    let taken = (0..100).filter(|_| tokens.take(later)).count();
-    assert_eq!(taken as u32, limit::FINGERPRINT_DRAWS_MAX);
-}
-
 #[derive(Clone, Debug)]
 enum Step {
     Deliver(usize),

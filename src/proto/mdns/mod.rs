@@ -16,7 +16,7 @@
 //! answers for it, and none probes for it.
 //!
 //! `claim` probes and resolves conflicts, `query` answers queries, and `record` holds the names.
-//! `schedule` paces multicast, and `limiter` limits unicast.
+//! `schedule` paces multicast.
 //!
 //! Source: RFC 6762, RFC 6763 (DNS-based service discovery).
 
@@ -25,18 +25,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use roundel_base::rate::ReplyCounter;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::time::Time;
 use roundel_wire::mdns::{Message, Received, Record, is_same};
 
 use claim::Conflicts;
-use limiter::Limiter;
 pub use record::host_label;
 use record::{Names, additional_to, local};
 use schedule::{MULTICAST_INTERVAL, Schedule};
 
 mod claim;
-mod limiter;
 mod query;
 mod record;
 mod schedule;
@@ -118,7 +117,7 @@ pub struct Responder {
     due: Option<Time>,
     conflicts: Conflicts,
     schedule: Schedule,
-    limiter: Limiter,
+    limiter: ReplyCounter<{ query::REPLIES_PER_SOURCE_MAX }, { query::REPLIES_MAX }>,
     rng: Rng,
     out: VecDeque<Transmit>,
 }
@@ -141,7 +140,7 @@ impl Responder {
             due: None,
             conflicts: Conflicts::default(),
             schedule: Schedule::default(),
-            limiter: Limiter::default(),
+            limiter: ReplyCounter::default(),
             rng,
             out: VecDeque::new(),
         }

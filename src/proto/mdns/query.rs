@@ -12,6 +12,10 @@ use super::record::{additional_to, negative};
 use super::schedule::DEFENCE_INTERVAL;
 use super::{Origin, PORT, Responder, Subnet, response};
 
+/// The limit on unicast replies to one address per second. A resolver needs a few for each lookup.
+pub(super) const REPLIES_PER_SOURCE_MAX: u32 = 32;
+/// The limit on all unicast replies per second.
+pub(super) const REPLIES_MAX: u32 = 256;
 /// The TTL in seconds for legacy unicast DNS clients (§6.7).
 pub(super) const LEGACY_TTL: u32 = 10;
 /// The random delay of an answer when other responders may answer too (§6).
@@ -72,7 +76,7 @@ impl Responder {
     }
 
     fn reply_directly(&mut self, now: Time, origin: Origin, query: &Message, mut reply: Message) {
-        if !self.limiter.admit_unicast(now, origin.from.ip()) {
+        if !self.limiter.admit(now, (origin.from.ip(), 0).into(), 1) {
             return;
         }
         reply.id = query.id;

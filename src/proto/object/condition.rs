@@ -23,6 +23,7 @@ use super::{ObjectError, Objects, Ring, decode, unexpected_reply, version_and_co
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply, Unavailability};
 use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::object::{FileCall, FileReply, Hold, Object, ObjectName, Stored, key};
+use roundel_base::rate::Backoff;
 use roundel_base::strong::request::{self, Answer, LeaseBinding, Outcome, Revision, Step};
 use roundel_base::version::Version;
 
@@ -30,10 +31,8 @@ use roundel_base::version::Version;
 const TAKEOVER_TIME: Duration = Duration::from_secs(4);
 /// A writer gives up after it has waited this long for others.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(8);
-/// The first pause between two attempts. It doubles up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+/// The pauses between attempts.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(320));
 /// The lease of a claim in seconds. No message between boards is that old.
 const CLAIM_TTL_S: u32 = 600;
 
@@ -118,7 +117,7 @@ impl<R: Ring> Objects<R> {
         let (mut replaced, mut is_taken_over): (Option<Claim>, bool) = (None, false);
         // The other writer's claim, and the value of `waited` when it was first seen.
         let mut seen: Option<(Claim, Duration)> = None;
-        let (mut waited, mut pause) = (Duration::ZERO, PAUSE_MIN);
+        let (mut waited, mut pauses) = (Duration::ZERO, PAUSES);
         while waited < WAIT_TIME_MAX {
             let floor = newest.max(replaced.map(|claim| claim.version));
             let FileReply::Version(version) = self.file_call(FileCall::NextVersion(floor)).await?
@@ -138,14 +137,14 @@ impl<R: Ring> Objects<R> {
                         return Ok((revision, version));
                     }
                     replaced = Some(Claim { revision, version });
-                    waited += PAUSE_MIN;
+                    waited += PAUSES.after(0);
                 }
                 Err(other) => {
                     seen = other
                         .map(|other| seen.filter(|it| it.0 == other).unwrap_or((other, waited)));
+                    let pause = pauses.advance();
                     self.ring.sleep(pause).await;
                     waited += pause;
-                    pause = (pause * 2).min(PAUSE_MAX);
                     newest = self.check(record_key, condition).await?;
                     let stale = seen.filter(|(_, since)| waited - *since >= TAKEOVER_TIME);
                     replaced = stale.map(|(claim, _)| claim);

@@ -1,8 +1,7 @@
 //! Rate limits on attempts at passwords and codes: a burst, then one per interval, both per source
 //! and in total.
 //!
-//! Each token bucket is stored as the time at which it is full again (the generic cell rate
-//! algorithm). A source is an IPv4 address or an IPv6 /64, because one host has 2^64 addresses.
+//! A source is an IPv4 address or an IPv6 /64, because one host has 2^64 addresses.
 //!
 //! Unauthenticated clients cannot lock out the owner. A source's first attempt and its further ones
 //! use separate shared buckets, so a persistent guesser does not affect a new source. Loopback and
@@ -14,46 +13,29 @@ use std::time::Duration;
 
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
+use roundel_base::rate::TokenBucket;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
 /// The per-source and shared token buckets.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    full_at: Table<IpAddr, Time>,
-    first_full_at: Time,
-    further_full_at: Time,
+    buckets: Table<IpAddr, TokenBucket>,
+    first: Option<TokenBucket>,
+    further: Option<TokenBucket>,
     /// The sources from which the owner has logged in.
     owner_sources: BTreeSet<IpAddr>,
 }
 
-/// A rate limit: `burst` attempts at once, then one per `interval`.
-struct Rate {
-    burst: u32,
-    interval: Duration,
-}
-
-const PER_SOURCE: Rate = Rate {
-    burst: limit::OWNER_ATTEMPTS_PER_SOURCE_MAX,
-    interval: limit::OWNER_ATTEMPT_INTERVAL_PER_SOURCE,
-};
-/// The rate of each of the two shared buckets, for first and for further attempts.
-const SHARED: Rate = Rate {
-    burst: limit::OWNER_ATTEMPTS_MAX,
-    interval: limit::OWNER_ATTEMPT_INTERVAL.saturating_mul(2),
-};
-
-impl Rate {
-    /// Returns the time until the next attempt is allowed.
-    fn wait(&self, now: Time, full_at: Time) -> Duration {
-        let most = self.interval * (self.burst - 1);
-        full_at.since(now).saturating_sub(most)
-    }
-
-    fn take(&self, now: Time, full_at: Time) -> Time {
-        full_at.max(now) + self.interval
-    }
-}
+const PER_SOURCE: TokenBucket = TokenBucket::new(
+    limit::OWNER_ATTEMPTS_PER_SOURCE_MAX,
+    limit::OWNER_ATTEMPT_INTERVAL_PER_SOURCE,
+);
+/// Each of the two shared buckets, for first and for further attempts.
+const SHARED: TokenBucket = TokenBucket::new(
+    limit::OWNER_ATTEMPTS_MAX,
+    limit::OWNER_ATTEMPT_INTERVAL.saturating_mul(2),
+);
 
 impl Attempts {
     /// Consumes one attempt.
@@ -62,31 +44,29 @@ impl Attempts {
     /// The time to wait for the next attempt. Nothing was consumed.
     pub fn take(&mut self, now: Time, source: IpAddr) -> Result<(), Duration> {
         let source = network(source);
-        let known = self.full_at.get(&source).copied().unwrap_or_default();
-        let shared = match known > now {
+        let mut own = self.buckets.get(&source).copied().unwrap_or(PER_SOURCE);
+        let shared = match own.full_at() > now {
             _ if source.is_loopback() || self.owner_sources.contains(&source) => None,
-            true => Some(&mut self.further_full_at),
-            false => Some(&mut self.first_full_at),
+            true => Some(self.further.get_or_insert(SHARED)),
+            false => Some(self.first.get_or_insert(SHARED)),
         };
-        let shared_wait = shared.as_ref().map(|full_at| SHARED.wait(now, **full_at));
-        let wait = PER_SOURCE
-            .wait(now, known)
-            .max(shared_wait.unwrap_or_default());
+        let ready_at = shared.as_ref().map_or(now, |it| it.ready_at());
+        let wait = own.ready_at().max(ready_at).since(now);
         if !wait.is_zero() {
             return Err(wait);
         }
-        if let Some(full_at) = shared {
-            *full_at = SHARED.take(now, *full_at);
+        for bucket in shared.into_iter().chain([&mut own]) {
+            bucket.take(now);
         }
-        self.full_at.insert(source, PER_SOURCE.take(now, known));
-        if self.full_at.len() > limit::OWNER_SOURCES_MAX {
-            self.full_at.retain(|_, full_at| *full_at > now);
+        self.buckets.insert(source, own);
+        if self.buckets.len() > limit::OWNER_SOURCES_MAX {
+            self.buckets.retain(|_, it| it.full_at() > now);
         }
-        if self.full_at.len() > limit::OWNER_SOURCES_MAX {
+        if self.buckets.len() > limit::OWNER_SOURCES_MAX {
             // Too many active sources. Evict one; the shared buckets still limit them.
-            let soonest = self.full_at.iter().min_by_key(|(_, full_at)| **full_at);
+            let soonest = self.buckets.iter().min_by_key(|(_, it)| it.full_at());
             if let Some(source) = soonest.map(|(source, _)| *source) {
-                self.full_at.remove(&source);
+                self.buckets.remove(&source);
             }
         }
         Ok(())
@@ -96,7 +76,7 @@ impl Attempts {
     /// buckets.
     pub fn record_login(&mut self, source: IpAddr) {
         let source = network(source);
-        self.full_at.remove(&source);
+        self.buckets.remove(&source);
         if self.owner_sources.len() >= limit::OWNER_SESSIONS_MAX {
             self.owner_sources.pop_first();
         }
@@ -187,7 +167,7 @@ mod tests {
             for _ in 0..5 {
                 let _ = attempts.take(now, source);
             }
-            assert!(attempts.full_at.len() <= limit::OWNER_SOURCES_MAX);
+            assert!(attempts.buckets.len() <= limit::OWNER_SOURCES_MAX);
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::item::Key;
+use roundel_base::rate;
 use roundel_base::time::Time;
 
 /// The wait after the first failure.
@@ -39,8 +40,8 @@ impl Streak {
 
     fn fail(&mut self, now: Time, due: Time) {
         self.count(due, now);
-        let doublings = self.failures.saturating_sub(1).min(12);
-        self.until = now + (WAIT_MIN * (1 << doublings)).min(WAIT_MAX);
+        let waits = rate::Backoff::new(WAIT_MIN, WAIT_MAX);
+        self.until = now + waits.after(self.failures.saturating_sub(1));
     }
 
     fn is_current(&self, now: Time) -> bool {

@@ -21,8 +21,8 @@ use super::{Transmit, Via};
 use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::rate::ReplyCounter;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::description::{Description, Device};
 use roundel_wire::ssdp::{
@@ -131,7 +131,7 @@ pub struct Advertiser {
     boot_id: BootId,
     tasks: BTreeMap<(Time, u64), Task>,
     task_count: u64,
-    limiter: RateLimiter,
+    limiter: ReplyCounter<{ limit::SSDP_ANSWERS_PER_SOURCE_MAX }, { limit::SSDP_ANSWERS_MAX }>,
 }
 
 impl Advertiser {
@@ -147,7 +147,7 @@ impl Advertiser {
             boot_id,
             tasks: BTreeMap::new(),
             task_count: 0,
-            limiter: RateLimiter::default(),
+            limiter: ReplyCounter::default(),
         }
     }
 
@@ -242,7 +242,12 @@ impl Advertiser {
             .filter_map(|item| response_for(item, &search.st))
             .collect();
         let answers = u32::try_from(items.len()).expect("the items of a description are few");
-        if answers > 0 && self.limiter.admits(now, from, answers) {
+        // Local programs share the loopback address, so count each port separately.
+        let source = match from.ip() {
+            IpAddr::V4(ip) if ip.is_loopback() => from,
+            ip => SocketAddr::new(ip, 0),
+        };
+        if answers > 0 && self.limiter.admit(now, source, answers) {
             let to = from;
             self.schedule(now + delay, Task::Answer { key, to, items });
         }
@@ -415,39 +420,4 @@ fn response_for((target, usn): &(Target, Usn), st: &Target) -> Option<(Target, U
         _ => false,
     };
     matches.then(|| (st.clone(), Usn::new(usn.uuid(), st)))
-}
-
-/// Counts the responses of the current second, in total and per source.
-#[derive(Debug, Default)]
-struct RateLimiter {
-    second: u64,
-    total: u32,
-    sources: Table<SocketAddr, u32>,
-}
-
-impl RateLimiter {
-    /// Counts the responses to one search. Returns false if they would exceed a limit; none is then
-    /// sent.
-    fn admits(&mut self, now: Time, from: SocketAddr, answers: u32) -> bool {
-        let second = now.0 / 1_000_000;
-        if second != self.second {
-            *self = RateLimiter {
-                second,
-                ..RateLimiter::default()
-            };
-        }
-        // Local programs share the loopback address, so count each port separately.
-        let source = match from.ip() {
-            IpAddr::V4(ip) if ip.is_loopback() => from,
-            ip => SocketAddr::new(ip, 0),
-        };
-        let used = self.sources.get(&source).copied().unwrap_or_default();
-        let admitted = used + answers <= limit::SSDP_ANSWERS_PER_SOURCE_MAX
-            && self.total + answers <= limit::SSDP_ANSWERS_MAX;
-        if admitted {
-            self.total += answers;
-            self.sources.insert(source, used + answers);
-        }
-        admitted
-    }
 }

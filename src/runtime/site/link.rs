@@ -14,6 +14,7 @@ use super::greeting;
 use super::tls::Secured;
 use crate::tls::EstablishedTls;
 use roundel_base::id::Id;
+use roundel_base::rate::Backoff;
 use roundel_base::time::Time;
 use roundel_proto::site::link::Event;
 use roundel_script::BoxFuture;
@@ -21,8 +22,8 @@ use roundel_service::site::SiteLink;
 use roundel_service::{Backend, Service};
 use roundel_wire::site::{ANSWER, Greeting, PIECE_BYTES_MAX, Verdict};
 
-/// The first and the longest pause between two attempts to link.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The pauses between attempts to link.
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Interval at which a board checks whether it is its turn to dial.
 const TURN_INTERVAL: Duration = Duration::from_secs(5);
 /// Visitors whose handshakes a server may have running at this board.
@@ -34,7 +35,7 @@ const TASKS_MAX: usize = 128;
 
 /// Keeps a link to a site that has invited this ring, while it is this board's turn.
 pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connector>, pairing: Id) {
-    let mut pause = PAUSES.0;
+    let mut pauses = PAUSES;
     loop {
         let Some(to) = service.turn_to_dial(pairing).await else {
             sleep(TURN_INTERVAL).await;
@@ -44,8 +45,8 @@ pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connect
         let error = match connector.connect(&to, Greeting::Link(pairing)).await {
             Ok((secured, Verdict::Accepted)) => {
                 run(service.clone(), connector.clone(), secured, pairing).await;
-                if began.elapsed() >= 4 * pause.min(TURN_INTERVAL) {
-                    pause = PAUSES.0;
+                if began.elapsed() >= 4 * pauses.after(0).min(TURN_INTERVAL) {
+                    pauses = PAUSES;
                 }
                 None
             }
@@ -58,8 +59,8 @@ pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connect
             tracing::debug!(error, "cannot link with a site");
             service.report_site_error(pairing, error);
         }
+        let pause = pauses.advance();
         sleep(pause / 2 + service.jitter(pause / 2)).await;
-        pause = (pause * 2).min(PAUSES.1);
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::member::ClusterId;
+use roundel_base::rate::Backoff;
 use roundel_base::site::CopyStatus;
 use roundel_base::time::{Now, Time};
 use roundel_proto::site::copy::{self, Host, Outcome, Plan, Response, Rules};
@@ -22,8 +23,8 @@ use crate::{Backend, Service, race};
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The shortest pause after a pass, whatever the site does.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The pause after a pass that failed. It doubles with each failure in a row.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// The pauses after passes that failed.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(5), PASS_INTERVAL);
 
 /// Everything that makes a pass due at once when it changes.
 #[derive(Clone, PartialEq, Eq)]
@@ -130,10 +131,10 @@ impl<B: Backend> Service<B> {
             let failures = passes.get(&inputs.copy.id).map_or(0, |last| last.failures);
             let (pause, failures) = match outcome {
                 Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
-                Some(Outcome::Failed) => (RETRY_PAUSE * (1 << failures.min(10)), failures + 1),
+                Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
                 Some(Outcome::More) | None => (Duration::ZERO, 0),
             };
-            let next = self.now().time + pause.min(PASS_INTERVAL);
+            let next = self.now().time + pause;
             passes.insert(
                 inputs.copy.id,
                 LastPass {

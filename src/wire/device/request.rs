@@ -2,8 +2,9 @@
 //!
 //! Header names keep their order and their letter case, since small servers compare them exactly.
 
-use super::url::{escape, split_query};
+use super::url::split_query;
 use super::{BODY_BYTES_MAX, is_token_byte};
+use crate::percent::escape;
 
 /// Largest total size of the method, the target and the headers, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;

@@ -176,32 +176,9 @@ pub(super) fn split_query(text: &str) -> (&str, Option<&str>) {
     parts.map_or((text, None), |(path, query)| (path, Some(query)))
 }
 
-/// Percent-encodes all but letters, digits and `plain`. If `plain` has '%', an escape that is
-/// already there is kept.
-pub(super) fn escape(text: &str, plain: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for (at, byte) in text.bytes().enumerate() {
-        let digits = text.as_bytes().get(at + 1..at + 3);
-        let is_lone =
-            byte == b'%' && !digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
-        match byte.is_ascii_alphanumeric() || plain.as_bytes().contains(&byte) && !is_lone {
-            true => out.push(char::from(byte)),
-            false => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
-}
-
 /// Percent-encodes what is not ASCII, and leaves the rest as its author wrote it.
 fn escape_non_ascii(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c.is_ascii() {
-            true => out.push(c),
-            false => out.push_str(&escape(c.encode_utf8(&mut [0; 4]), "")),
-        }
-    }
-    out
+    crate::percent::encode(text, |byte, _| byte.is_ascii())
 }
 
 fn without_dot_segments(target: &str) -> String {

@@ -2,7 +2,6 @@
 //!
 //! Source: "gRPC over HTTP2": Content-Type, Timeout and Status-Message.
 
-use std::fmt::Write;
 use std::time::Duration;
 
 /// The length of an encoded status message. Clients refuse trailers above 8 KiB.
@@ -44,14 +43,8 @@ pub fn encode_status_message(text: &str) -> String {
         if encoded.len() >= STATUS_MESSAGE_BYTES_MAX {
             break;
         }
-        if matches!(character, ' '..='~') && character != '%' {
-            encoded.push(character);
-            continue;
-        }
-        for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-            // Writing to a string cannot fail.
-            let _ = write!(encoded, "%{byte:02X}");
-        }
+        let is_plain = |byte: u8, _: &[u8]| matches!(byte, b' '..=b'~') && byte != b'%';
+        encoded += &crate::percent::encode(character.encode_utf8(&mut [0; 4]), is_plain);
     }
     encoded.truncate(encoded.trim_end().len());
     encoded

@@ -155,7 +155,8 @@ fn decode_params(value: &str, encode: Option<&str>) -> Result<String, QueryError
 /// Undoes percent-encoding; with `plus`, a plus sign is a space.
 fn decode(name: &str, value: &str, plus: bool) -> Result<String, QueryError> {
     let plus = if plus { b' ' } else { b'+' };
-    let text = percent::decode(value, plus).and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = percent::decode(value, plus).ok();
+    let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
     text.ok_or_else(|| QueryError::Encoding {
         name: name.to_owned(),
     })

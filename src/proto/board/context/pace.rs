@@ -1,18 +1,17 @@
 //! Rate limit for handoff. Items are sent at full speed while there are no clients, and at a
 //! bounded byte rate otherwise, so that repair never starves clients.
 //!
-//! The limiter is a token bucket of bytes (the leaky bucket as a meter, ITU-T I.371): sending
-//! drains it and time refills it. An item larger than the bucket may be sent when the bucket is
-//! full. The debt is paid by waiting, so every item is sent eventually.
+//! An item larger than the burst is paid for by waiting afterwards, so every item is sent.
 
 use roundel_base::limit;
+use roundel_base::pace::Pace;
 use roundel_base::time::Time;
 
 /// Rate limiter for the bytes that a board sends in handoffs.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Pacer {
-    /// The bucket is empty until this time, which accounts for bytes sent ahead of the rate.
-    paid_until: Time,
+    /// `None` while there are no clients.
+    pace: Option<Pace>,
     last_client: Option<Time>,
 }
 
@@ -31,15 +30,15 @@ impl Pacer {
     /// Takes `bytes` from the bucket, or returns the time at which to try again.
     pub(in crate::board) fn take(&mut self, now: Time, bytes: usize) -> Result<(), Time> {
         if !self.has_clients(now) {
-            self.paid_until = now;
+            self.pace = None;
             return Ok(());
         }
         let burst = time_of(limit::HANDOVER_BURST_BYTES);
-        if self.paid_until > now + burst {
-            // Sending may continue once the debt is down to one burst.
-            return Err(Time(self.paid_until.0 - burst.as_micros() as u64));
+        let pace = self.pace.get_or_insert(Pace::new(now, burst));
+        if pace.ready_at() > now {
+            return Err(pace.ready_at());
         }
-        self.paid_until = self.paid_until.max(now) + time_of(bytes as u64);
+        pace.add(now, bytes, limit::HANDOVER_BYTES_PER_SECOND);
         Ok(())
     }
 }

@@ -43,6 +43,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Cluster, ClusterId, Contact, Entry, Standing};
+use roundel_base::rate::Backoff;
 use roundel_base::rng::RngExt;
 use roundel_base::store::DAMAGE_EMPTIED;
 use roundel_base::table::Table;
@@ -52,9 +53,8 @@ use roundel_wire::peer::{Hello, Message, RangePage, RingCall, RingReply, RosterS
 
 /// Maximum number of links that a board without a ring opens at once.
 const PROBES_MAX: usize = 4;
-/// Initial and maximum delay before reconnecting to offline members, in milliseconds. The delay
-/// doubles.
-const RECONNECT_MS: (u64, u64) = (500, 8_000);
+/// The delays before reconnecting to offline members.
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
 /// Time after which an unanswered join request may be repeated.
 const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A refusal is reported for this long. While its cause persists, it is renewed more often.
@@ -90,7 +90,7 @@ pub(in crate::board) struct Membership {
     refused: Option<(String, Time)>,
     join_address: Option<SocketAddr>,
     founding: bool,
-    reconnect_ms: u64,
+    reconnect: Backoff,
     /// Storage members that were sent a range request, with the time of the latest one.
     requested: Table<Id, Time>,
     /// Storage members that have confirmed sending everything that this board should hold.
@@ -147,7 +147,7 @@ impl Default for Membership {
             refused: None,
             join_address: None,
             founding: false,
-            reconnect_ms: RECONNECT_MS.0,
+            reconnect: RECONNECT,
             requested: Table::new(),
             confirmed: BTreeSet::new(),
             stopping: false,
@@ -446,7 +446,7 @@ impl Member {
                     if cx.is_storage_member(&id) {
                         cx.notify(Notice::HandoffWanted);
                     }
-                    self.membership.reconnect_ms = RECONNECT_MS.0;
+                    self.membership.reconnect = RECONNECT;
                     cx.rearm(cx.now.time + Duration::from_millis(500), Timer::Reconnect);
                 }
             }
@@ -530,8 +530,7 @@ impl Member {
                 }
             }
         }
-        let wait = self.membership.reconnect_ms;
-        self.membership.reconnect_ms = (wait * 2).min(RECONNECT_MS.1);
+        let wait = self.membership.reconnect.advance().as_millis() as u64;
         let wait = cx.jitter_ms(wait / 2, wait);
         cx.rearm(cx.now.time + wait, Timer::Reconnect);
     }

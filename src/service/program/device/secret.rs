@@ -200,15 +200,7 @@ fn is_token(text: &str) -> bool {
 }
 
 fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let decode = |(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest));
-        let decoded = part.split_at_checked(2).and_then(decode);
-        let (byte, rest): (u8, &str) = decoded.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
+    let (Ok(bytes) | Err(bytes)) = roundel_wire::percent::decode(text, b'+');
     String::from_utf8_lossy(&bytes).into_owned()
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
+use roundel_base::rate::Backoff;
 use roundel_council::{Config, Council};
 use roundel_security::identity::{self, Identity};
 
@@ -21,11 +22,12 @@ use crate::{Backend, Failure, Service, race};
 
 /// Interval at which a board looks at the ring's state, without sending anything.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The first and the longest pause after the rows could not be loaded or stored.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(16));
-/// The first and the longest pause before incomplete rows are read again: those of a merged ring
-/// may still be arriving.
-const RELOAD_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(120));
+/// The pauses after the rows could not be loaded or stored.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(16));
+/// A machine that has run for this long starts again after the shortest pause.
+const STABLE_TIME: Duration = Duration::from_secs(64);
+/// The pauses before incomplete rows are read again: those of a merged ring may still be arriving.
+const RELOAD_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120));
 
 /// Clears this board's state when its task ends or is aborted.
 struct Cleanup<'a, B: Backend>(&'a Service<B>, fn(&mut Tables));
@@ -75,7 +77,7 @@ impl<B: Backend> Service<B> {
         let _cleanup = Cleanup(self, |tables| tables.driving = None);
         self.council_tables().driving = Some(Box::default());
         let machine = async {
-            let mut pause = PAUSES.0;
+            let mut pauses = PAUSES;
             loop {
                 let began = self.now().time;
                 let Err(failure) = self.run_machine(council).await;
@@ -85,11 +87,11 @@ impl<B: Backend> Service<B> {
                 );
 
                 self.with_driving(|it| it.error = Some(error));
-                if self.now().time.since(began) > 4 * PAUSES.1 {
-                    pause = PAUSES.0;
+                if self.now().time.since(began) > STABLE_TIME {
+                    pauses = PAUSES;
                 }
-                self.sleep(pause + self.jitter(PAUSES.0)).await;
-                pause = (2 * pause).min(PAUSES.1);
+                let pause = pauses.advance() + self.jitter(PAUSES.after(0));
+                self.sleep(pause).await;
             }
         };
         let sending = race(
@@ -168,10 +170,9 @@ impl<B: Backend> Service<B> {
                 .flatten()
                 .is_none()
         };
-        let mut pause = RELOAD_PAUSES.0;
+        let mut pauses = RELOAD_PAUSES;
         while incomplete.is_some() && lacks_ledger() {
-            self.sleep(pause).await;
-            pause = (2 * pause).min(RELOAD_PAUSES.1);
+            self.sleep(pauses.advance()).await;
             let loaded = self.load_rows(Some(council)).await.ok();
             if loaded.is_some() && loaded != incomplete && lacks_ledger() {
                 return;
