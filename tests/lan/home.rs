@@ -257,7 +257,8 @@ fn a_datagram_is_answered_from_the_address_it_was_sent_to() {
 
 #[test]
 fn firewalled_board_blocks_no_other_board_and_reports_ports_to_open() {
-    let lab = Lab::new(ROUNDEL, "home-firewall", 2);
+    // The name appears in `status`, so it must not be the word that the test looks for.
+    let lab = Lab::new(ROUNDEL, "home-blocked", 2);
     let set_firewall = |rules: &str| {
         let table = format!(
             "table inet wall {{}}\ndelete table inet wall\ntable inet wall {{\n\
@@ -275,9 +276,9 @@ fn firewalled_board_blocks_no_other_board_and_reports_ports_to_open() {
     let second = start(&lab, 1);
     let nodes = [first, second];
     let both = || nodes.each_ref().map(problems).join(" ");
-    wait::until("it is told what to open", Duration::from_secs(60), || {
-        let text = both();
-        text.contains("firewall").then_some(()).ok_or(text)
+    wait::until("both name the ports", Duration::from_secs(60), || {
+        let is_reported = nodes.iter().all(|node| problems(node).contains("firewall"));
+        is_reported.then_some(()).ok_or_else(both)
     });
     for (number, node) in nodes.iter().enumerate() {
         wait::until("nobody is waited for", FORM_TIMEOUT, || {

@@ -43,21 +43,28 @@ fn boards_are_reached_at_their_real_address_whatever_they_advertise() {
 /// If it were admitted, every write would wait for its replicas and fail.
 #[test]
 fn unreachable_board_is_not_admitted_and_reports_why() {
-    for first in [0, 1] {
-        let mut world = World::new(2);
+    for case in 0..8 {
+        let (first, is_lower, is_together) = (case & 1, case & 2 > 0, case & 4 > 0);
+        let mut worlds = std::iter::repeat_with(|| World::new(2));
+        let mut world = worlds
+            .find(|it| (it.nodes[1].id < it.nodes[0].id) == is_lower)
+            .unwrap();
         world.nodes[1].firewalled = true;
         world.start(first);
-        world.run_for(SECOND * 3);
-        drop(world.put(first, "before", "v").unwrap());
+        if !is_together {
+            world.run_for(SECOND * 3);
+            drop(world.put(first, "before", "v").unwrap());
+        }
         world.start(1 - first);
-        for _ in 0..4 {
-            world.run_for(SECOND * 10);
+        // The hints never expire, and the first refusal is no longer reported.
+        for _ in 0..20 {
+            world.run_for(SECOND * 4);
             world.announce(1);
         }
         for at in [0, 1] {
             drop(world.put(at, &format!("own{at}"), "v").unwrap());
             let overview = world.overview(at);
-            assert_eq!(overview.members.len(), 1, "{first}, at {at}");
+            assert_eq!(overview.members.len(), 1, "{case}, at {at}");
         }
         let (inside, outside) = (problems(&mut world, 0), problems(&mut world, 1));
         let there = world.nodes[1].endpoint;
@@ -65,14 +72,11 @@ fn unreachable_board_is_not_admitted_and_reports_why() {
             HealthProblem::Unreached { endpoint, .. } => *endpoint == there,
             _ => false,
         };
-        assert!(inside.iter().any(is_unreached), "{first}: {inside:?}");
-        // Of two rings, the one with the higher id requests the merge.
-        let [one, other] = [0, 1].map(|at| world.overview(at).cluster.unwrap().id);
-        let has_requested = other > one;
+        assert!(inside.iter().any(is_unreached), "{case}: {inside:?}");
         let why = "cannot reach this board at 10.0.0.2:38400";
         let is_refused =
             |it: &HealthProblem| matches!(it, HealthProblem::NotAdmitted(it) if it.contains(why));
-        assert_eq!(outside.iter().any(is_refused), has_requested, "{outside:?}");
+        assert!(outside.iter().any(is_refused), "{case}: {outside:?}");
         world.nodes[1].firewalled = false;
         world.announce(1);
         world.converge(&[0, 1], SECOND * 10);

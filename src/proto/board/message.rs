@@ -347,6 +347,9 @@ impl Board {
             (CallPurpose::Exchange, Some(RingReply::Roster(state))) => {
                 self.member.on_roster_reply(&mut self.cx, &from, state);
             }
+            (CallPurpose::Exchange, Some(RingReply::Refused(reason))) => {
+                self.member.membership.refused = Some((reason, self.cx.now.time));
+            }
             (CallPurpose::ExchangeFor(operation), reply) => {
                 if let Some(RingReply::Roster(state)) = reply {
                     self.member.on_roster_reply(&mut self.cx, &from, state);
@@ -407,8 +410,17 @@ impl Board {
             RingCall::Roster { state, digest } => {
                 self.member
                     .handle_roster(&mut self.cx, &from, &state, digest, false);
-                self.member
+                match self
+                    .member
                     .roster_if_different(&self.cx, digest, Some(&state.cluster))
+                {
+                    // The sender expects this board to join it, and must learn why it does not.
+                    RingReply::Same if !self.cx.is_member(&from) => {
+                        let refusal = self.links.refuse_unreached(&self.cx, &from);
+                        refusal.unwrap_or(RingReply::Same)
+                    }
+                    reply => reply,
+                }
             }
             RingCall::Digest(digest) => self.member.roster_if_different(&self.cx, digest, None),
             RingCall::GiveUp { board, generation } => {

@@ -9,7 +9,7 @@
 //! never receive any, and the others would wait for its replicas. So a board that requests to join
 //! over its own outgoing link is called back first. Likewise, this board does not join through a
 //! board that it knows only from an incoming link. An unreachable board stays in a ring of its own.
-//! The other boards report the reason, and so does that board if it requested to join.
+//! Both sides report the reason.
 
 use std::time::Duration;
 
@@ -186,18 +186,23 @@ impl Links {
             let CallBack {
                 contact, request, ..
             } = call_back;
-            let at = contact.endpoint;
             self.routes.unreached.insert(id, (contact, cx.now.time));
             cx.counters.count("boards_unreached");
-            let Some(request) = request else { continue };
-            let reason = format!(
-                "{} cannot reach this board at {at}: allow port {} (TCP and UDP) in the firewall, \
-                 and make sure both boards have addresses in the same network",
-                cx.settings.name,
-                at.port()
-            );
-            self.answer_request(cx, &id, request.call, RingReply::Refused(reason));
+            if let Some((request, refusal)) = request.zip(self.refuse_unreached(cx, &id)) {
+                self.answer_request(cx, &id, request.call, refusal);
+            }
         }
+    }
+
+    /// Returns the reply for a board whose call-back has failed.
+    pub(in crate::board) fn refuse_unreached(&self, cx: &Context, id: &Id) -> Option<RingReply> {
+        let at = self.routes.unreached.get(id)?.0.endpoint;
+        Some(RingReply::Refused(format!(
+            "{} cannot reach this board at {at}: allow port {} (TCP and UDP) in the firewall, and \
+             make sure both boards have addresses in the same network",
+            cx.settings.name,
+            at.port()
+        )))
     }
 
     pub(in crate::board) fn answer_request(

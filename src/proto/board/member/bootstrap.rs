@@ -10,6 +10,9 @@ const YIELDING_ID_PREFIX: [u8; 8] = [0xff; 8];
 const FOUND_DELAY: Duration = Duration::from_millis(300);
 /// Time to wait for a discovered board with a lower id that neither founds a ring nor replies.
 const LOWER_ID_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time to wait for a linked board with a lower id. It may be unable to found a ring, or to admit
+/// this board. A ring that it founds later merges with this board's.
+const LINKED_LOWER_ID_TIMEOUT: Duration = Duration::from_secs(10);
 /// Additional time to wait for pending links to boards that may be in a ring.
 const OPENING_TIMEOUT: Duration = Duration::from_millis(700);
 /// A board that has reached the likely founder defers call-backs to newly discovered boards for
@@ -167,14 +170,15 @@ impl Member {
                 cx.notify(Notice::CallBackAgain(*id));
             }
         }
-        let is_recent = |discovered: &DiscoveredBoard| {
-            cx.now.time.since(discovered.first_seen) < LOWER_ID_TIMEOUT
-        };
-        // A board behind a firewall can open a link, but can never be joined.
-        let is_joinable = |id: &Id| cx.is_linked(id) && cx.has_reached(id);
-        let lower = lowest_first
-            .iter()
-            .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || is_joinable(id)));
+        let lower = lowest_first.iter().any(|(id, discovered)| {
+            let seen = discovered.first_seen;
+            // A board behind a firewall can open a link, but can never be joined.
+            let until = match cx.is_linked(id) && cx.has_reached(id) {
+                true => seen.max(self.membership.since) + LINKED_LOWER_ID_TIMEOUT,
+                false => seen + LOWER_ID_TIMEOUT,
+            };
+            !discovered.diskless && *id < cx.me && cx.now.time < until
+        });
         if !lower && !cx.is_diskless() {
             self.found_when_due(cx, is_opening);
         }

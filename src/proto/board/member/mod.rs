@@ -86,8 +86,8 @@ pub(in crate::board) struct Membership {
     /// Number of redirects during the current join.
     join_hops: u32,
     join_call: Option<CallId>,
-    /// The reason and time of the last refusal of a join request.
-    refused: Option<(String, Time)>,
+    /// The reason and time of the last refusal of a join or a merge.
+    pub(in crate::board) refused: Option<(String, Time)>,
     join_address: Option<SocketAddr>,
     founding: bool,
     reconnect: Backoff,
