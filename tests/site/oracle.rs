@@ -25,8 +25,8 @@ pub struct Pass {
     pub has_rival: bool,
     /// The cost that it may still remove without a hold.
     pub removable: u64,
-    /// The records that it has written to the old bucket.
-    pub kept: BTreeSet<Value>,
+    /// The entity tags that it has written to the old bucket.
+    pub kept: BTreeSet<String>,
     pub writes: usize,
 }
 
@@ -37,8 +37,8 @@ pub struct Oracle {
     pub bound: Option<(u64, ClusterId)>,
     /// The acceptance under which the copy was last complete.
     pub acceptance: u64,
-    /// The pass that wrote each object of the copy or the old bucket, and when.
-    written: BTreeMap<Key, (u64, Time)>,
+    /// When each object of the copy or the old bucket was written.
+    written: BTreeMap<Key, Time>,
 }
 
 /// The state of a world right after a write.
@@ -71,7 +71,8 @@ impl Oracle {
             }
             (Some(name), Some(rules)) if *name.bucket() == rules.old => {
                 self.check_old_object(scene, rules, change);
-                pass.kept.extend(after.clone());
+                let object = after.as_ref().and_then(Object::from_value);
+                pass.kept.extend(object.map(|it| it.etag()));
             }
             _ if key::is_block(key) && after.is_some() => return,
             _ => assert!(
@@ -79,7 +80,7 @@ impl Oracle {
                 "a write outside the copy: {key:?}"
             ),
         }
-        self.written.insert(key.clone(), (pass.number, scene.now));
+        self.written.insert(key.clone(), scene.now);
         if let Some(rules) = rules.filter(|it| it.max_bytes < u64::MAX && after.is_some()) {
             let bytes = stored_bytes(scene.store, &bucket, &rules.old);
             assert!(bytes <= rules.max_bytes, "{bytes} bytes exceed the limit");
@@ -106,13 +107,9 @@ impl Oracle {
         let current = scene.source.current.get(name.key());
         let is_wanted = current.is_some_and(|it| it.etag == object.etag() && it.at < pass.began);
         assert!(!is_wanted, "the source still has {name}");
-        // Passes take no lock, so one may overwrite what another has written since it began.
-        let (writer, at) = self.written[&key::object(name)];
-        if writer == pass.number || at < pass.began {
-            assert!(!pass.is_held, "a held pass removed or replaced {name}");
-            let is_kept = pass.kept.contains(&object.to_value());
-            assert!(is_kept, "{name} left the copy before it was kept");
-        }
+        assert!(!pass.is_held, "a held pass removed or replaced {name}");
+        let is_kept = pass.kept.contains(&object.etag());
+        assert!(is_kept, "{name} left the copy before it was kept");
     }
 
     /// Checks that a pass removes at most half of the copy, unless the owner has accepted it.
@@ -130,7 +127,7 @@ impl Oracle {
         match (&change.before, &change.after) {
             (Some(_), Some(_)) => panic!("an old object was replaced: {key:?}"),
             (Some(_), None) => {
-                let age = scene.now.since(self.written[key].1);
+                let age = scene.now.since(self.written[key]);
                 let keep = Duration::from_secs(u64::from(rules.keep_days) * 86_400);
                 assert!(age >= keep, "an old object went after {age:?}: {key:?}");
             }

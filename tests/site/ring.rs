@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply, Unavailability};
+use roundel_base::call::{
+    Call, CallError, Coverage, PageRequest, Reply, StrongCall, StrongReply, Unavailability,
+};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::limit;
@@ -17,6 +19,7 @@ use roundel_base::object::{
     BucketName, Content, Extent, FileCall, FileReply, Hold, Object, Stored, Usage, extents_of, key,
 };
 use roundel_base::rng::{Rng, RngExt};
+use roundel_base::strong::request::{Answer, Condition, Outcome, Revision, Step, Transaction};
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS, WallTime};
 use roundel_base::version::{Stamp, Version};
 use roundel_proto::object::Ring;
@@ -103,6 +106,9 @@ pub struct Store {
     used: BTreeMap<Extent, Time>,
     /// The write that [`Mutant::ReplaceBeforeKept`] has postponed.
     postponed: Option<(Key, Value)>,
+    /// The strong keys, which hold the claims of conditional writes, and their last revision.
+    claims: BTreeMap<Key, (Value, Revision)>,
+    revision: Revision,
 }
 
 impl Store {
@@ -236,9 +242,34 @@ impl Store {
                 })
             }
             Call::ScanItems(request) => Ok(self.scan(&request, false)),
+            Call::Strong(StrongCall::Transact(transaction)) => Ok(self.change_claim(&transaction)),
             Call::File(call) => self.execute_file_call(call),
             call => panic!("a copy has made the call {call:?}"),
         }
+    }
+
+    fn change_claim(&mut self, transaction: &Transaction) -> Reply {
+        let [Condition::Version(key, expected)] = &transaction.conditions[..] else {
+            panic!("a copy has made the transaction {transaction:?}");
+        };
+        let (found, mut results) = (self.claims.get(key).cloned(), Vec::new());
+        self.revision.0 += 1;
+        let revision = self.revision;
+        match &transaction.then[0] {
+            _ if found.as_ref().map(|it| it.1) != *expected => results.push(Outcome::Found(found)),
+            Step::Put(_, value, _) => {
+                self.claims.insert(key.clone(), (value.clone(), revision));
+            }
+            _ => drop(self.claims.remove(key)),
+        }
+        Reply::Strong(StrongReply::Done {
+            answer: Answer::Done {
+                revision,
+                unmet: None,
+                results,
+            },
+            coverage: Coverage::default(),
+        })
     }
 
     fn execute_file_call(&mut self, call: FileCall) -> Result<Reply, CallError> {
@@ -253,6 +284,11 @@ impl Store {
             }
             FileCall::NoteGarbage => return Ok(Reply::Done),
             FileCall::ReadStrictly(key) => FileReply::Record(self.records.get(&key).cloned()),
+            FileCall::WriteStrictly(item) => return Ok(self.write(item.key, item.record.value)),
+            FileCall::NextVersion(floor) => FileReply::Version(Version {
+                stamp: Stamp(floor.unwrap_or(self.version()).stamp.0 + 1),
+                node: Id::ZERO,
+            }),
             FileCall::Usage => FileReply::Usage(Box::new(Usage {
                 is_raised: true,
                 room_bytes: 1 << 40,
@@ -343,6 +379,8 @@ impl Board {
             rng,
             used: BTreeMap::new(),
             postponed: None,
+            claims: BTreeMap::new(),
+            revision: Revision::default(),
         });
         let clock = clock.clone();
         Board { store, clock }

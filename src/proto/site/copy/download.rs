@@ -173,9 +173,9 @@ impl<'a, R: Ring> Download<'a, R> {
     }
 
     /// Makes the verified object visible.
-    pub(super) async fn commit(self) -> Result<(), ObjectError> {
+    pub(super) async fn commit(self, condition: &Condition) -> Result<(), ObjectError> {
         let (objects, has_record) = (self.objects, self.has_record());
-        let committed = objects.commit(&self.name, self.object, self.hold, &Condition::None);
+        let committed = objects.commit(&self.name, self.object, self.hold, condition);
         committed.await?;
         if has_record {
             objects.remove(key::partial(self.name.bucket())).await?;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use super::compare::{Wanted, cost};
 use super::download::Download;
 use super::{Host, Pass, Response, Stop};
-use crate::object::{ObjectError, Ring};
+use crate::object::{Condition, ObjectError, Ring};
 use crate::site::collection::restoring_call;
 use crate::site::link::BULK_REQUESTS_MAX;
 use roundel_base::object::{BLOCK_BYTES, ObjectName, metadata_bytes};
@@ -30,7 +30,7 @@ const FAILED_READS_MAX: u32 = 3;
 enum Miss {
     /// The source no longer has it, so the copy does not lack it.
     Removed,
-    /// The source has another version, which the next pass finds.
+    /// The source or the copy has another version, which the next pass finds.
     Changed,
     /// Its content is wrong.
     Invalid,
@@ -53,7 +53,10 @@ impl From<Refusal> for Miss {
 
 impl From<ObjectError> for Miss {
     fn from(error: ObjectError) -> Self {
-        Miss::Stop(error.into())
+        match error {
+            ObjectError::PreconditionFailed => Miss::Changed,
+            error => Miss::Stop(error.into()),
+        }
     }
 }
 
@@ -274,11 +277,18 @@ impl<'a, R: Ring> Pass<'a, R> {
             Err(miss @ (Miss::Stop(_) | Miss::Unreadable(_))) => return Err(miss),
             Err(miss) => return Err(download.discard().await.map_or_else(Miss::from, |()| miss)),
         }
-        if replaces.is_some() {
-            self.keep_old(download.name()).await.map_err(Miss::Stop)?;
-        }
+        let kept = match replaces {
+            Some(_) => self.keep_old(download.name()).await.map_err(Miss::Stop)?,
+            None => None,
+        };
+        let condition = match (kept, &self.plan.rules) {
+            (Some((_, is_kept)), _) => is_kept,
+            (None, Some(_)) => Condition::Absent,
+            // A restore must work in a ring whose strong keys have no quorum.
+            (None, None) => Condition::None,
+        };
         self.has_written = true;
-        download.commit().await?;
+        download.commit(&condition).await?;
         Ok(size)
     }
 

@@ -13,6 +13,9 @@
 //! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
 //! A pass that would remove or replace over half of the bytes does neither until the owner accepts
 //! it. A restore only adds objects.
+//!
+//! Two boards may run passes at once while a link moves. Each write to a copy is therefore
+//! conditional: the name must be free, or have the version that this pass has kept.
 
 mod compare;
 mod download;

@@ -87,9 +87,12 @@ impl<R: Ring> Pass<'_, R> {
         Ok(running_ms)
     }
 
-    /// Copies the current version of an object to the old objects. Returns its size, or `None` if
-    /// there is none.
-    pub(super) async fn keep_old(&mut self, name: &ObjectName) -> Result<Option<u64>, Stop> {
+    /// Copies the current version of an object to the old objects. Returns its size, and the
+    /// condition under which it may leave the copy, or `None` if there is none.
+    pub(super) async fn keep_old(
+        &mut self,
+        name: &ObjectName,
+    ) -> Result<Option<(u64, Condition)>, Stop> {
         let Some(rules) = &self.plan.rules else {
             return Ok(None);
         };
@@ -99,10 +102,11 @@ impl<R: Ring> Pass<'_, R> {
         };
         let (size, key) = (source.object.size(), self.old_key(name.key()).await?);
         self.has_written = true;
+        let is_kept = Condition::Matches(vec![source.object.etag()]);
         let old = name_in(&rules.old, &key)?;
         self.objects.copy(source, &old, &Condition::None).await?;
         self.status.old_bytes += size;
-        Ok(Some(size))
+        Ok(Some((size, is_kept)))
     }
 
     /// Moves an object to the old objects.
@@ -111,8 +115,8 @@ impl<R: Ring> Pass<'_, R> {
             return Ok(());
         };
         let name = name_in(bucket, key)?;
-        if let Some(size) = self.keep_old(&name).await? {
-            self.objects.delete(&name, &Condition::None).await?;
+        if let Some((size, is_kept)) = self.keep_old(&name).await? {
+            self.objects.delete(&name, &is_kept).await?;
             self.status.objects = self.status.objects.saturating_sub(1);
             self.status.bytes = self.status.bytes.saturating_sub(size);
             self.host.report(&self.status);
