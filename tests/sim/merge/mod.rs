@@ -49,8 +49,9 @@ const STRIKE_CHANCE: u32 = 60_000;
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 /// For this long after a replica was slow, a board does not query it only in order to fold.
 const SLOW_TIME: Duration = Duration::from_secs(2);
-/// The most lanes that a change leaves to a board. It is one once the others have confirmed the
-/// board's items, which can take long.
+/// The most lanes that a change leaves to a board: the product's `UNSETTLED_LANES_MAX`. Until the
+/// others have confirmed a board's items, one of its lanes may exist only on a former replica. To
+/// fold safely it must then query the whole ring, which it does only above this number.
 const LANES_MAX: usize = 4;
 /// A timestamp this far ahead of the true time comes from a wrong clock.
 const FUTURE_MS: u64 = 3_600_000;
