@@ -21,7 +21,9 @@
 //! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
 //! | `etcd` | etcd's v3 API over the strong keys |
 //! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
-//! | [`site`] | other rings: pairing, rights, calls, copies and the council |
+//! | [`site`] | other rings: pairing, rights, calls and copies |
+//! | `council` | the keys on which several sites agree |
+//! | `host` | the part of the service that those two may use |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -48,6 +50,7 @@ pub mod address;
 pub mod call;
 mod cause;
 mod context;
+mod council;
 pub mod delta;
 mod dry_run;
 pub mod duplex;
@@ -55,6 +58,7 @@ mod etcd;
 pub mod exchange;
 mod failure;
 mod file;
+mod host;
 pub mod http;
 pub mod journal;
 pub mod machine;
@@ -223,6 +227,7 @@ struct Shared {
     scripts: program::ScriptState,
     files: file::FileState,
     sites: site::SiteState,
+    council: council::CouncilState,
     syncs: delta::SyncState,
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
@@ -249,6 +254,7 @@ impl<B: Backend> Service<B> {
                 scripts: program::ScriptState::default(),
                 files: file::FileState::default(),
                 sites: Default::default(),
+                council: Default::default(),
                 syncs: Default::default(),
                 media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
@@ -289,8 +295,8 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(self.names_unknown());
                 let unreadable = self.definitions_unreadable(&overview.outdated);
                 overview.health.troubles.extend(unreadable);
-                let of_sites = self.site_problems().into_iter().map(|(_, text)| text);
-                let of_sites = of_sites.chain(self.council_problems());
+                let of_sites = self.sites().problems().into_iter().map(|it| it.1);
+                let of_sites = of_sites.chain(self.council().problems());
                 (overview.health.troubles).extend(of_sites.map(HealthProblem::Site));
                 Ok(overview)
             }

@@ -5,7 +5,10 @@ use crate::Source;
 /// The most files that may lie directly in a folder. Related files belong in a subfolder.
 const LOOSE_FILES_MAX: [(&str, usize); 2] = [("src/cli", 28), ("src/service", 17)];
 
-/// Finds `x.rs` beside `x/`, and folders with too many loose files.
+/// The most files that may add methods to `Service`. A feature gets a type of its own instead.
+const SERVICE_FILES_MAX: usize = 70;
+
+/// Finds `x.rs` beside `x/`, folders with too many loose files, and too many parts of `Service`.
 pub fn layout(sources: &[Source]) -> Vec<String> {
     let mut findings = Vec::new();
     let paths = || sources.iter().map(|source| source.path.as_str());
@@ -22,7 +25,27 @@ pub fn layout(sources: &[Source]) -> Vec<String> {
             findings.push(format!("{folder}: {count} loose files; at most {max}"));
         }
     }
+    let is_impl = |line: &str| line.starts_with("impl") && line.contains("> Service<");
+    let count = sources
+        .iter()
+        .filter(|it| it.code.lines().any(is_impl))
+        .count();
+    if count > SERVICE_FILES_MAX {
+        findings.push(format!(
+            "{count} files have `impl Service`; at most {SERVICE_FILES_MAX}"
+        ));
+    }
     findings
+}
+
+#[test]
+fn one_more_file_with_methods_of_the_service_is_found() {
+    let source = |_| Source::new("src/service/a/b.rs", "impl<B: Backend> Service<B> {}");
+    let sources = Vec::from_iter((0..=SERVICE_FILES_MAX).map(source));
+    assert_eq!(
+        (layout(&sources).len(), layout(&sources[1..]).len()),
+        (1, 0)
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! etcd's v3 API over the strong keys.
 //!
-//! A transport decodes a request, identifies its sender with `Service::etcd_session`, and passes
+//! A transport decodes a request, identifies its sender with `Session::open`, and passes
 //! the message to a method of the session. Calls reach the board through
 //! [`Service::execute`](crate::Service::execute), so scopes, limits, counters and triggers apply as
 //! for JSON-RPC. The transport charges a request while it arrives, and each encoded response

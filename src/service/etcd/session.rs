@@ -33,18 +33,18 @@ pub(crate) struct Session<B> {
     pub(super) requires_leader: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Session<B> {
     /// Identifies the sender of `head` by its token, with or without `Bearer`, or else by its
     /// address. The transport checks Host and Origin.
     ///
     /// # Errors
     /// Unauthenticated, if the token is not valid or came in clear text.
-    pub(crate) fn etcd_session(
-        &self,
+    pub(crate) fn open(
+        service: &Service<B>,
         head: &Request,
         token: Option<&str>,
         requires_leader: bool,
-    ) -> Result<Session<B>, RpcError> {
+    ) -> Result<Self, RpcError> {
         let token = token.map(without_scheme).filter(|token| !token.is_empty());
         let channel = match (is_local(head), head.secure) {
             (true, _) => Channel::Local,
@@ -52,11 +52,11 @@ impl<B: Backend> Service<B> {
             (false, false) => Channel::ClearText,
         };
         let caller = match token {
-            Some(token) => self.etcd_token_caller(token, channel)?,
-            None => self.identify_by_address(head).caller,
+            Some(token) => Self::token_caller(service, token, channel)?,
+            None => service.identify_by_address(head).caller,
         };
         Ok(Session {
-            service: self.clone(),
+            service: service.clone(),
             client: Client {
                 caller,
                 address: head.from.ip(),
@@ -69,9 +69,13 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    fn etcd_token_caller(&self, token: &str, channel: Channel) -> Result<Caller, RpcError> {
+    fn token_caller(
+        service: &Service<B>,
+        token: &str,
+        channel: Channel,
+    ) -> Result<Caller, RpcError> {
         let is_confidential = channel != Channel::ClearText;
-        let scope = self.token_scope(&self.keys(), token, is_confidential);
+        let scope = service.token_scope(&service.keys(), token, is_confidential);
         scope.map(Caller::Token).map_err(|refusal| {
             let (code, reason) = (Code::Unauthenticated, refusal.reason);
             match is_confidential {
@@ -81,9 +85,7 @@ impl<B: Backend> Service<B> {
             }
         })
     }
-}
 
-impl<B: Backend> Session<B> {
     /// Returns the source to which the transport charges requests and responses.
     pub(crate) fn source(&self) -> Source {
         self.client.source()
@@ -108,7 +110,7 @@ impl<B: Backend> Session<B> {
             ));
         }
         let token = request.password.trim();
-        let caller = self.service.etcd_token_caller(token, self.client.channel);
+        let caller = Self::token_caller(&self.service, token, self.client.channel);
         let mut session = self.clone();
         session.client.caller = caller.map_err(|error| match error.reason {
             Some(reason) => RpcError::standard(
@@ -131,7 +133,7 @@ impl<B: Backend> Session<B> {
             caller, channel, ..
         } = self.client;
         if let Some(token) = &self.token {
-            self.service.etcd_token_caller(token, channel)?;
+            Self::token_caller(&self.service, token, channel)?;
         }
         (self.service).check_privacy(caller, channel != Channel::ClearText)?;
         Ok(self.service.authorize(caller, needed)?)

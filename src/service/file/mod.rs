@@ -64,7 +64,7 @@ pub(crate) struct ServiceRing<B>(Service<B>, Fallback);
 
 impl<B: Backend> Ring for ServiceRing<B> {
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
-        self.0.call_with(call, &self.1)
+        self.call_or_fall_back(call)
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
@@ -106,7 +106,7 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// [`FileError::ReadOnly`] or [`FileError::Copied`].
     pub(crate) fn check_writable(&self, bucket: &BucketName) -> Result<(), FileError> {
-        match self.copied_site(bucket) {
+        match self.sites().copied_site(bucket) {
             _ if bucket.as_str() == CHUNK_BUCKET => Err(FileError::ReadOnly),
             Some(site) => Err(FileError::Copied(site)),
             None => Ok(()),

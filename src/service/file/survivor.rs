@@ -11,7 +11,8 @@ use roundel_base::integrity::{CheckCall, CheckReply};
 use roundel_base::item::Key;
 use roundel_base::object::key;
 
-use crate::{Backend, Service};
+use super::ServiceRing;
+use crate::Backend;
 
 /// What a reader accepts from this board alone when too few others answer.
 #[derive(Clone, Debug, Default)]
@@ -25,13 +26,10 @@ pub(crate) enum Fallback {
     Degraded(Arc<OnceLock<u64>>),
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> ServiceRing<B> {
     /// Executes a call of a procedure on files.
-    pub(super) async fn call_with(
-        &self,
-        call: Call,
-        fallback: &Fallback,
-    ) -> Result<Reply, CallError> {
+    pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
+        let fallback = &self.1;
         let record = match (&call, fallback) {
             (Call::Get { key, .. }, Fallback::Found | Fallback::Degraded(_))
                 if !key::is_block(key) =>
@@ -40,7 +38,7 @@ impl<B: Backend> Service<B> {
             }
             _ => None,
         };
-        let mut result = self.board.call(call).await;
+        let mut result = self.0.board.call(call).await;
         match (&mut result, record, fallback) {
             (Ok(Reply::Page { degraded: true, .. }), _, Fallback::Degraded(_)) => {}
             (Err(error), Some(key), _) if error.is_unavailable() => {
@@ -61,7 +59,7 @@ impl<B: Backend> Service<B> {
     }
 
     async fn survivor_ms(&self) -> Option<u64> {
-        match self.board.call(Call::Check(CheckCall::Survivor)).await {
+        match self.0.board.call(Call::Check(CheckCall::Survivor)).await {
             Ok(Reply::Check(CheckReply::Survivor(synced_ms))) => synced_ms,
             _ => None,
         }
@@ -75,7 +73,8 @@ impl<B: Backend> Service<B> {
             after: Some(key::before(key::BUCKETS)),
             limit: 1,
         };
-        let Ok(Reply::Page { mut items, .. }) = self.board.call(Call::ListItems(page)).await else {
+        let Ok(Reply::Page { mut items, .. }) = self.0.board.call(Call::ListItems(page)).await
+        else {
             return None;
         };
         if let Fallback::Degraded(cell) = fallback {

@@ -117,7 +117,7 @@ impl<B: Backend> Service<B> {
             }
             Dest::All => Box::pin(self.run_on_all(request, context)).await,
             Dest::Site(name, boards) => {
-                Box::pin(self.call_site((name, boards), request, context)).await
+                Box::pin(self.sites().call_site((name, boards), request, context)).await
             }
         }
     }

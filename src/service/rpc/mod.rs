@@ -300,7 +300,7 @@ impl<B: Backend> Service<B> {
     ///
     /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
     pub async fn handle_relayed(&self, request: Bytes) -> Option<Bytes> {
-        if let Some(answer) = self.answer_council_request(&request) {
+        if let Some(answer) = self.council().answer_council_request(&request) {
             return Some(answer);
         }
         let service = self.charged_as_forwarded(request.len());
@@ -528,8 +528,8 @@ impl<B: Backend> Service<B> {
         match method.run {
             Run::Program(op) => self.run_program_method(op, args, context).await,
             Run::File(op) => self.run_file_method(method, op, args, context).await,
-            Run::Site(op) => self.run_site_method(op, args, context).await,
-            Run::Council(op) => self.run_council_method(op, args, context).await,
+            Run::Site(op) => self.sites().run_method(op, args, context).await,
+            Run::Council(op) => self.council().run_method(op, args, context).await,
             Run::Here(answer) => answer(self.env(), args),
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {

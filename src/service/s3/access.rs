@@ -29,31 +29,33 @@ const RESTORE_KEY: &str = "roundel-restore";
 /// The largest difference between a request's date and the ring's time, as in S3: 15 minutes.
 const SKEW_MS_MAX: u64 = 15 * 60 * 1_000;
 
-impl<B: Backend> Service<B> {
-    /// Verifies the signature of a request's head.
-    pub(super) fn verify_signature(
-        &self,
-        head: &Head,
-        authorization: &Authorization,
-    ) -> Result<Chain, Error> {
-        let secret = match authorization.access_key.as_str() {
-            key @ (DEFAULT_KEY | RESTORE_KEY) => key.to_owned(),
-            id => self.s3_key(id).ok_or_else(|| unknown_key(id))?.secret,
-        };
-        let signer = Signer::new(&secret, &authorization.timestamp, &authorization.scope);
-        let requests = authorization.canonical_requests(head);
-        let verify = |request: &String| signer.verify(request, &authorization.signature);
-        let chain = requests.iter().find_map(verify);
-        chain.ok_or_else(|| wrong_signature("the request"))
-    }
+/// Verifies the signature of a request's head.
+pub(super) fn verify_signature<B: Backend>(
+    service: &Service<B>,
+    head: &Head,
+    authorization: &Authorization,
+) -> Result<Chain, Error> {
+    let secret = match authorization.access_key.as_str() {
+        key @ (DEFAULT_KEY | RESTORE_KEY) => key.to_owned(),
+        id => service.s3_key(id).ok_or_else(|| unknown_key(id))?.secret,
+    };
+    let signer = Signer::new(&secret, &authorization.timestamp, &authorization.scope);
+    let requests = authorization.canonical_requests(head);
+    let verify = |request: &String| signer.verify(request, &authorization.signature);
+    let chain = requests.iter().find_map(verify);
+    chain.ok_or_else(|| wrong_signature("the request"))
+}
 
-    /// Returns whether a client with a valid signature is exempt from the limits on
-    /// unauthenticated clients.
-    pub(super) fn is_s3_authenticated(&self, request: &StreamRequest, access_key: &str) -> bool {
-        let caller = || self.identify_by_address(&request.head).caller;
-        ![DEFAULT_KEY, RESTORE_KEY].contains(&access_key)
-            || !matches!(caller(), Caller::Stranger { .. })
-    }
+/// Returns whether a client with a valid signature is exempt from the limits on
+/// unauthenticated clients.
+pub(super) fn is_authenticated<B: Backend>(
+    service: &Service<B>,
+    request: &StreamRequest,
+    access_key: &str,
+) -> bool {
+    let caller = || service.identify_by_address(&request.head).caller;
+    ![DEFAULT_KEY, RESTORE_KEY].contains(&access_key)
+        || !matches!(caller(), Caller::Stranger { .. })
 }
 
 impl<B: Backend> S3Call<B> {

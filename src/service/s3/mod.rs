@@ -70,10 +70,10 @@ impl<B: Backend> Service<B> {
         let (method, target) = (&request.head.method, &request.head.target);
         let head = Head::parse(method, target, &request.headers.0)?;
         let authorization = Authorization::parse(&head)?;
-        let chain = self.verify_signature(&head, &authorization)?;
+        let chain = access::verify_signature(self, &head, &authorization)?;
         let time_ms = *time_ms.get_or_insert(authorization.time_ms);
         access::check_date(&authorization, time_ms)?;
-        let is_authenticated = self.is_s3_authenticated(&request, &authorization.access_key);
+        let is_authenticated = access::is_authenticated(self, &request, &authorization.access_key);
         self.admit(&request, is_authenticated).await?;
         let operation = Operation::parse(&head, request.host_bucket.as_ref())?;
         let call = S3Call {

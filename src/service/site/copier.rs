@@ -14,10 +14,11 @@ use roundel_base::time::{Now, Time};
 use roundel_proto::site::copy::{self, Host, Outcome, Plan, Response, Rules};
 use roundel_wire::site::{Hello, Request};
 
+use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
 use super::session::wait;
-use crate::{Backend, Service, race};
+use crate::{Backend, race};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -73,7 +74,7 @@ struct LastPass {
 
 /// The surroundings of one pass. Dropping it marks the copy as not running.
 struct PassHost<'a, B: Backend> {
-    service: &'a Service<B>,
+    sites: &'a Sites<'a, B>,
     link: &'a SiteLink,
     copy: u64,
 }
@@ -84,30 +85,30 @@ impl<B: Backend> Host for PassHost<'_, B> {
     }
 
     fn now(&self) -> Now {
-        self.service.now()
+        self.sites.host.now()
     }
 
     fn report(&self, status: &CopyStatus) {
-        (self.service.site_tables().statuses).insert(self.copy, status.clone());
+        (self.sites.tables().statuses).insert(self.copy, status.clone());
     }
 }
 
 impl<B: Backend> Drop for PassHost<'_, B> {
     fn drop(&mut self) {
-        if let Some(status) = self.service.site_tables().statuses.get_mut(&self.copy) {
+        if let Some(status) = self.sites.tables().statuses.get_mut(&self.copy) {
             status.running = false;
         }
         self.link.news.send_replace(());
     }
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Runs passes for as long as the link exists.
-    pub async fn copy_from_site(&self, link: &SiteLink) {
-        let (mut program, mut news) = (self.env().program.clone(), link.news.subscribe());
+    pub(super) async fn copy_from_site(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.host.env().program.clone(), link.news.subscribe());
         let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
         loop {
-            let (all, now) = (self.pass_inputs(link), self.now().time);
+            let (all, now) = (self.pass_inputs(link), self.host.now().time);
             passes.retain(|_, last| all.contains(&last.inputs));
             let due = |it: &Inputs| passes.get(&it.copy.id).map_or(Time::ZERO, |last| last.next);
             let next = all
@@ -118,7 +119,11 @@ impl<B: Backend> Service<B> {
                 Some((at, inputs)) if at <= now => inputs,
                 next => {
                     let pause = next.map_or(PASS_INTERVAL, |(at, _)| at.since(now));
-                    race(race(program.changed(), wait(&mut news)), self.sleep(pause)).await;
+                    race(
+                        race(program.changed(), wait(&mut news)),
+                        self.host.sleep(pause),
+                    )
+                    .await;
                     continue;
                 }
             };
@@ -134,7 +139,7 @@ impl<B: Backend> Service<B> {
                 Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
                 Some(Outcome::More) | None => (Duration::ZERO, 0),
             };
-            let next = self.now().time + pause;
+            let next = self.host.now().time + pause;
             passes.insert(
                 inputs.copy.id,
                 LastPass {
@@ -143,12 +148,12 @@ impl<B: Backend> Service<B> {
                     failures,
                 },
             );
-            self.sleep(PAUSE_MIN).await;
+            self.host.sleep(PAUSE_MIN).await;
         }
     }
 
     fn pass_inputs(&self, link: &SiteLink) -> Vec<Inputs> {
-        let sites = self.sites();
+        let sites = self.definitions();
         let (Some(site), Some(peer)) = (sites.by_pairing(link.pairing), link.peer()) else {
             return Vec::new();
         };
@@ -159,7 +164,7 @@ impl<B: Backend> Service<B> {
     async fn run_pass(&self, link: &SiteLink, inputs: &Inputs) -> Outcome {
         let (copy, id) = (&inputs.copy, inputs.copy.id);
         let (status, mut memory) = {
-            let tables = self.site_tables();
+            let tables = self.tables();
             let memory = tables.memories.get(&id).copied().unwrap_or_default();
             (
                 tables.statuses.get(&id).cloned().unwrap_or_default(),
@@ -167,12 +172,19 @@ impl<B: Backend> Service<B> {
             )
         };
         let host = PassHost {
-            service: self,
+            sites: self,
             link,
             copy: id,
         };
-        let outcome = copy::run(&self.objects(), &host, &inputs.plan(), status, &mut memory).await;
-        self.site_tables().memories.insert(id, memory);
+        let outcome = copy::run(
+            &self.host.objects(),
+            &host,
+            &inputs.plan(),
+            status,
+            &mut memory,
+        )
+        .await;
+        self.tables().memories.insert(id, memory);
         if outcome != Outcome::Whole || !copy.is_restore() {
             return outcome;
         }

@@ -11,12 +11,13 @@ use roundel_proto::site::copy::CopyState;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Hello, Origin};
 
+use super::Sites;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
 use super::method::share;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::flag;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// The days for which old objects stay, unless the owner sets them.
 const KEEP_DAYS_DEFAULT: u32 = 30;
@@ -24,7 +25,7 @@ const KEEP_DAYS_MAX: u32 = 3_650;
 /// The largest size limit: the largest integer that every JSON parser represents exactly.
 const BYTES_MAX: u64 = (1 << 53) - 1;
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Implements `set_copy`.
     pub(super) async fn set_copy(
         &self,
@@ -40,9 +41,9 @@ impl<B: Backend> Service<B> {
         let (is_now, accepts) = (flag(args, "now")?, flag(args, "accept_removals")?);
         let (bucket, known) = (
             args.bucket("bucket")?,
-            self.sites().copy(&site.name, &share, false).cloned(),
+            self.definitions().copy(&site.name, &share, false).cloned(),
         );
-        self.refresh_sites().await;
+        self.refresh().await;
         let is_new = known.is_none();
         let mut copy = match known {
             Some(copy) if bucket.is_none() || copy.bucket() == bucket.as_ref() => copy,
@@ -57,7 +58,7 @@ impl<B: Backend> Service<B> {
         let reason = "a new copy needs a size limit; give 'max_bytes', or --max SIZE";
         let renewed = |is_renewed: bool, old: Option<u64>| {
             old.filter(|_| !is_renewed)
-                .unwrap_or_else(|| self.rng().random())
+                .unwrap_or_else(|| self.host.rng().random())
         };
         if accepts && !self.is_held(&copy) {
             let reason = "this copy has no removals that wait; see `roundel site list`";
@@ -69,7 +70,7 @@ impl<B: Backend> Service<B> {
             keep_days: (keep_days.or(old.map(|it| it.keep_days))).unwrap_or(KEEP_DAYS_DEFAULT),
             binding: renewed(!is_now && !accepts, old.map(|it| it.binding)),
             acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
-            requested: self.rng().random(),
+            requested: self.host.rng().random(),
         });
         if is_new {
             self.claim_buckets(&copy, context).await?;
@@ -85,12 +86,12 @@ impl<B: Backend> Service<B> {
     }
 
     fn is_held(&self, copy: &SiteCopy) -> bool {
-        let status = self.site_tables().statuses.get(&copy.id).cloned();
+        let status = self.tables().statuses.get(&copy.id).cloned();
         status.is_some_and(|it| matches!(it.problem, Some(CopyProblem::Held(_))))
     }
 
     /// Returns a site's latest hello, if the ring has a link to it.
-    fn current_hello(&self, site: &Site) -> Option<Hello> {
+    pub(crate) fn current_hello(&self, site: &Site) -> Option<Hello> {
         self.with_pairing(site.pairing, |it| match it.open_link() {
             Some(link) => link.peer(),
             None => it.hello.clone().filter(|_| it.is_linked()),
@@ -128,14 +129,21 @@ impl<B: Backend> Service<B> {
         origin: Origin,
         target: Share,
     ) -> Result<SiteCopy, Failure> {
-        if self.sites().copies.iter().filter(|it| !it.done).count() >= COPIES_MAX {
+        if self
+            .definitions()
+            .copies
+            .iter()
+            .filter(|it| !it.done)
+            .count()
+            >= COPIES_MAX
+        {
             return Err(Failure::params(format!(
                 "a ring may have {COPIES_MAX} copies and restores; stop one first"
             )));
         }
-        let time_ms = self.write_time_ms().await;
+        let time_ms = self.host.write_time_ms().await;
         Ok(SiteCopy {
-            id: self.rng().random(),
+            id: self.host.rng().random(),
             site: site.name.clone(),
             origin,
             target,
@@ -151,15 +159,15 @@ impl<B: Backend> Service<B> {
             return Ok(());
         };
         let (objects, source) = (
-            self.objects(),
+            self.host.objects(),
             format!("{}/{}", copy.site, copy.origin.share()),
         );
         let mut state = CopyState::read(&objects, &bucket).await?;
         for name in [&bucket, &old] {
             let share = Share::Bucket(name.clone());
-            let is_taken = self.check_writable(name).is_err()
+            let is_taken = self.host.check_writable(name).is_err()
                 || self
-                    .sites()
+                    .definitions()
                     .copies
                     .iter()
                     .any(|it| it.target == share && !it.done);
@@ -184,7 +192,7 @@ impl<B: Backend> Service<B> {
     }
 
     async fn is_empty(&self, share: &Share) -> Result<bool, Failure> {
-        let objects = &self.objects();
+        let objects = &self.host.objects();
         let (heads, _) = Collection { objects, share }.heads(None, None).await?;
         Ok(heads.is_empty())
     }
@@ -197,12 +205,12 @@ impl<B: Backend> Service<B> {
         is_restore: bool,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let sites = self.sites();
+        let sites = self.definitions();
         let kind = if is_restore { "restore" } else { "copy" };
         let reason = format!("there is no such {kind}; see `roundel site list`");
         let copy = sites.copy(&site.name, share, is_restore);
         let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
-        self.define(vec![(copy.slot(), None)], context).await?;
+        self.host.define(vec![(copy.slot(), None)], context).await?;
         self.release_copy(copy, context).await;
         Ok(describe(copy))
     }
@@ -214,7 +222,7 @@ impl<B: Backend> Service<B> {
             .filter(|_| context.dry.is_none() && !copy.done)
         {
             // After a failure, the next copy into this bucket releases them.
-            let _ = self.objects().discard_partial(bucket).await;
+            let _ = self.host.objects().discard_partial(bucket).await;
         }
     }
 
@@ -237,7 +245,7 @@ impl<B: Backend> Service<B> {
         let target = target.ok_or_else(|| Failure::params(reason))?;
         let origin = if is_old { Origin::Old } else { Origin::Copy }(share.clone());
         match self
-            .sites()
+            .definitions()
             .copy(&site.name, &share, true)
             .filter(|it| !it.done)
         {
@@ -247,7 +255,7 @@ impl<B: Backend> Service<B> {
                               site restore SITE SHARE --stop`";
                 return Err(Failure::params(reason));
             }
-            None => self.refresh_sites().await,
+            None => self.refresh().await,
         }
         let kept = self
             .current_hello(&site)
@@ -262,7 +270,7 @@ impl<B: Backend> Service<B> {
             ));
         }
         if let Share::Bucket(bucket) = &target {
-            let writable = self.check_writable(bucket);
+            let writable = self.host.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
         }
         if !self.is_empty(&target).await? {
@@ -273,7 +281,8 @@ impl<B: Backend> Service<B> {
         }
         let restore = self.new_definition(&site, origin, target).await?;
         if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
-            self.objects()
+            self.host
+                .objects()
                 .create_bucket(bucket, restore.time_ms)
                 .await?;
         }
@@ -287,7 +296,7 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<(), Failure> {
         let change = self.change((Kind::Copy, copy.slot()), copy, context)?;
-        self.define(vec![change], context).await
+        self.host.define(vec![change], context).await
     }
 }
 

@@ -162,25 +162,25 @@ pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
 
 /// The ring's membership of a council, as the program stores it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     /// The time of founding or joining. Of two memberships, after rings have merged, the older
     /// one counts.
-    pub(super) time_ms: u64,
-    pub(super) id: Id,
+    pub(crate) time_ms: u64,
+    pub(crate) id: Id,
     /// The boards that sign for the ring, or that it has applied with.
-    pub(super) boards: Vec<Id>,
+    pub(crate) boards: Vec<Id>,
 }
 
 /// All sites and copies of a ring.
 #[derive(Debug, Default)]
-pub(super) struct Sites {
-    pub(super) sites: BTreeMap<SiteName, Site>,
+pub(crate) struct Definitions {
+    pub(crate) sites: BTreeMap<SiteName, Site>,
     pub(super) copies: Vec<SiteCopy>,
     /// The councils, oldest first. The ring takes part in the first.
-    pub(super) councils: Vec<Membership>,
+    pub(crate) councils: Vec<Membership>,
 }
 
-impl Sites {
+impl Definitions {
     /// Parses a program. A definition that cannot be parsed is from a later release.
     pub(super) fn read(program: &Program) -> Self {
         let texts = |kind: Kind| {
@@ -201,14 +201,14 @@ impl Sites {
         let councils = texts(Kind::Council).filter_map(|it| serde_json::from_str(it).ok());
         let mut councils: Vec<Membership> = councils.collect();
         councils.sort();
-        Sites {
+        Definitions {
             sites,
             copies,
             councils,
         }
     }
 
-    pub(super) fn by_pairing(&self, pairing: Id) -> Option<&Site> {
+    pub(crate) fn by_pairing(&self, pairing: Id) -> Option<&Site> {
         self.sites.values().find(|site| site.pairing == pairing)
     }
 

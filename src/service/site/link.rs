@@ -23,7 +23,7 @@ pub struct SiteLink {
     pub(super) board: Id,
     /// The address of the other end, or of the server in between.
     pub(super) address: IpAddr,
-    pub(super) opened: Time,
+    pub(crate) opened: Time,
     state: Mutex<State>,
     /// Signalled when the machine may have new output.
     output: watch::Sender<()>,

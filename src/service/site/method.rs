@@ -13,24 +13,25 @@ use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::Address;
 
+use super::Sites;
 use super::definition::{Route, Site};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, SiteMethod};
 use crate::program::{flag, slot, to_json};
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Runs a method of `method/site`. Boxed, so that the futures of other calls stay small.
-    pub(crate) fn run_site_method<'a>(
+    pub(crate) fn run_method<'a>(
         &'a self,
         op: SiteMethod,
         args: &'a Args<'a>,
         context: &'a CallContext,
     ) -> BoxFuture<'a, Outcome> {
-        Box::pin(self.without_permit(async move {
+        Box::pin(self.host.without_permit(async move {
             let _editing = match op {
                 SiteMethod::GetSites => None,
-                _ => Some(self.shared.sites.editing.lock().await),
+                _ => Some(self.state.editing.lock().await),
             };
             let result = match op {
                 SiteMethod::GetSites => return self.get_sites(args, context).await,
@@ -47,13 +48,13 @@ impl<B: Backend> Service<B> {
 
     async fn get_sites(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         if flag(args, "local")? {
-            self.authorize(context.caller, Scope::Write)?;
+            self.host.authorize(context.caller, Scope::Write)?;
             return to_json(&self.board_report());
         }
         // Private buckets, and so the names of shares, need the scope write.
-        let is_restricted = self.granted_scope(context.caller) < Scope::Write;
+        let is_restricted = self.host.granted_scope(context.caller) < Scope::Write;
         if !is_restricted {
-            self.refresh_sites().await;
+            self.refresh().await;
         }
         to_json(&self.describe_sites(is_restricted))
     }
@@ -78,7 +79,7 @@ impl<B: Backend> Service<B> {
         }
         if let Some(share) = share(args, "share")?.filter(|it| !site.shares.contains(it)) {
             if let Share::Bucket(bucket) = &share {
-                self.objects().bucket(bucket).await?;
+                self.host.objects().bucket(bucket).await?;
             }
             site.shares.push(share);
         }
@@ -102,17 +103,18 @@ impl<B: Backend> Service<B> {
             (None, _) => {}
         }
         check_settings(&site)?;
-        self.define(vec![self.site_change(&site, context)?], context)
+        self.host
+            .define(vec![self.site_change(&site, context)?], context)
             .await?;
         Ok(json!({"name": site.name}))
     }
 
     async fn remove_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        let (site, sites) = (self.site_named(args, "name")?, self.sites());
+        let (site, sites) = (self.site_named(args, "name")?, self.definitions());
         let slots = [Kind::Site, Kind::SiteBoards].map(|kind| slot(kind, site.name.as_str()));
         let copies = sites.copies_of(&site.name).map(|copy| copy.slot());
         let changes = slots.into_iter().chain(copies).map(|slot| (slot, None));
-        self.define(changes.collect(), context).await?;
+        self.host.define(changes.collect(), context).await?;
         for copy in sites.copies_of(&site.name) {
             self.release_copy(copy, context).await;
         }
@@ -120,15 +122,15 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns the site that a parameter names.
-    pub(super) fn site_named(&self, args: &Args<'_>, parameter: &str) -> Result<Site, Failure> {
+    pub(crate) fn site_named(&self, args: &Args<'_>, parameter: &str) -> Result<Site, Failure> {
         let name = site_name(args, parameter)?;
         let reason = format!("parameter '{parameter}' is null; name a site");
         self.known_site(&name.ok_or_else(|| Failure::params(reason))?)
     }
 
     /// Returns a site's settings, or an error that lists the known names.
-    pub(super) fn known_site(&self, name: &SiteName) -> Result<Site, Failure> {
-        let sites = self.sites();
+    pub(crate) fn known_site(&self, name: &SiteName) -> Result<Site, Failure> {
+        let sites = self.definitions();
         sites.sites.get(name).cloned().ok_or_else(|| {
             let known: Vec<&str> = sites.sites.keys().map(SiteName::as_str).collect();
             let next = match known.is_empty() {
@@ -144,20 +146,22 @@ impl<B: Backend> Service<B> {
 
     /// Returns the site whose copy is in this bucket. Only that copy may write it.
     pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
-        self.sites().copy_in(bucket).map(|copy| copy.site.clone())
+        self.definitions()
+            .copy_in(bucket)
+            .map(|copy| copy.site.clone())
     }
 
     /// Returns the change of the program that stores `members` in a slot.
-    pub(super) fn change(
+    pub(crate) fn change(
         &self,
         (kind, slot): (Kind, Slot),
         members: &impl Serialize,
         context: &CallContext,
     ) -> Result<(Slot, Option<Definition>), Failure> {
-        self.check_confirmed()?;
+        self.host.check_confirmed()?;
         let definition = Definition {
             kind,
-            author: self.author(context)?,
+            author: self.host.author(context)?,
             text: to_json(members)?.get().to_owned(),
             duty: None,
         };
@@ -191,7 +195,7 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
     }
 }
 
-pub(super) fn site_name(args: &Args<'_>, parameter: &str) -> Result<Option<SiteName>, Failure> {
+pub(crate) fn site_name(args: &Args<'_>, parameter: &str) -> Result<Option<SiteName>, Failure> {
     let name = args.text_of(parameter)?.map(|text| SiteName::new(&text));
     name.transpose()
         .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))

@@ -15,22 +15,90 @@
 //! | `state` | the links and the status of copies on this board |
 //! | `view` | what this board knows of all links of its ring; which board dials |
 //! | `report` | the result of `get_sites`, and the problems for `status` |
-//! | `council` | the keys on which several sites agree |
 
 mod copier;
 mod copy;
-mod council;
-mod definition;
+pub(crate) mod definition;
 mod link;
-mod method;
+pub(crate) mod method;
 mod pairing;
 mod report;
 mod request;
-mod session;
+pub(crate) mod session;
 mod state;
 mod view;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use roundel_base::id::Id;
+use roundel_wire::site::{Address, Greeting, Request, Verdict};
+
+use crate::host::{Host, delegate};
+use crate::{Backend, Failure, Service};
 
 pub use definition::Site;
 pub use link::SiteLink;
 pub(crate) use state::SiteState;
 pub use state::{Destination, Dialer};
+
+/// The sites of a ring, as one board serves them.
+pub(crate) struct Sites<'a, B> {
+    host: Host<'a, B>,
+    pub(crate) state: &'a SiteState,
+}
+
+impl<B: Backend> Service<B> {
+    pub(crate) fn sites(&self) -> Sites<'_, B> {
+        let (host, state) = (Host::new(self), &self.shared.sites);
+        Sites { host, state }
+    }
+
+    delegate! { pub, sites:
+        /// Runs passes for as long as the link exists.
+        async fn copy_from_site(link: &SiteLink);
+        /// Judges the greeting of the board with this id.
+        async fn greet_site(board: Id, greeting: Greeting) -> (Verdict, Option<Id>);
+        /// Serves a request of a site, and passes the response to its link.
+        async fn answer_site(link: Arc<SiteLink>, number: u32, request: Request);
+        /// Returns the settings of a pairing, if it still exists.
+        fn site(pairing: Id) -> Option<Site>;
+        /// Returns whether the ring has any site.
+        fn has_sites() -> bool;
+        /// Returns whether a site is expected to dial this ring's boards.
+        fn expects_sites() -> bool;
+        /// Records why this board cannot listen for sites, or that it can.
+        fn report_site_port(error: Option<String>);
+        /// Registers a link whose greeting was accepted.
+        async fn open_site_link(pairing: Id, from: (Id, IpAddr)) -> Result<Arc<SiteLink>, Failure>;
+        /// Closes a link, and records that it has ended.
+        fn close_site_link(link: &Arc<SiteLink>);
+        /// Records why an attempt to link with a site failed, or why its link ended.
+        fn report_site_error(pairing: Id, error: String);
+        /// Sends changed hellos and stores the site's boards.
+        async fn maintain_site_link(link: &SiteLink);
+        /// Returns the link to the site that this ring serves under a ticket.
+        fn served_link(ticket: Id) -> Option<Arc<SiteLink>>;
+        /// Returns the limit in bytes per second on the streams of a site that this ring serves.
+        fn served_rate(pairing: Id) -> Option<u64>;
+        /// Returns the addresses of a site, if this ring has invited others through it.
+        fn server_addresses(pairing: Id) -> Option<Vec<Address>>;
+        /// Returns the ZRE groups whose shouts are carried to any site.
+        fn carried_groups() -> BTreeSet<String>;
+        /// Sends a shout of this LAN to the sites that this board is linked with.
+        fn carry_shout(group: &str, content: &Bytes);
+        /// Repeats a site's shout on this LAN.
+        async fn repeat_shout(link: &SiteLink, group: String, content: Bytes);
+        /// Gives the service the means to reach other sites.
+        fn reach_sites_with(dialer: Arc<dyn Dialer>);
+        /// Keeps this board's knowledge current, and raises the event `site` for each new problem.
+        async fn monitor_sites();
+        /// Returns the pairings that this ring dials, each with its addresses as text.
+        fn dialled_sites() -> BTreeSet<(Id, Vec<String>)>;
+        /// Returns where to dial a site, if it is this board's turn and no other board has a link.
+        async fn turn_to_dial(pairing: Id) -> Option<Destination>;
+    }
+}

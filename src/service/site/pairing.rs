@@ -14,13 +14,14 @@ use roundel_base::site::{SITES_MAX, SiteName};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Greeting, Invitation, Verdict};
 
+use super::Sites;
 use super::definition::{Route, Site, SiteBoards};
 use super::method::{addresses, site_name};
 use super::state::Destination;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::slot;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// The lifetime of an invitation: a week.
 pub(super) const INVITATION_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
@@ -31,7 +32,7 @@ const CLUSTER_DEFAULT: &str = "roundel";
 /// The name that such a ring suggests for itself.
 const NAME_DEFAULT: &str = "home";
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Implements `invite_site`.
     pub(super) async fn invite_site(
         &self,
@@ -49,7 +50,7 @@ impl<B: Backend> Service<B> {
                 let mut server = self.server(server).await?;
                 let key = server
                     .ticket_key
-                    .unwrap_or_else(|| Id::from_bytes(self.random_secret()));
+                    .unwrap_or_else(|| Id::from_bytes(self.host.random_secret()));
                 server.ticket_key = Some(key);
                 changes.push(self.site_change(&server, context)?);
                 (server.addresses().to_vec(), Some(Id::of(key.as_bytes())))
@@ -63,7 +64,7 @@ impl<B: Backend> Service<B> {
         };
         if addresses
             .iter()
-            .any(|it| it.port == self.env().endpoint.port())
+            .any(|it| it.port == self.host.env().endpoint.port())
             && through.is_none()
         {
             return Err(Failure::params(format!(
@@ -75,10 +76,14 @@ impl<B: Backend> Service<B> {
         self.prepare_pairing(&name, context).await?;
         let reason = "no board's clock is set, so an invitation could not expire; connect the \
                       ring to the internet, and try again";
-        let time_ms = self.ring_time_ms().await;
+        let time_ms = self.host.ring_time_ms().await;
         let time_ms = time_ms.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
         let invitation = Invitation {
-            secret: *self.random_secret().first_chunk().expect("it has 32 bytes"),
+            secret: *self
+                .host
+                .random_secret()
+                .first_chunk()
+                .expect("it has 32 bytes"),
             name: own_name,
             boards: self.own_ring().await?.1,
             addresses: addresses.clone(),
@@ -89,12 +94,12 @@ impl<B: Backend> Service<B> {
             addresses,
             through,
         };
-        let old = self.sites().sites.get(&name).cloned();
+        let old = self.definitions().sites.get(&name).cloned();
         let site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
         changes.push(self.site_change(&site, context)?);
-        self.define(changes, context).await?;
+        self.host.define(changes, context).await?;
         if ticket.is_some() {
-            self.sleep(TICKET_DELAY).await;
+            self.host.sleep(TICKET_DELAY).await;
         }
         Ok(
             json!({"name": site.name, "invitation": invitation.to_text(),
@@ -102,8 +107,9 @@ impl<B: Backend> Service<B> {
         )
     }
 
-    pub(super) fn suggested_name(&self) -> SiteName {
-        let cluster = Some(self.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
+    pub(crate) fn suggested_name(&self) -> SiteName {
+        let cluster =
+            Some(self.host.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
         let name = cluster.and_then(|name| SiteName::new(name).ok());
         name.unwrap_or_else(|| SiteName::new(NAME_DEFAULT).expect("the default name is valid"))
     }
@@ -111,7 +117,7 @@ impl<B: Backend> Service<B> {
     /// Returns a site that this ring dials directly, and that has offered to act as its server.
     async fn server(&self, name: &SiteName) -> Result<Site, Failure> {
         let site = self.known_site(name)?;
-        self.refresh_sites().await;
+        self.refresh().await;
         let serves = self.with_pairing(site.pairing, |it| {
             let hello = it
                 .open_link()
@@ -130,15 +136,15 @@ impl<B: Backend> Service<B> {
 
     /// Checks that the ring can have this site, and raises it.
     async fn prepare_pairing(&self, name: &SiteName, context: &CallContext) -> Result<(), Failure> {
-        self.check_confirmed()?;
-        let sites = self.sites();
+        self.host.check_confirmed()?;
+        let sites = self.definitions();
         if sites.sites.len() >= SITES_MAX && !sites.sites.contains_key(name) {
             return Err(Failure::params(format!(
                 "a ring may have {SITES_MAX} sites; remove one with `roundel site remove`"
             )));
         }
         if context.dry.is_none() {
-            self.objects().raise().await?;
+            self.host.objects().raise().await?;
         }
         Ok(())
     }
@@ -152,7 +158,7 @@ impl<B: Backend> Service<B> {
         let invitation = Invitation::parse(&args.text_required("invitation")?);
         let invitation = invitation.map_err(|error| Failure::params(error.to_string()))?;
         let (pairing, given) = (Id::of(&invitation.secret), site_name(args, "name")?);
-        let (name, sites) = (given.clone().unwrap_or(invitation.name), self.sites());
+        let (name, sites) = (given.clone().unwrap_or(invitation.name), self.definitions());
         let (old, (_, own_boards)) = (sites.sites.get(&name), self.own_ring().await?);
         if invitation.boards.iter().any(|id| own_boards.contains(id)) {
             let reason = "this ring made the invitation itself; use it at the other ring";
@@ -184,7 +190,8 @@ impl<B: Backend> Service<B> {
         };
         let (site, count) = (Site::paired(name, pairing, route, old), to.boards.len());
         let boards = self.boards_change(&site, to.boards, context)?;
-        self.define(vec![self.site_change(&site, context)?, boards], context)
+        self.host
+            .define(vec![self.site_change(&site, context)?, boards], context)
             .await?;
         Ok(json!({"name": site.name, "boards": count}))
     }
@@ -221,7 +228,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Judges the greeting of the board with this id. Also returns the pairing if a link follows.
-    pub async fn greet_site(&self, board: Id, greeting: Greeting) -> (Verdict, Option<Id>) {
+    pub(super) async fn greet_site(&self, board: Id, greeting: Greeting) -> (Verdict, Option<Id>) {
         match greeting {
             Greeting::Join { secret, boards } => {
                 (self.admit_site(board, secret, boards).await, None)
@@ -242,11 +249,11 @@ impl<B: Backend> Service<B> {
         if self.site(pairing).is_none() || !boards.contains(&board) {
             return Verdict::Unknown;
         }
-        let _editing = self.shared.sites.editing.lock().await;
+        let _editing = self.state.editing.lock().await;
         let Some(site) = self.site(pairing) else {
             return Verdict::Unknown;
         };
-        let verdict = judge_join(&site, board, self.ring_time_ms().await);
+        let verdict = judge_join(&site, board, self.host.ring_time_ms().await);
         if verdict != Verdict::Accepted || site.is_paired() {
             return verdict;
         }
@@ -261,7 +268,8 @@ impl<B: Backend> Service<B> {
         boards: Vec<Id>,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        self.define(vec![self.boards_change(site, boards, context)?], context)
+        self.host
+            .define(vec![self.boards_change(site, boards, context)?], context)
             .await
     }
 

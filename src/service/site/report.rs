@@ -11,10 +11,11 @@ use roundel_base::site::{CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, Share, 
 use roundel_base::text::counted;
 use roundel_base::time::{Now, WallTime};
 
-use super::definition::{Route, Site, SiteCopy, Sites};
+use super::Sites;
+use super::definition::{Definitions, Route, Site, SiteCopy};
 use super::pairing::INVITATION_TIME_MAX;
 use super::state::{Pairing, Tables};
-use crate::{Backend, Service};
+use crate::Backend;
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
@@ -24,17 +25,17 @@ const INCOMPLETE_TIME_MAX: Duration = Duration::from_secs(3 * 86_400);
 /// Everything that a description of one site needs.
 struct SiteView<'a> {
     site: &'a Site,
-    sites: &'a Sites,
+    sites: &'a Definitions,
     pairing: &'a Pairing,
     tables: &'a Tables,
     now: Now,
     port: u16,
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     fn with_site_views<T>(&self, mut describe: impl FnMut(SiteView<'_>) -> T) -> Vec<T> {
-        let (sites, now, port) = (self.sites(), self.now(), self.site_port());
-        let mut tables = self.site_tables();
+        let (sites, now, port) = (self.definitions(), self.host.now(), self.site_port());
+        let mut tables = self.tables();
         let views = sites.sites.values().map(|site| {
             tables.pairing(site.pairing, now.time);
             describe(SiteView {
@@ -51,7 +52,7 @@ impl<B: Backend> Service<B> {
 
     /// Returns the result of `get_sites`.
     pub(super) fn describe_sites(&self, is_restricted: bool) -> Value {
-        let me = self.env().name.as_str();
+        let me = self.host.env().name.as_str();
         let sites = self.with_site_views(|view| match is_restricted {
             true => view.summary(),
             false => view.details(me),
@@ -60,7 +61,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns the problems of all sites. Each has a key that stays the same while it lasts.
-    pub(crate) fn site_problems(&self) -> Vec<(String, String)> {
+    pub(crate) fn problems(&self) -> Vec<(String, String)> {
         self.with_site_views(|view| view.problems()).concat()
     }
 }

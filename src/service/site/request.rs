@@ -14,18 +14,19 @@ use roundel_proto::site::collection::Collection;
 use roundel_wire::jsonrpc::{Code, Dest, Json, Message, Request as RpcRequest, Response};
 use roundel_wire::site::{Origin, Refusal, Request, reason};
 
+use super::Sites;
 use super::definition::Site;
 use super::link::SiteLink;
 use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::quota::{Class, Source};
-use crate::{Backend, Failure, Service, race};
+use crate::{Backend, Failure, race};
 
 /// The rate does not limit the work for smaller responses. Each is therefore delayed by the time
 /// that it took, so a site never keeps the ring busy for more than half of the time.
 const PACED_BYTES_MIN: usize = 64 * 1_024;
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Runs a request on the given boards of a site.
     pub(crate) async fn call_site(
         &self,
@@ -37,13 +38,16 @@ impl<B: Backend> Service<B> {
             let reason = "neither a site nor a script may call a site; call it from a client";
             return Err(Failure::new(Code::Unauthorized, reason));
         }
-        self.authorize(context.caller, Scope::Write)?;
-        self.refuse_secret(&request.method)?;
+        self.host.authorize(context.caller, Scope::Write)?;
+        self.host.refuse_secret(&request.method)?;
         if request.is_for_several() || context.dry.is_some() {
             let reason = "a call at a site takes neither a quorum nor a dry run; leave it out";
             return Err(Failure::params(reason));
         }
-        let (site, scope) = (self.known_site(name)?, self.granted_scope(context.caller));
+        let (site, scope) = (
+            self.known_site(name)?,
+            self.host.granted_scope(context.caller),
+        );
         let request = RpcRequest {
             method: request.method.clone(),
             params_text: request.params_text,
@@ -59,7 +63,7 @@ impl<B: Backend> Service<B> {
                 None => Err(self.no_link(&site)),
             }
         };
-        self.without_permit(call).await
+        self.host.without_permit(call).await
     }
 
     async fn call_over(
@@ -73,7 +77,7 @@ impl<B: Backend> Service<B> {
         let response = link.request(Request::Call { scope, text });
         let unavailable =
             |what: &str| Failure::new(Code::Unavailable, format!("site {name} {what}"));
-        let response = match race(response, self.sleep(CALL_TIME_MAX)).await {
+        let response = match race(response, self.host.sleep(CALL_TIME_MAX)).await {
             Some(Ok(response)) => response,
             Some(Err(Refusal::TooLarge)) => {
                 let reason = "a call at a site and its result may each have 1 MiB; request less";
@@ -111,7 +115,7 @@ impl<B: Backend> Service<B> {
     async fn forward_to_link(&self, site: &Site, scope: Scope, request: RpcRequest<'_>) -> Outcome {
         let holder = || self.with_pairing(site.pairing, |it| it.holder.clone());
         if holder().is_none() {
-            self.refresh_sites().await;
+            self.refresh().await;
         }
         let (dest, _) = holder().ok_or_else(|| self.no_link(site))?;
         let request = RpcRequest {
@@ -120,7 +124,7 @@ impl<B: Backend> Service<B> {
             ..request
         };
         let request = request.emit().into();
-        let outcome = match self.board.call(Call::RelayToSite { dest, request }).await {
+        let outcome = match self.host.call(Call::RelayToSite { dest, request }).await {
             Ok(Reply::Relayed(Some(response))) => match Response::parse(&response) {
                 Ok(it) => (it.outcome.map(Json::to_raw)).map_err(|it| Failure::relayed(&it)),
                 Err(error) => Err(Failure::new(Code::InternalError, error.to_string())),
@@ -133,13 +137,13 @@ impl<B: Backend> Service<B> {
             .is_err_and(|it| it.code == Code::Unavailable.number())
         {
             // The link may have moved to another board.
-            self.refresh_sites().await;
+            self.refresh().await;
         }
         outcome
     }
 
-    pub(super) fn no_link(&self, site: &Site) -> Failure {
-        let now = self.now().time;
+    pub(crate) fn no_link(&self, site: &Site) -> Failure {
+        let now = self.host.now().time;
         let seen = self.with_pairing(site.pairing, |it| it.seen);
         let data = serde_json::json!({
             "reason": format!("there is no link to site {}; see `roundel site list`", site.name),
@@ -150,7 +154,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Serves a request of a site, and passes the response to its link.
-    pub async fn answer_site(&self, link: Arc<SiteLink>, number: u32, request: Request) {
+    pub(super) async fn answer_site(&self, link: Arc<SiteLink>, number: u32, request: Request) {
         let response = match (self.site(link.pairing), &request) {
             (None, _) => Err(Refusal::NotShared),
             (Some(site), Request::Call { scope, text }) => {
@@ -177,7 +181,7 @@ impl<B: Backend> Service<B> {
         origin: &Origin,
         request: &Request,
     ) -> Result<Bytes, Refusal> {
-        let sites = self.sites();
+        let sites = self.definitions();
         let buckets = || sites.copy(&site.name, origin.share(), false)?.buckets();
         let share = match origin {
             Origin::Share(share) => site.shares.contains(share).then(|| share.clone()),
@@ -185,18 +189,18 @@ impl<B: Backend> Service<B> {
             Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
         };
         let collection = Collection {
-            objects: &self.objects(),
+            objects: &self.host.objects(),
             share: &share.ok_or(Refusal::NotShared)?,
         };
-        let began = self.now().time;
+        let began = self.host.now().time;
         let response = collection
-            .respond(request, self.write_time_ms().await)
+            .respond(request, self.host.write_time_ms().await)
             .await;
         if !response
             .as_ref()
             .is_ok_and(|it| it.len() >= PACED_BYTES_MIN)
         {
-            self.sleep(self.now().time.since(began)).await;
+            self.host.sleep(self.host.now().time.since(began)).await;
         }
         response
     }
@@ -217,7 +221,7 @@ impl<B: Backend> Service<B> {
             Ok(_) => return Err(Failure::new(Code::InvalidRequest, "send one valid request")),
             Err(fault) => return Err(Failure::new(fault.code(), reason(&fault))),
         };
-        self.refuse_secret(&request.method)?;
+        self.host.refuse_secret(&request.method)?;
         let request = RpcRequest {
             method: request.method,
             params: request.params,
@@ -232,17 +236,13 @@ impl<B: Backend> Service<B> {
             address: link.address,
             class: Class::Unauthenticated,
         };
-        let charged = self.charged(source, None, None);
-        let service = &charged.0;
-        service.retain_bytes(text.len());
         let context = CallContext::of_client(Caller::Site(scope.min(allowed)), link.address);
-        let run = async {
-            service.begin_work(false).await?;
-            service.run_on_boards(&request, &context).await
-        };
+        let run = self
+            .host
+            .run_request((source, text.len()), &request, &context);
         let reason = "the call took longer than 10 s, and may have run; use a shorter wait";
         let timeout = || Err(Failure::new(Code::Unavailable, reason));
-        race(run, self.sleep(CALL_TIME_MAX))
+        race(run, self.host.sleep(CALL_TIME_MAX))
             .await
             .unwrap_or_else(timeout)
     }

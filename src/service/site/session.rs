@@ -15,10 +15,11 @@ use roundel_proto::site::link::Link;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Address, Hello, VERSION};
 
+use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::zre::ZreRequest;
-use crate::{Backend, Failure, Service, race};
+use crate::{Backend, Failure, race};
 
 /// Interval at which the progress of copies, and changes of the ring, are sent to a site.
 const HELLO_INTERVAL: Duration = Duration::from_secs(10);
@@ -27,26 +28,26 @@ const HELLO_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// A site's boards are stored at most this often, which protects the SD cards.
 const LEARN_INTERVAL: Duration = Duration::from_secs(600);
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Returns the settings of a pairing, if it still exists.
-    pub fn site(&self, pairing: Id) -> Option<Site> {
-        self.sites().by_pairing(pairing).cloned()
+    pub(super) fn site(&self, pairing: Id) -> Option<Site> {
+        self.definitions().by_pairing(pairing).cloned()
     }
 
     /// Returns whether the ring has any site.
-    pub fn has_sites(&self) -> bool {
-        !self.sites().sites.is_empty()
+    pub(super) fn has_sites(&self) -> bool {
+        !self.definitions().sites.is_empty()
     }
 
     /// Returns whether a site is expected to dial this ring's boards.
-    pub fn expects_sites(&self) -> bool {
+    pub(super) fn expects_sites(&self) -> bool {
         let listens = |site: &Site| matches!(site.route, Route::Invited { through: None, .. });
-        self.sites().sites.values().any(listens)
+        self.definitions().sites.values().any(listens)
     }
 
     /// Records why this board cannot listen for sites, or that it can.
-    pub fn report_site_port(&self, error: Option<String>) {
-        self.site_tables().listen_error = error;
+    pub(super) fn report_site_port(&self, error: Option<String>) {
+        self.tables().listen_error = error;
     }
 
     /// Registers a link whose greeting was accepted. It replaces an earlier one, which may be
@@ -54,14 +55,14 @@ impl<B: Backend> Service<B> {
     ///
     /// # Errors
     /// If the pairing has ended, or the board is in no ring.
-    pub async fn open_site_link(
+    pub(super) async fn open_site_link(
         &self,
         pairing: Id,
         from: (Id, IpAddr),
     ) -> Result<Arc<SiteLink>, Failure> {
         let site = self.site(pairing);
         let site = site.ok_or_else(|| Failure::new(Code::NotFound, "the site was removed"))?;
-        let (hello, now) = (self.hello(&site).await?, self.now().time);
+        let (hello, now) = (self.hello(&site).await?, self.host.now().time);
         let machine = Link::new(now, matches!(site.route, Route::Dialled { .. }), hello);
         let link = Arc::new(SiteLink::new(pairing, from, machine, now));
         if let Some(old) = self.with_pairing(pairing, |it| it.link.replace(link.clone())) {
@@ -71,9 +72,9 @@ impl<B: Backend> Service<B> {
     }
 
     /// Closes a link, and records that it has ended.
-    pub fn close_site_link(&self, link: &Arc<SiteLink>) {
+    pub(super) fn close_site_link(&self, link: &Arc<SiteLink>) {
         link.close();
-        let (now, hello) = (self.now().time, link.peer());
+        let (now, hello) = (self.host.now().time, link.peer());
         self.with_pairing(link.pairing, |pairing| {
             if pairing.link.take_if(|it| Arc::ptr_eq(it, link)).is_some() && hello.is_some() {
                 (pairing.seen, pairing.hello) = (Some(now), hello);
@@ -82,13 +83,13 @@ impl<B: Backend> Service<B> {
     }
 
     /// Records why an attempt to link with a site failed, or why its link ended.
-    pub fn report_site_error(&self, pairing: Id, error: String) {
+    pub(super) fn report_site_error(&self, pairing: Id, error: String) {
         self.with_pairing(pairing, |it| it.error = Some(error));
     }
 
     /// Sends changed hellos and stores the site's boards. Returns when the pairing has ended.
-    pub async fn maintain_site_link(&self, link: &SiteLink) {
-        let (mut program, mut news) = (self.env().program.clone(), link.news.subscribe());
+    pub(super) async fn maintain_site_link(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.host.env().program.clone(), link.news.subscribe());
         let mut sent = None;
         while let Some(site) = self.site(link.pairing).filter(Site::is_paired) {
             if let Ok(hello) = self.hello(&site).await
@@ -99,15 +100,15 @@ impl<B: Backend> Service<B> {
             if let Some(peer) = link.peer() {
                 self.learn(&site, link, peer).await;
             }
-            self.sleep(HELLO_PAUSE_MIN).await;
+            self.host.sleep(HELLO_PAUSE_MIN).await;
             let changed = race(program.changed(), wait(&mut news));
-            race(changed, self.sleep(HELLO_INTERVAL)).await;
+            race(changed, self.host.sleep(HELLO_INTERVAL)).await;
         }
         link.close();
     }
 
     async fn learn(&self, site: &Site, link: &SiteLink, peer: Hello) {
-        let (now, boards) = (self.now().time, peer.boards.clone());
+        let (now, boards) = (self.host.now().time, peer.boards.clone());
         let is_news = boards != site.boards && boards.contains(&link.board);
         let is_due = self.with_pairing(site.pairing, |pairing| {
             (pairing.hello, pairing.error) = (Some(peer), None);
@@ -126,8 +127,8 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns this ring's id and its boards, which always include this one.
-    pub(super) async fn own_ring(&self) -> Result<(ClusterId, Vec<Id>), Failure> {
-        let (overview, me) = (self.overview().await?, self.env().id);
+    pub(crate) async fn own_ring(&self) -> Result<(ClusterId, Vec<Id>), Failure> {
+        let (overview, me) = (self.host.overview().await?, self.host.env().id);
         let reason = "this board is in no ring yet; try again in a moment";
         let cluster = overview.cluster.as_ref();
         let cluster = cluster.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
@@ -138,8 +139,8 @@ impl<B: Backend> Service<B> {
     }
 
     async fn hello(&self, site: &Site) -> Result<Hello, Failure> {
-        let ((ring, boards), sites) = (self.own_ring().await?, self.sites());
-        let statuses = &self.site_tables().statuses;
+        let ((ring, boards), sites) = (self.own_ring().await?, self.definitions());
+        let statuses = &self.tables().statuses;
         let copies = sites.copies_of(&site.name).filter(|it| !it.is_restore());
         let copies = copies.map(|copy| {
             let status = statuses.get(&copy.id).cloned();
@@ -160,14 +161,14 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    pub(super) fn site_links(&self) -> Vec<Arc<SiteLink>> {
-        let pairings = &self.site_tables().pairings;
+    pub(crate) fn links(&self) -> Vec<Arc<SiteLink>> {
+        let pairings = &self.tables().pairings;
         (pairings.values().filter_map(|it| it.open_link().cloned())).collect()
     }
 
     /// Returns the link to the site that this ring serves under a ticket.
-    pub fn served_link(&self, ticket: Id) -> Option<Arc<SiteLink>> {
-        self.site_links().into_iter().find(|link| {
+    pub(super) fn served_link(&self, ticket: Id) -> Option<Arc<SiteLink>> {
+        self.links().into_iter().find(|link| {
             let key = link.with_machine(|machine| machine.peer()?.ticket_key);
             key.is_some_and(|key| Id::of(key.as_bytes()) == ticket)
                 && self.site(link.pairing).is_some_and(|site| site.serve)
@@ -175,14 +176,14 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns the limit in bytes per second on the streams of a site that this ring serves.
-    pub fn served_rate(&self, pairing: Id) -> Option<u64> {
-        let sites = self.sites();
+    pub(super) fn served_rate(&self, pairing: Id) -> Option<u64> {
+        let sites = self.definitions();
         let site = sites.by_pairing(pairing).filter(|site| site.serve)?;
         Some(u64::from(site.rate_kib) * 1_024)
     }
 
     /// Returns the addresses of a site, if this ring has invited others through it.
-    pub fn server_addresses(&self, pairing: Id) -> Option<Vec<Address>> {
+    pub(super) fn server_addresses(&self, pairing: Id) -> Option<Vec<Address>> {
         let site = self
             .site(pairing)
             .filter(|site| site.ticket_key.is_some())?;
@@ -190,15 +191,15 @@ impl<B: Backend> Service<B> {
     }
 
     /// Returns the ZRE groups whose shouts are carried to any site.
-    pub fn carried_groups(&self) -> BTreeSet<String> {
-        let sites = self.sites();
+    pub(super) fn carried_groups(&self) -> BTreeSet<String> {
+        let sites = self.definitions();
         (sites.sites.values().flat_map(|site| site.carry.clone())).collect()
     }
 
     /// Returns whether both sides of a link carry a group.
     fn is_carried(&self, link: &SiteLink, group: &str) -> bool {
         let has_group = |groups: &[String]| groups.iter().any(|it| it == group);
-        let sites = self.sites();
+        let sites = self.definitions();
         sites
             .by_pairing(link.pairing)
             .is_some_and(|site| has_group(&site.carry))
@@ -206,8 +207,8 @@ impl<B: Backend> Service<B> {
     }
 
     /// Sends a shout of this LAN to the sites that this board is linked with.
-    pub fn carry_shout(&self, group: &str, content: &Bytes) {
-        for link in self.site_links() {
+    pub(super) fn carry_shout(&self, group: &str, content: &Bytes) {
+        for link in self.links() {
             if self.is_carried(&link, group) {
                 link.update(|machine| machine.shout(group, content.clone()));
             }
@@ -215,15 +216,15 @@ impl<B: Backend> Service<B> {
     }
 
     /// Repeats a site's shout on this LAN.
-    pub async fn repeat_shout(&self, link: &SiteLink, group: String, content: Bytes) {
+    pub(super) async fn repeat_shout(&self, link: &SiteLink, group: String, content: Bytes) {
         if self.is_carried(link, &group) {
             // ZRE may be off, and a shout has no reply.
-            let _ = (self.env().peers)(ZreRequest::Shout(group, content)).await;
+            let _ = (self.host.env().peers)(ZreRequest::Shout(group, content)).await;
         }
     }
 }
 
 /// Waits for a signal of a sender that outlives the receiver.
-pub(super) async fn wait(signals: &mut tokio::sync::watch::Receiver<()>) {
+pub(crate) async fn wait(signals: &mut tokio::sync::watch::Receiver<()>) {
     let _ = signals.changed().await;
 }

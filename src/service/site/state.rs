@@ -13,10 +13,10 @@ use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
 use roundel_wire::site::{Address, Greeting, Hello, Verdict};
 
-use super::council::CouncilState;
-use super::definition::Sites;
+use super::Sites;
+use super::definition::Definitions;
 use super::link::SiteLink;
-use crate::{Backend, Service};
+use crate::Backend;
 
 /// The place at which a site is dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,12 +44,11 @@ pub trait Dialer: Send + Sync {
 #[derive(Default)]
 pub(crate) struct SiteState {
     /// The most recently parsed program, and its sites.
-    parsed: Mutex<(Arc<Program>, Arc<Sites>)>,
+    parsed: Mutex<(Arc<Program>, Arc<Definitions>)>,
     tables: Mutex<Tables>,
     dialer: OnceLock<Arc<dyn Dialer>>,
     /// Serialises this board's changes of sites, each of which reads a definition first.
-    pub(super) editing: tokio::sync::Mutex<()>,
-    pub(super) council: CouncilState,
+    pub(crate) editing: tokio::sync::Mutex<()>,
 }
 
 /// The volatile state of all pairings and copies.
@@ -115,38 +114,38 @@ impl Pairing {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     /// Gives the service the means to reach other sites. Only the first call counts.
-    pub fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
-        let _ = self.shared.sites.dialer.set(dialer);
+    pub(super) fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
+        let _ = self.state.dialer.set(dialer);
     }
 
-    pub(super) fn dialer(&self) -> Option<&dyn Dialer> {
-        self.shared.sites.dialer.get().map(Arc::as_ref)
+    pub(crate) fn dialer(&self) -> Option<&dyn Dialer> {
+        self.state.dialer.get().map(Arc::as_ref)
     }
 
     pub(super) fn site_port(&self) -> u16 {
-        let default = self.env().endpoint.port().saturating_add(PORT_OFFSET);
+        let default = self.host.env().endpoint.port().saturating_add(PORT_OFFSET);
         self.dialer().map_or(default, Dialer::port)
     }
 
     /// Returns the sites and copies of the current program.
-    pub(super) fn sites(&self) -> Arc<Sites> {
-        let program = self.env().program.borrow();
-        let mut parsed = lock(&self.shared.sites.parsed);
+    pub(crate) fn definitions(&self) -> Arc<Definitions> {
+        let program = self.host.env().program.borrow();
+        let mut parsed = lock(&self.state.parsed);
         if !Arc::ptr_eq(&parsed.0, &program) {
-            *parsed = (program.clone(), Arc::new(Sites::read(&program)));
+            *parsed = (program.clone(), Arc::new(Definitions::read(&program)));
         }
         parsed.1.clone()
     }
 
-    pub(super) fn site_tables(&self) -> MutexGuard<'_, Tables> {
-        lock(&self.shared.sites.tables)
+    pub(super) fn tables(&self) -> MutexGuard<'_, Tables> {
+        lock(&self.state.tables)
     }
 
     /// Calls `work` with this board's knowledge of a pairing.
     pub(super) fn with_pairing<T>(&self, id: Id, work: impl FnOnce(&mut Pairing) -> T) -> T {
-        let now = self.now().time;
-        work(self.site_tables().pairing(id, now))
+        let now = self.host.now().time;
+        work(self.tables().pairing(id, now))
     }
 }

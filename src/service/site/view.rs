@@ -17,10 +17,11 @@ use roundel_proto::site::copy::CopyState;
 use roundel_wire::jsonrpc::{Json, Request, Response};
 use roundel_wire::site::Hello;
 
-use super::definition::{Route, Site, Sites};
+use super::Sites;
+use super::definition::{Definitions, Route, Site};
 use super::state::{Destination, Tables};
+use crate::Backend;
 use crate::rpc::join_all;
-use crate::{Backend, Service};
 
 /// Interval at which the boards of a small ring ask each other. Larger rings ask less often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
@@ -46,9 +47,9 @@ struct LinkReport {
     error: Option<String>,
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> Sites<'_, B> {
     pub(super) fn board_report(&self) -> BoardReport {
-        let (tables, now) = (self.site_tables(), self.now().time);
+        let (tables, now) = (self.tables(), self.host.now().time);
         let links = tables.pairings.iter().map(|(pairing, it)| LinkReport {
             pairing: *pairing,
             age: it.open_link().map(|link| now.since(link.opened)),
@@ -60,19 +61,19 @@ impl<B: Backend> Service<B> {
             error: it.error.clone(),
         });
         BoardReport {
-            id: self.env().id,
-            name: self.env().name.to_string(),
+            id: self.host.env().id,
+            name: self.host.env().name.to_string(),
             links: links.collect(),
             statuses: tables.statuses.clone().into_iter().collect(),
         }
     }
 
     /// Returns the online boards of the ring, including this one.
-    pub(super) async fn online_boards(&self) -> BTreeSet<Id> {
-        let overview = self.overview().await.ok();
+    pub(crate) async fn online_boards(&self) -> BTreeSet<Id> {
+        let overview = self.host.overview().await.ok();
         let members = overview.iter().flat_map(|overview| &overview.members);
         let online = members.filter(|it| it.alive && it.standing.belongs());
-        online.map(|it| it.id).chain([self.env().id]).collect()
+        online.map(|it| it.id).chain([self.host.env().id]).collect()
     }
 
     async fn ask_for_report(&self, dest: Id) -> Option<BoardReport> {
@@ -85,7 +86,7 @@ impl<B: Backend> Service<B> {
         };
         let request = request.emit().into();
         let Ok(Reply::Relayed(Some(response))) =
-            self.board.call(Call::Relay { dest, request }).await
+            self.host.call(Call::Relay { dest, request }).await
         else {
             return None;
         };
@@ -93,25 +94,25 @@ impl<B: Backend> Service<B> {
     }
 
     /// Asks the other boards for their links and copies.
-    pub(super) async fn refresh_sites(&self) {
-        let (sites, me) = (self.sites(), self.env().id);
+    pub(crate) async fn refresh(&self) {
+        let (sites, me) = (self.definitions(), self.host.env().id);
         let mut others = self.online_boards().await;
         others.retain(|id| *id != me && !sites.sites.is_empty());
         let reports = join_all(others.into_iter().map(|id| self.ask_for_report(id))).await;
         let reports: Vec<BoardReport> = reports.into_iter().flatten().collect();
         for copy in &sites.copies {
-            if !self.site_tables().statuses.contains_key(&copy.id)
+            if !self.tables().statuses.contains_key(&copy.id)
                 && let Some([bucket, _]) = copy.buckets()
-                && let Ok(state) = CopyState::read(&self.objects(), &bucket).await
+                && let Ok(state) = CopyState::read(&self.host.objects(), &bucket).await
             {
-                self.site_tables()
+                self.tables()
                     .statuses
                     .entry(copy.id)
                     .or_insert(state.status);
             }
         }
-        let (sites, now) = (self.sites(), self.now().time);
-        let mut tables = self.site_tables();
+        let (sites, now) = (self.definitions(), self.host.now().time);
+        let mut tables = self.tables();
         tables
             .pairings
             .retain(|id, _| sites.by_pairing(*id).is_some());
@@ -125,26 +126,26 @@ impl<B: Backend> Service<B> {
 
     /// Keeps this board's knowledge current, and raises the event `site` for each new problem.
     /// Runs while the ring has sites.
-    pub async fn monitor_sites(&self) {
+    pub(super) async fn monitor_sites(&self) {
         let mut known = BTreeSet::new();
         loop {
-            self.refresh_sites().await;
-            let (boards, problems) = (self.online_boards().await, self.site_problems());
-            let is_first = boards.first() == Some(&self.env().id);
+            self.refresh().await;
+            let (boards, problems) = (self.online_boards().await, self.problems());
+            let is_first = boards.first() == Some(&self.host.env().id);
             for (key, text) in &problems {
                 if is_first && !known.contains(key) {
-                    self.raise_text_event("site", text).await;
+                    self.host.raise_text_event("site", text).await;
                 }
             }
             known = problems.into_iter().map(|(key, _)| key).collect();
             let factor = boards.len().div_ceil(3) as u32;
-            self.sleep(REFRESH_INTERVAL * factor).await;
+            self.host.sleep(REFRESH_INTERVAL * factor).await;
         }
     }
 
     /// Returns the pairings that this ring dials, each with its addresses as text.
-    pub fn dialled_sites(&self) -> BTreeSet<(Id, Vec<String>)> {
-        let sites = self.sites();
+    pub(super) fn dialled_sites(&self) -> BTreeSet<(Id, Vec<String>)> {
+        let sites = self.definitions();
         let dialled = (sites.sites.values()).filter(|it| matches!(it.route, Route::Dialled { .. }));
         let texts = |site: &Site| site.addresses().iter().map(ToString::to_string).collect();
         dialled.map(|site| (site.pairing, texts(site))).collect()
@@ -152,13 +153,15 @@ impl<B: Backend> Service<B> {
 
     /// Returns where to dial a site, if it is this board's turn and no other board has a link. The
     /// online boards take turns in the order of the SHA-256 of the site's name and their ids.
-    pub async fn turn_to_dial(&self, pairing: Id) -> Option<Destination> {
+    pub(super) async fn turn_to_dial(&self, pairing: Id) -> Option<Destination> {
         let (site, boards) = (self.site(pairing)?, self.online_boards().await);
         let order = |id: &Id| Id::of(&[site.name.as_str().as_bytes(), id.as_bytes()].concat());
-        let ahead = boards.iter().filter(|id| order(id) < order(&self.env().id));
+        let ahead = boards
+            .iter()
+            .filter(|id| order(id) < order(&self.host.env().id));
         let delay = TAKEOVER_DELAY * ahead.count() as u32;
         let is_due = || {
-            let now = self.now().time;
+            let now = self.host.now().time;
             self.with_pairing(pairing, |it| {
                 let is_held = it
                     .holder
@@ -168,7 +171,7 @@ impl<B: Backend> Service<B> {
             })
         };
         if is_due() {
-            self.refresh_sites().await;
+            self.refresh().await;
         }
         match site.route {
             Route::Dialled { addresses, ticket } if is_due() => Some(Destination {
@@ -184,7 +187,7 @@ impl<B: Backend> Service<B> {
 impl Tables {
     /// Merges what the other boards have reported about a site. Of two links, the newer one counts:
     /// the older one may be half-open.
-    fn merge(&mut self, sites: &Sites, site: &Site, reports: &[BoardReport], now: Time) {
+    fn merge(&mut self, sites: &Definitions, site: &Site, reports: &[BoardReport], now: Time) {
         let links = reports.iter().filter_map(|board| {
             let link = board.links.iter().find(|it| it.pairing == site.pairing)?;
             Some((board, link))

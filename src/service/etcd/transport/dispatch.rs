@@ -73,7 +73,7 @@ impl<B: Backend> Service<B> {
         // Clients send their expired token along when they ask for a new one.
         let token = token.filter(|_| method != Method::Unary(Unary::Authenticate));
         let requires_leader = request.header(names.has_leader) == Some("true");
-        let session = self.etcd_session(&request.head, token, requires_leader)?;
+        let session = Session::open(self, &request.head, token, requires_leader)?;
         if session.is_authenticated() {
             request.account.carrier.authenticate();
         }

@@ -24,6 +24,7 @@ use roundel_wire::etcd::{
 use super::dispatch::{AdmittedCall, MetadataNames, Responses};
 use super::inbox::Inbox;
 use crate::etcd::error::RpcError;
+use crate::etcd::session::Session;
 use crate::etcd::status::ETCD_VERSION;
 use crate::quota::RequestMemory;
 use crate::stream::{AnswerBody, PieceFuture, Pieces, StreamAnswer, StreamRequest};
@@ -100,7 +101,7 @@ impl<B: Backend> Service<B> {
     async fn etcd_health(&self, request: &StreamRequest) -> StreamAnswer {
         let token = request.header("authorization");
         let checked = async {
-            let session = self.etcd_session(&request.head, token, false)?;
+            let session = Session::open(self, &request.head, token, false)?;
             session.check_health().await
         };
         let (status, reason) = match checked.await {

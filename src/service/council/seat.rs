@@ -8,12 +8,13 @@ use roundel_base::id::Id;
 use roundel_base::program::Kind;
 use roundel_wire::council::{Action, Octets, SEAT_KEYS_MAX};
 
+use super::CouncilDriver;
 use super::driver::CHECK_INTERVAL;
 use super::exchange::{Answer, Request};
 use crate::context::CallContext;
 use crate::program::slot;
 use crate::site::definition::Membership;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// The time for which the boards must stay the same before the seat follows them, because it may
 /// do so only a few times.
@@ -23,11 +24,11 @@ pub(super) fn board_ids(keys: &[Octets]) -> Vec<Id> {
     keys.iter().map(|key| Id::of(key)).collect()
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Returns the boards that should sign for the ring, by ascending id: those of `seat` that are
     /// still in the ring, and then online ones.
     async fn wanted_boards(&self, seat: &[Id]) -> Result<Vec<Id>, Failure> {
-        let (overview, me) = (self.overview().await?, self.env().id);
+        let (overview, me) = (self.host.overview().await?, self.host.env().id);
         if overview.cluster.is_none() {
             return Err(CallError::unavailable("this board is in no ring yet; try again").into());
         }
@@ -62,8 +63,10 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<(), Failure> {
         let slot = slot(Kind::Council, &membership.id.to_string());
-        let change = self.change((Kind::Council, slot), membership, context)?;
-        self.define(vec![change], context).await
+        let change = self
+            .sites
+            .change((Kind::Council, slot), membership, context)?;
+        self.host.define(vec![change], context).await
     }
 
     /// Returns the keys of this board's seat, and whether the site may replace them.
@@ -82,7 +85,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn maintain_seat(&self, council: Id) {
         let mut offered = Vec::new();
         loop {
-            self.sleep(CHECK_INTERVAL).await;
+            self.host.sleep(CHECK_INTERVAL).await;
             let (seat, may_change) = self.seat_keys().unwrap_or_default();
             let (current, Ok(old)) = (board_ids(&seat), self.membership()) else {
                 continue;
@@ -100,7 +103,8 @@ impl<B: Backend> Service<B> {
             if wanted == offered && !(differs && may_change) {
                 continue;
             }
-            self.sleep(if differs { SETTLE_TIME } else { Duration::ZERO })
+            self.host
+                .sleep(if differs { SETTLE_TIME } else { Duration::ZERO })
                 .await;
             let keys = self.wanted_keys(&seat).await.unwrap_or_default();
             if board_ids(&keys) == wanted {

@@ -11,8 +11,9 @@ use roundel_wire::council::{AMENDMENTS_MAX, Action, ENTRIES_MAX, ENTRY_BYTES_MAX
 use roundel_wire::jsonrpc::Code;
 use tokio::sync::watch;
 
+use super::CouncilDriver;
 use super::exchange::{Answer, Query, Request};
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// The time for which a client waits for its change.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(30);
@@ -37,10 +38,10 @@ fn undecided(reason: &str, is_submitted: bool, absent: &[SiteName]) -> Failure {
     Failure::with(Code::Unavailable, &data)
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     async fn ask_driver(&self, query: Query) -> Result<Answer, Failure> {
-        let (council, driver) = (self.membership()?.id, self.council_tables().driver);
-        let driver = driver.unwrap_or(self.env().id);
+        let (council, driver) = (self.membership()?.id, self.tables().driver);
+        let driver = driver.unwrap_or(self.host.env().id);
         Ok(self.ask_board(driver, council, Request::Query(query)).await)
     }
 
@@ -54,15 +55,17 @@ impl<B: Backend> Service<B> {
             self.wait_for(changes, time_max).await;
             Ok(())
         };
-        self.run_waiting(wait).await
+        self.host.run_waiting(wait).await
     }
 
     /// Returns the driving board's answer.
-    pub(super) async fn query_council(&self, query: Query) -> Result<Answer, Failure> {
-        let (began, mut changes) = (self.now().time, self.council_state().changes.subscribe());
+    pub(super) async fn query(&self, query: Query) -> Result<Answer, Failure> {
+        let (began, mut changes) = (self.host.now().time, self.state.changes.subscribe());
         loop {
             match self.ask_driver(query.clone()).await? {
-                Answer::Unavailable(cause) if self.now().time.since(began) >= QUERY_TIME_MAX => {
+                Answer::Unavailable(cause)
+                    if self.host.now().time.since(began) >= QUERY_TIME_MAX =>
+                {
                     return Err(Failure::new(Code::Unavailable, unavailable(&cause)));
                 }
                 Answer::Unavailable(_) => self.await_change(&mut changes, RETRY_PAUSE).await?,
@@ -73,11 +76,13 @@ impl<B: Backend> Service<B> {
 
     /// Has the council decide a valid change. A change that it refuses is an error.
     pub(super) async fn decide(&self, action: Action) -> Result<Decision, Failure> {
-        let (began, mut changes) = (self.now().time, self.council_state().changes.subscribe());
+        let (began, mut changes) = (self.host.now().time, self.state.changes.subscribe());
         // A client that may not wait is refused before its change is submitted.
-        self.run_waiting(async { Ok::<_, Failure>(()) }).await?;
+        self.host
+            .run_waiting(async { Ok::<_, Failure>(()) })
+            .await?;
         let mut submission = Submission {
-            ticket: self.rng().random(),
+            ticket: self.host.rng().random(),
             action,
             since: None,
         };
@@ -107,7 +112,7 @@ impl<B: Backend> Service<B> {
                     (reason.to_owned(), Vec::new(), Duration::ZERO)
                 }
             };
-            let left = time_max.saturating_sub(self.now().time.since(began));
+            let left = time_max.saturating_sub(self.host.now().time.since(began));
             if left.is_zero() {
                 return Err(undecided(&reason, is_submitted, &absent));
             }

@@ -27,18 +27,46 @@ mod seat;
 mod state;
 mod store;
 
-pub(super) use state::CouncilState;
+pub(crate) use state::CouncilState;
 
+use bytes::Bytes;
+
+use roundel_base::id::Id;
 use roundel_script::BoxFuture;
 
 use crate::context::CallContext;
+use crate::host::{Host, delegate};
 use crate::method::{Args, CouncilMethod, Outcome};
 use crate::program::to_json;
+use crate::site::{SiteLink, Sites};
 use crate::{Backend, Failure, Service};
 
+/// This board's part in the ring's council.
+pub(crate) struct CouncilDriver<'a, B> {
+    host: Host<'a, B>,
+    sites: Sites<'a, B>,
+    state: &'a CouncilState,
+}
+
 impl<B: Backend> Service<B> {
+    pub(crate) fn council(&self) -> CouncilDriver<'_, B> {
+        let (host, sites, state) = (Host::new(self), self.sites(), &self.shared.council);
+        CouncilDriver { host, sites, state }
+    }
+
+    delegate! { pub, council:
+        /// Takes this board's part in a council, for as long as the ring is in it.
+        async fn run_council(council: Id);
+        /// Queues a council frame that a link has received, if both sites are in the same council.
+        fn receive_council_frame(link: &SiteLink, frame: Bytes);
+        /// Returns the id of the ring's council.
+        fn council_id() -> Option<Id>;
+    }
+}
+
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Runs a method of `method/council`. Boxed, so that the futures of other calls stay small.
-    pub(crate) fn run_council_method<'a>(
+    pub(crate) fn run_method<'a>(
         &'a self,
         op: CouncilMethod,
         args: &'a Args<'a>,

@@ -11,6 +11,7 @@ use roundel_council::{Outcome, Write};
 use roundel_wire::council::{Action, Charter, Octets, Seat, Subject};
 use roundel_wire::jsonrpc::Code;
 
+use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
 use crate::context::CallContext;
@@ -18,13 +19,13 @@ use crate::method::{Args, CouncilMethod, unexpected_reply};
 use crate::program::{flag, slot};
 use crate::site::definition::Membership;
 use crate::site::method::site_name;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// The times that a site's hello is looked at, because a new council takes a moment to arrive.
 const HELLO_ATTEMPTS: u32 = 10;
 const HELLO_PAUSE: Duration = Duration::from_millis(300);
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     pub(super) async fn change_membership(
         &self,
         op: CouncilMethod,
@@ -34,7 +35,10 @@ impl<B: Backend> Service<B> {
         if op == CouncilMethod::MoveCouncil {
             return self.move_council(args).await;
         }
-        let _editing = self.without_permit(self.shared.sites.editing.lock()).await;
+        let _editing = self
+            .host
+            .without_permit(self.sites.state.editing.lock())
+            .await;
         match (op, self.council_id()) {
             (CouncilMethod::LeaveCouncil, _) => self.leave_council(args, context).await,
             (_, Some(id)) => Err(Failure::params(format!(
@@ -47,8 +51,8 @@ impl<B: Backend> Service<B> {
 
     /// Checks that the ring can be in a council, raises it, and returns the keys for its seat.
     async fn prepare_seat(&self) -> Result<Vec<Octets>, Failure> {
-        self.check_confirmed()?;
-        self.objects().raise().await?;
+        self.host.check_confirmed()?;
+        self.host.objects().raise().await?;
         self.wanted_keys(&[]).await
     }
 
@@ -65,7 +69,7 @@ impl<B: Backend> Service<B> {
             self.store_rows(id, &write, None).await?;
         }
         let membership = Membership {
-            time_ms: self.write_time_ms().await,
+            time_ms: self.host.write_time_ms().await,
             id,
             boards: board_ids(keys),
         };
@@ -77,10 +81,10 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let name = site_name(args, "as")?.unwrap_or_else(|| self.suggested_name());
+        let name = site_name(args, "as")?.unwrap_or_else(|| self.sites.suggested_name());
         let keys = self.prepare_seat().await?;
         let first = Charter {
-            previous: Id::from_bytes(self.random_secret()),
+            previous: Id::from_bytes(self.host.random_secret()),
             seats: vec![Seat {
                 name: name.clone(),
                 keys: keys.clone(),
@@ -93,28 +97,27 @@ impl<B: Backend> Service<B> {
     }
 
     async fn join_council(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        let (site, id) = (self.site_named(args, "site")?, args.text_required("id")?);
+        let (site, id) = (
+            self.sites.site_named(args, "site")?,
+            args.text_required("id")?,
+        );
         let reason = "a council's id has 64 hex digits; copy it from `roundel council` at a member";
         let id: Id =
             (id.trim().to_ascii_lowercase().parse()).map_err(|_| Failure::params(reason))?;
         let mut found = None;
         for _ in 0..HELLO_ATTEMPTS {
-            self.refresh_sites().await;
-            found = self.with_pairing(site.pairing, |it| {
-                let hello = it.open_link().and_then(|link| link.peer());
-                let hello = hello.or(it.hello.clone()).filter(|_| it.is_linked());
-                hello.map(|hello| hello.council)
-            });
+            self.sites.refresh().await;
+            found = self.sites.current_hello(&site).map(|hello| hello.council);
             if found == Some(Some(id)) {
                 let keys = self.prepare_seat().await?;
                 self.enter_council((id, &keys), None, context).await?;
                 return Ok(json!({"id": id}));
             }
-            self.without_permit(self.sleep(HELLO_PAUSE)).await;
+            self.host.without_permit(self.host.sleep(HELLO_PAUSE)).await;
         }
         let name = &site.name;
         Err(match found {
-            None => self.no_link(&site),
+            None => self.sites.no_link(&site),
             Some(None) => Failure::params(format!("site {name} is in no council; name a member")),
             Some(Some(_)) => Failure::params(format!(
                 "site {name} is in a council with another id; ask its owner for the id again"
@@ -136,7 +139,7 @@ impl<B: Backend> Service<B> {
             self.resign().await.map_err(advise)?;
         }
         let slot = slot(Kind::Council, &id.to_string());
-        self.define(vec![(slot, None)], context).await?;
+        self.host.define(vec![(slot, None)], context).await?;
         // Rows that remain are removed when the ring founds or joins a council.
         let _ = self.clear_rows(id).await;
         Ok(json!({"id": id}))
@@ -149,7 +152,7 @@ impl<B: Backend> Service<B> {
         let seats = status["sites"].as_array().map_or(0, Vec::len);
         if status["name"].is_string() && seats > 1 {
             self.decide(Action::Leave).await?;
-            self.query_council(Query::Confirmation).await?;
+            self.query(Query::Confirmation).await?;
         }
         Ok(())
     }
@@ -164,7 +167,7 @@ impl<B: Backend> Service<B> {
             (None, None, Some(name), None, false) => Action::Move(Subject::Dismiss(name)),
             (None, None, None, Some(number), false) => Action::Agree(number),
             (None, None, None, None, true) => {
-                self.query_council(Query::Resume).await?;
+                self.query(Query::Resume).await?;
                 return Ok(json!({"resumed": true}));
             }
             _ => {
@@ -189,8 +192,8 @@ impl<B: Backend> Service<B> {
 
     /// Returns the seat for a paired site that has asked to join.
     async fn applicant(&self, site: &SiteName, given: Option<SiteName>) -> Result<Seat, Failure> {
-        let (council, pairing) = (self.membership()?.id, self.known_site(site)?.pairing);
-        let answer = self.query_council(Query::Application(pairing)).await;
+        let (council, pairing) = (self.membership()?.id, self.sites.known_site(site)?.pairing);
+        let answer = self.query(Query::Application(pairing)).await;
         let Ok(Answer::Application(keys, seat, seats)) = answer else {
             return Err(Failure::params(format!(
                 "site {site} has no link, or has not asked to join; its owner must run `roundel \

@@ -12,12 +12,13 @@ use roundel_council as council;
 use roundel_wire::council::{Action, Octets, VALUE_BYTES_MAX};
 use roundel_wire::jsonrpc::Code;
 
+use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::page::{Page, Selection};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, put_value, seconds, unexpected_reply};
 use crate::program::to_json;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 /// Interval at which a watch reads again, in case a notice of the driving board was lost.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
@@ -40,7 +41,7 @@ fn selection(args: &Args<'_>) -> Result<Selection, Failure> {
     })
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Implements `put_entry` and `remove_entry`.
     pub(super) async fn write_entry(&self, args: &Args<'_>, is_put: bool) -> Outcome {
         let key = String::from(args.key_required("key")?);
@@ -75,7 +76,7 @@ impl<B: Backend> Service<B> {
     }
 
     async fn read_entries(&self, selection: Selection) -> Result<Page, Failure> {
-        match self.query_council(Query::Read(selection)).await? {
+        match self.query(Query::Read(selection)).await? {
             Answer::Page(page) => Ok(page),
             _ => Err(unexpected_reply()),
         }
@@ -85,7 +86,7 @@ impl<B: Backend> Service<B> {
     async fn catch_up(&self, args: &Args<'_>, context: &CallContext) -> Result<(), Failure> {
         match args.text_of("consistency")?.as_deref() {
             Some("all") if context.dry.is_none() => {
-                self.authorize(context.caller, Scope::Write)?;
+                self.host.authorize(context.caller, Scope::Write)?;
                 self.decide(Action::Nothing).await.map(drop)
             }
             None | Some("one" | "quorum" | "all") => Ok(()),
@@ -123,16 +124,16 @@ impl<B: Backend> Service<B> {
         let is_further_page = !selection.after.is_empty();
         selection.since = since.filter(|_| !is_further_page);
         let (began, mut wait) = (
-            self.now().time,
+            self.host.now().time,
             bounds::watch_wait(seconds(args, "wait_s"))?,
         );
         if matches!(context.caller, Caller::Relayed(_)) {
             wait = wait.min(FORWARDED_WAIT_MAX);
         }
-        let mut changes = self.council_state().changes.subscribe();
+        let mut changes = self.state.changes.subscribe();
         loop {
             let page = self.read_entries(selection.clone()).await?;
-            let left = wait.saturating_sub(self.now().time.since(began));
+            let left = wait.saturating_sub(self.host.now().time.since(began));
             if page.has_news() || left.is_zero() {
                 // Changes made while the pages are read are reported after the last page.
                 return page.render(since.filter(|_| is_further_page).or(Some(page.height)));
@@ -146,7 +147,7 @@ impl<B: Backend> Service<B> {
     /// Implements `get_proof`.
     pub(super) async fn get_proof(&self, args: &Args<'_>) -> Outcome {
         let key = args.key_required("key")?.into();
-        match self.query_council(Query::Prove(key)).await? {
+        match self.query(Query::Prove(key)).await? {
             Answer::Proof(proof) => to_json(&proof.ok_or_else(not_found)?),
             _ => Err(unexpected_reply()),
         }

@@ -8,8 +8,9 @@ use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
 use roundel_council::{RECORD, Rows, Write};
 
+use super::CouncilDriver;
 use crate::method::unexpected_reply;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure};
 
 const PREFIX: &str = "sg";
 /// Bytes of one transaction. A block must fit into one, even if it removes all keys of a site:
@@ -32,11 +33,11 @@ fn key(text: &str) -> Result<Key, Failure> {
     Key::own(text).map_err(|error| CallError::Internal(error.to_string()).into())
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Reads the rows of a council, or those of all councils with their ids before their names.
     pub(super) async fn load_rows(&self, council: Option<Id>) -> Result<Loaded, Failure> {
         let prefix = council.map_or(PREFIX.to_owned(), |id| format!("{PREFIX}{id}"));
-        let (ring, _) = self.own_ring().await?;
+        let (ring, _) = self.sites.own_ring().await?;
         let (mut rows, mut version, mut first) = (Rows::new(), None, None);
         let mut after = Some(key(&prefix)?);
         while after.is_some() {
@@ -47,7 +48,7 @@ impl<B: Backend> Service<B> {
                 wait: Duration::ZERO,
             };
             let Reply::Strong(StrongReply::Seen(page)) =
-                self.board.call(Call::Strong(watch)).await?
+                self.host.call(Call::Strong(watch)).await?
             else {
                 return Err(unexpected_reply());
             };
@@ -97,7 +98,7 @@ impl<B: Backend> Service<B> {
     /// that the site does not sign twice if it joins again. Returns the epoch, and whether that
     /// record exists.
     pub(super) async fn clear_rows(&self, council: Id) -> Result<(Id, bool), Failure> {
-        let (mut loaded, sites) = (self.load_rows(None).await?, self.sites());
+        let (mut loaded, sites) = (self.load_rows(None).await?, self.sites.definitions());
         let has_record = loaded.rows.remove(&format!("{council}{RECORD}")).is_some();
         for other in sites.councils.iter().filter(|it| it.id != council) {
             let id = other.id.to_string();
@@ -124,7 +125,7 @@ impl<B: Backend> Service<B> {
             otherwise: Vec::new(),
         };
         let call = Call::Strong(StrongCall::Transact(transaction));
-        let Reply::Strong(StrongReply::Done { answer, .. }) = self.board.call(call).await? else {
+        let Reply::Strong(StrongReply::Done { answer, .. }) = self.host.call(call).await? else {
             return Err(unexpected_reply());
         };
         match answer {

@@ -8,13 +8,14 @@ use roundel_base::time::Time;
 use roundel_council::{Council, Ledger, Member, Motion, Problem, quorum};
 use roundel_wire::council::Subject;
 
+use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
 use super::state::Driving;
+use crate::Backend;
 use crate::method::{Outcome, unexpected_reply};
 use crate::program::to_json;
-use crate::site::definition::Sites;
-use crate::{Backend, Service};
+use crate::site::definition::Definitions;
 
 /// A problem for the owner.
 pub(super) struct Warning {
@@ -25,26 +26,26 @@ pub(super) struct Warning {
 
 const NEW_BOARDS: &str = "another member must run `roundel council admit SITE --as NAME`";
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Implements `get_council`.
     pub(super) async fn get_council(&self) -> Outcome {
         if self.council_id().is_none() {
             return to_json(&json!({"id": null}));
         }
-        match self.query_council(Query::Status).await? {
+        match self.query(Query::Status).await? {
             Answer::Status(text) => RawValue::from_string(text).map_err(|_| unexpected_reply()),
             _ => Err(unexpected_reply()),
         }
     }
 
     /// Returns the problems of the council, as the driving board has reported them.
-    pub(crate) fn council_problems(&self) -> Vec<String> {
-        self.council_tables().problems.clone()
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.tables().problems.clone()
     }
 
     /// Returns the problems that `status` shows, on the driving board.
-    pub(super) fn council_warnings(&self) -> Vec<Warning> {
-        let (sites, now) = (self.sites(), self.now().time);
+    pub(super) fn warnings(&self) -> Vec<Warning> {
+        let (sites, now) = (self.sites.definitions(), self.host.now().time);
         let mut warnings = self
             .with_driving(|it| it.warnings(&sites, now))
             .unwrap_or_default();
@@ -54,8 +55,8 @@ impl<B: Backend> Service<B> {
 
     /// Returns the result of `get_council`, on the driving board.
     pub(super) fn describe_council(&self, id: Id) -> Option<String> {
-        let (sites, now) = (self.sites(), self.now().time);
-        let tables = self.council_tables();
+        let (sites, now) = (self.sites.definitions(), self.host.now().time);
+        let tables = self.tables();
         let driving = tables.driving.as_ref();
         let driving = driving.filter(|it| it.machine.is_some() || it.error.is_some())?;
         let machine = driving.machine.as_ref();
@@ -87,7 +88,7 @@ impl<B: Backend> Service<B> {
         let status = json!({
             "id": id,
             "name": machine.and_then(Council::name),
-            "board": self.env().name.as_str(),
+            "board": self.host.env().name.as_str(),
             "height": ledger.map(|it| it.height()),
             "needed": ledger.map(|it| quorum(it.charter().seats.len())),
             "sites": members,
@@ -128,7 +129,7 @@ fn describe_motion(ledger: &Ledger, motion: &Motion) -> Value {
 }
 
 impl Driving {
-    fn warnings(&self, sites: &Sites, now: Time) -> Vec<Warning> {
+    fn warnings(&self, sites: &Definitions, now: Time) -> Vec<Warning> {
         let machine = self.machine.iter();
         let problems = machine.clone().flat_map(|it| it.problems(now));
         let mut warnings: Vec<_> = problems.map(|it| explain(&it, sites)).collect();
@@ -172,7 +173,7 @@ impl Driving {
 }
 
 /// Returns the key and the text of a problem.
-fn explain(problem: &Problem, sites: &Sites) -> (String, String) {
+fn explain(problem: &Problem, sites: &Definitions) -> (String, String) {
     let text = match problem {
         Problem::NoState => "this ring waits for the council's state; if it is new, a paired \
                              member must run `roundel council admit`"

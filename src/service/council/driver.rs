@@ -13,12 +13,13 @@ use roundel_base::rate::Backoff;
 use roundel_council::{Config, Council};
 use roundel_security::identity::{self, Identity};
 
+use super::CouncilDriver;
 use super::exchange::{Answer, Request};
 use super::state::Tables;
 use super::store::Loaded;
 use crate::rpc::join_all;
 use crate::site::session::wait;
-use crate::{Backend, Failure, Service, race};
+use crate::{Backend, Failure, race};
 
 /// Interval at which a board looks at the ring's state, without sending anything.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,29 +31,29 @@ const STABLE_TIME: Duration = Duration::from_secs(64);
 const RELOAD_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120));
 
 /// Clears this board's state when its task ends or is aborted.
-struct Cleanup<'a, B: Backend>(&'a Service<B>, fn(&mut Tables));
+struct Cleanup<'a, B: Backend>(&'a CouncilDriver<'a, B>, fn(&mut Tables));
 
 impl<B: Backend> Drop for Cleanup<'_, B> {
     fn drop(&mut self) {
-        (self.1)(&mut self.0.council_tables());
+        (self.1)(&mut self.0.tables());
     }
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Takes this board's part in a council, for as long as the ring is in it.
-    pub async fn run_council(&self, council: Id) {
+    pub(super) async fn run_council(&self, council: Id) {
         let _cleanup = Cleanup(self, |tables| *tables = Tables::default());
         let roles = async {
             loop {
                 if self.choose_driver().await {
                     race(Box::pin(self.run_driver(council)), async {
                         while self.choose_driver().await {
-                            self.sleep(CHECK_INTERVAL).await;
+                            self.host.sleep(CHECK_INTERVAL).await;
                         }
                     })
                     .await;
                 }
-                self.sleep(CHECK_INTERVAL).await;
+                self.host.sleep(CHECK_INTERVAL).await;
             }
         };
         race(self.report_links(council), roles).await;
@@ -61,25 +62,25 @@ impl<B: Backend> Service<B> {
     /// Records which board drives, and returns whether it is this one. If no board of the seat is
     /// online, another one serves reads and applies for new boards.
     async fn choose_driver(&self) -> bool {
-        let (online, seat) = (self.online_boards().await, self.membership());
+        let (online, seat) = (self.sites.online_boards().await, self.membership());
         let is_outside = |id: &Id| !seat.as_ref().is_ok_and(|it| it.boards.contains(id));
         let driver = online.iter().copied().min_by_key(is_outside);
-        self.council_tables().driver = driver;
+        self.tables().driver = driver;
         self.drive(|it, now| it.retain_routes(now, &|_, board| online.contains(&board)));
-        driver == Some(self.env().id)
+        driver == Some(self.host.env().id)
     }
 
-    pub(super) fn council_identity(&self) -> Option<Identity> {
-        self.dialer()?.identity()
+    pub(super) fn identity(&self) -> Option<Identity> {
+        self.sites.dialer()?.identity()
     }
 
     async fn run_driver(&self, council: Id) {
         let _cleanup = Cleanup(self, |tables| tables.driving = None);
-        self.council_tables().driving = Some(Box::default());
+        self.tables().driving = Some(Box::default());
         let machine = async {
             let mut pauses = PAUSES;
             loop {
-                let began = self.now().time;
+                let began = self.host.now().time;
                 let Err(failure) = self.run_machine(council).await;
                 let error = format!(
                     "its state in the strong keys is not usable: {}",
@@ -87,11 +88,11 @@ impl<B: Backend> Service<B> {
                 );
 
                 self.with_driving(|it| it.error = Some(error));
-                if self.now().time.since(began) > STABLE_TIME {
+                if self.host.now().time.since(began) > STABLE_TIME {
                     pauses = PAUSES;
                 }
-                let pause = pauses.advance() + self.jitter(PAUSES.after(0));
-                self.sleep(pause).await;
+                let pause = pauses.advance() + self.host.jitter(PAUSES.after(0));
+                self.host.sleep(pause).await;
             }
         };
         let sending = race(
@@ -108,7 +109,7 @@ impl<B: Backend> Service<B> {
     async fn run_machine(&self, council: Id) -> Result<Infallible, Failure> {
         let keys = self.wanted_keys(&[]).await?;
         let loaded = self.load_rows(Some(council)).await?;
-        let identity = self.council_identity();
+        let identity = self.identity();
         let config = Config {
             council,
             epoch: loaded.epoch,
@@ -116,7 +117,7 @@ impl<B: Backend> Service<B> {
             verify: identity::verify,
             keys,
         };
-        let mut machine = Council::new(self.now().time, config, &loaded.rows);
+        let mut machine = Council::new(self.host.now().time, config, &loaded.rows);
         let mut version = loaded.version;
         let incomplete = machine.ledger().is_none().then_some(loaded);
         self.drive(|driving, now| {
@@ -124,7 +125,7 @@ impl<B: Backend> Service<B> {
             (driving.machine, driving.error) = (Some(machine), None);
         });
         let storing = async {
-            let mut inputs = self.council_state().inputs.subscribe();
+            let mut inputs = self.state.inputs.subscribe();
             loop {
                 match self.with_driving(|it| it.running()?.poll_store()).flatten() {
                     Some(write) => {
@@ -147,10 +148,10 @@ impl<B: Backend> Service<B> {
     }
 
     async fn run_timers(&self) {
-        let mut inputs = self.council_state().inputs.subscribe();
+        let mut inputs = self.state.inputs.subscribe();
         loop {
             let (now, due) = (
-                self.now().time,
+                self.host.now().time,
                 self.with_driving(|it| it.running()?.poll_timeout()),
             );
             match due.flatten() {
@@ -172,7 +173,7 @@ impl<B: Backend> Service<B> {
         };
         let mut pauses = RELOAD_PAUSES;
         while incomplete.is_some() && lacks_ledger() {
-            self.sleep(pauses.advance()).await;
+            self.host.sleep(pauses.advance()).await;
             let loaded = self.load_rows(Some(council)).await.ok();
             if loaded.is_some() && loaded != incomplete && lacks_ledger() {
                 return;
@@ -184,7 +185,7 @@ impl<B: Backend> Service<B> {
 
     /// Passes the machine's messages to the boards that have their links.
     async fn send_council_frames(&self, council: Id) {
-        let me = self.env().id;
+        let me = self.host.env().id;
         let take = |is_local: bool| {
             let queues = self.with_driving(|driving| {
                 let queues = std::mem::take(&mut driving.outbox).into_iter();
@@ -196,7 +197,7 @@ impl<B: Backend> Service<B> {
         };
         // A board that does not answer must not delay this one's own links.
         let run = |is_local: bool| async move {
-            let mut inputs = self.council_state().inputs.subscribe();
+            let mut inputs = self.state.inputs.subscribe();
             loop {
                 let send = |(board, frames)| self.ask_board(board, council, Request::Send(frames));
                 join_all(take(is_local).map(|(board, it)| send((board, it.frames)))).await;
@@ -208,18 +209,18 @@ impl<B: Backend> Service<B> {
 
     /// Tells the other boards of each decision and problem, and raises the event `council`.
     async fn notify_boards(&self, council: Id) {
-        let mut changes = self.council_state().changes.subscribe();
+        let mut changes = self.state.changes.subscribe();
         let (mut greeted, mut informed) = (BTreeSet::new(), BTreeSet::new());
         let (mut last, mut raised) = (None, BTreeSet::new());
         loop {
-            let warnings = self.council_warnings();
+            let warnings = self.warnings();
             let problems: Vec<String> = warnings.iter().map(|it| it.text.clone()).collect();
             let height = self.with_driving(|it| Some(it.machine.as_ref()?.ledger()?.height()));
             let news = Some((height, problems.clone()));
             if std::mem::replace(&mut last, news) != last {
                 informed.clear();
             }
-            let online = self.online_boards().await;
+            let online = self.sites.online_boards().await;
             greeted.retain(|board| online.contains(board));
             informed.retain(|board| online.contains(board));
             let notify = |board: Id| {
@@ -238,7 +239,7 @@ impl<B: Backend> Service<B> {
             });
             for warning in warnings {
                 if raised.insert(warning.key) {
-                    self.raise_text_event("council", &warning.text).await;
+                    self.host.raise_text_event("council", &warning.text).await;
                 }
             }
             self.wait_for(&mut changes, CHECK_INTERVAL).await;

@@ -16,10 +16,11 @@ use roundel_council::{Progress, Submission};
 use roundel_security::identity::Signer;
 use roundel_wire::council::{Octets, Proof, decode, encode};
 
+use super::CouncilDriver;
 use super::page::{Page, Selection};
 use super::state::{Driving, Links};
+use crate::Backend;
 use crate::site::SiteLink;
-use crate::{Backend, Service};
 
 /// The first byte of a request.
 const MARK: u8 = 0;
@@ -75,14 +76,14 @@ fn unavailable(reason: &str) -> Answer {
     Answer::Unavailable(reason.to_owned())
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Sends a request to a board, which may be this one.
     pub(super) async fn ask_board(&self, dest: Id, council: Id, request: Request) -> Answer {
-        if dest == self.env().id {
+        if dest == self.host.env().id {
             return self.answer_board(council, request);
         }
         let request = encode(&(MARK, council, request));
-        let answer = match self.board.call(Call::Relay { dest, request }).await {
+        let answer = match self.host.call(Call::Relay { dest, request }).await {
             Ok(Reply::Relayed(Some(answer))) => decode(&answer),
             _ => None,
         };
@@ -97,14 +98,14 @@ impl<B: Backend> Service<B> {
 
     fn answer_board(&self, council: Id, request: Request) -> Answer {
         let answer = match request {
-            Request::Key => (self.council_identity()).map(|it| Answer::Key(it.public_key().into())),
+            Request::Key => (self.identity()).map(|it| Answer::Key(it.public_key().into())),
             _ if self.council_id() != Some(council) => None,
             Request::Notice(problems, needs_links) => {
-                let mut tables = self.council_tables();
+                let mut tables = self.tables();
                 tables.problems = problems;
                 tables.reported.take_if(|_| needs_links);
-                self.council_state().changes.send_replace(());
-                self.council_state().arrivals.send_replace(());
+                self.state.changes.send_replace(());
+                self.state.arrivals.send_replace(());
                 Some(Answer::Done)
             }
             Request::Send(frames) => {
@@ -113,7 +114,7 @@ impl<B: Backend> Service<B> {
             }
             Request::Report(board, links, frames) => {
                 let done = self.drive(|it, now| it.handle_report(now, board, &links, &frames));
-                done.map(|()| Answer::Problems(self.council_tables().problems.clone()))
+                done.map(|()| Answer::Problems(self.tables().problems.clone()))
             }
             Request::Query(Query::Status) => self.describe_council(council).map(Answer::Status),
             Request::Query(query) => self.drive(|it, now| it.answer(now, query)),
@@ -122,7 +123,7 @@ impl<B: Backend> Service<B> {
     }
 
     pub(super) fn send_frames(&self, frames: Vec<(Id, Bytes)>) {
-        let links = self.site_links();
+        let links = self.sites.links();
         for (pairing, frame) in frames {
             if let Some(link) = links.iter().find(|link| link.pairing == pairing) {
                 link.update(|machine| machine.send_council(frame));
@@ -136,37 +137,37 @@ impl<B: Backend> Service<B> {
     }
 
     /// Queues a council frame that a link has received, if both sites are in the same council.
-    pub fn receive_council_frame(&self, link: &SiteLink, frame: Bytes) {
+    pub(super) fn receive_council_frame(&self, link: &SiteLink, frame: Bytes) {
         if self.is_council_link(link) {
-            let inbox = &mut self.council_tables().inbox;
+            let inbox = &mut self.tables().inbox;
             (inbox.entry(link.pairing).or_default()).push(link.pairing, frame);
-            self.council_state().arrivals.send_replace(());
+            self.state.arrivals.send_replace(());
         }
     }
 
     /// Passes this board's frames, and each change of its links, to the driving board.
     pub(super) async fn report_links(&self, council: Id) {
-        let mut arrivals = self.council_state().arrivals.subscribe();
+        let mut arrivals = self.state.arrivals.subscribe();
         loop {
-            let mut inbox = std::mem::take(&mut self.council_tables().inbox).into_values();
-            let links = self.site_links().into_iter();
+            let mut inbox = std::mem::take(&mut self.tables().inbox).into_values();
+            let links = self.sites.links().into_iter();
             let links = links.filter(|link| self.is_council_link(link));
             let links: Links = links.map(|link| (link.pairing, link.opened.0)).collect();
             loop {
-                let (driver, frames) = (self.council_tables().driver, inbox.next());
+                let (driver, frames) = (self.tables().driver, inbox.next());
                 let report = driver.map(|driver| (driver, links.clone()));
-                let old = std::mem::replace(&mut self.council_tables().reported, report.clone());
+                let old = std::mem::replace(&mut self.tables().reported, report.clone());
                 let Some(driver) = driver.filter(|_| frames.is_some() || old != report) else {
                     break;
                 };
                 let frames = frames.unwrap_or_default().frames;
-                let request = Request::Report(self.env().id, links.clone(), frames);
+                let request = Request::Report(self.host.env().id, links.clone(), frames);
                 let Answer::Problems(problems) = self.ask_board(driver, council, request).await
                 else {
-                    self.council_tables().reported = None;
+                    self.tables().reported = None;
                     break;
                 };
-                self.council_tables().problems = problems;
+                self.tables().problems = problems;
             }
             self.wait_for(&mut arrivals, REPORT_INTERVAL).await;
         }

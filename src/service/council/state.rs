@@ -13,9 +13,10 @@ use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_council::{Council, Ledger};
 
+use super::CouncilDriver;
 use crate::site::definition::Membership;
 use crate::site::session::wait;
-use crate::{Backend, Failure, Service, race};
+use crate::{Backend, Failure, race};
 
 /// Bytes of the frames that wait for another board, for one link or one board. Further ones are
 /// dropped; the council repeats them.
@@ -45,7 +46,7 @@ impl FrameQueue {
 pub(super) type Links = BTreeMap<Id, u64>;
 
 #[derive(Default)]
-pub(in crate::site) struct CouncilState {
+pub(crate) struct CouncilState {
     tables: Mutex<Tables>,
     /// Signalled when the stored state has changed, for waiting clients.
     pub(super) changes: watch::Sender<()>,
@@ -120,35 +121,31 @@ impl Driving {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl<B: Backend> CouncilDriver<'_, B> {
     /// Returns the id of the ring's council.
-    pub fn council_id(&self) -> Option<Id> {
-        self.sites().councils.first().map(|it| it.id)
+    pub(super) fn council_id(&self) -> Option<Id> {
+        self.sites.definitions().councils.first().map(|it| it.id)
     }
 
     /// Returns the ring's membership, or an error that names the next step.
     pub(super) fn membership(&self) -> Result<Membership, Failure> {
         let reason = "this ring is in no council; run `roundel council found` or `join`";
-        let membership = self.sites().councils.first().cloned();
+        let membership = self.sites.definitions().councils.first().cloned();
         membership.ok_or_else(|| Failure::params(reason))
     }
 
-    pub(super) fn council_state(&self) -> &CouncilState {
-        &self.shared.sites.council
-    }
-
-    pub(super) fn council_tables(&self) -> MutexGuard<'_, Tables> {
-        lock(&self.council_state().tables)
+    pub(super) fn tables(&self) -> MutexGuard<'_, Tables> {
+        lock(&self.state.tables)
     }
 
     /// Calls `work` with the state of the driving board, if this is it.
     pub(super) fn with_driving<T>(&self, work: impl FnOnce(&mut Driving) -> T) -> Option<T> {
-        self.council_tables().driving.as_deref_mut().map(work)
+        self.tables().driving.as_deref_mut().map(work)
     }
 
     /// Like [`Self::with_driving`], for work that gives the machine an input.
     pub(super) fn drive<T>(&self, work: impl FnOnce(&mut Driving, Time) -> T) -> Option<T> {
-        let now = self.now().time;
+        let now = self.host.now().time;
         let result = self.with_driving(|driving| work(driving, now))?;
         self.drain_council();
         Some(result)
@@ -156,13 +153,13 @@ impl<B: Backend> Service<B> {
 
     fn drain_council(&self) {
         if self.with_driving(Driving::drain) == Some(true) {
-            self.council_state().changes.send_replace(());
+            self.state.changes.send_replace(());
         }
-        self.council_state().inputs.send_replace(());
+        self.state.inputs.send_replace(());
     }
 
     /// Waits for a signal, at most for `time_max`.
     pub(super) async fn wait_for(&self, signal: &mut watch::Receiver<()>, time_max: Duration) {
-        race(wait(signal), self.sleep(time_max)).await;
+        race(wait(signal), self.host.sleep(time_max)).await;
     }
 }
