@@ -90,3 +90,26 @@ fn unreachable_board_is_not_admitted_and_reports_why() {
         );
     }
 }
+
+/// A refused connection fails within a round trip, long before the board counts as offline.
+#[test]
+fn killed_voters_are_not_dialled_in_a_tight_loop() {
+    for (count, killed) in [(2, 1), (3, 1), (3, 2), (4, 1), (4, 3)] {
+        for survivor in 0..count {
+            let mut world = World::new(count);
+            world.start_all();
+            world.converge(&Vec::from_iter(0..count), SECOND * 6);
+            drop(world.put(0, "strong/a", "1").unwrap());
+            world.run_for(SECOND * 20);
+            (1..=killed).for_each(|offset| world.kill((survivor + offset) % count));
+            let before = world.opened;
+            let _ = world.put(survivor, "strong/a", "2");
+            world.run_for(SECOND * 3);
+            let opened = world.opened - before;
+            assert!(
+                opened < 150,
+                "{killed} of {count} killed: {opened} connections"
+            );
+        }
+    }
+}

@@ -150,7 +150,11 @@ impl Strong {
             self.campaign(cx);
         }
         self.with_leader(cx, |leader, lx| leader.skip_waiters(lx, id));
-        self.schedule_reconfigure(cx);
+        if let Some(leader) = &mut self.leader {
+            // That dials a board that still counts as online, and a refusal leads straight here.
+            let pause = process::RESEND_INTERVAL * u32::from(cx.is_online(id));
+            leader.schedule_reconfigure(cx.now.time + pause);
+        }
         // A check may dial an offline follower, which must not schedule the next check.
         if self
             .known_voters()

@@ -13,7 +13,7 @@ use crate::board::context::{Context, StorePurpose, Timer};
 use crate::consensus::Event;
 
 /// Consensus messages without an answer are sent again after this time.
-const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 /// The source of this module's log lines. Users filter by it, so it does not follow the file name.
 const LOG_TARGET: &str = "roundel_proto::board::strong::turn";
 

@@ -84,6 +84,8 @@ struct InFlight {
     /// Some attempt was sent, so a write may have been applied.
     was_sent: bool,
     is_acked: bool,
+    /// The last attempt followed a failed connection. After another one, the next attempt waits.
+    is_redirected: bool,
     retry_at: Time,
     deadline: Time,
 }
@@ -190,6 +192,7 @@ impl Client {
             to: None,
             was_sent: false,
             is_acked: false,
+            is_redirected: false,
             retry_at: cx.now.time + ACK_TIMEOUT,
             deadline: cx.now.time + submission.timeout,
         };
@@ -362,10 +365,12 @@ impl Client {
     }
 
     fn resend_matching(&mut self, cx: &Context, targets: &[Id], sent_to: Option<Id>) {
-        let matching = self.in_flight.iter().filter(|(_, it)| it.to == sent_to);
+        let is_due = |it: &InFlight| sent_to.is_none() || it.is_acked || !it.is_redirected;
+        let matching = (self.in_flight.iter()).filter(|(_, it)| it.to == sent_to && is_due(it));
         let numbers: Vec<u64> = matching.map(|(number, _)| *number).collect();
         for number in numbers {
             self.send(cx, targets, number);
+            (self.in_flight.entry(number)).and_modify(|it| it.is_redirected = sent_to.is_some());
         }
     }
 
@@ -378,7 +383,7 @@ impl Client {
         let other = targets.iter().find(|id| Some(**id) != in_flight.to);
         in_flight.to = other.or(targets.first()).copied();
         in_flight.retry_at = cx.now.time + ACK_TIMEOUT;
-        in_flight.is_acked = false;
+        (in_flight.is_acked, in_flight.is_redirected) = (false, false);
         self.earliest = self.earliest.min(in_flight.due());
         let Some(to) = in_flight.to else {
             return self.outputs.push_back(Output::DiscoverVoters);

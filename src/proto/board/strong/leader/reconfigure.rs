@@ -75,8 +75,9 @@ impl Membership {
 }
 
 impl Leader {
-    pub(in crate::board) fn schedule_reconfigure(&mut self, now: Time) {
-        self.membership.reconfigure_at = Some(now);
+    pub(in crate::board) fn schedule_reconfigure(&mut self, at: Time) {
+        let due = self.membership.reconfigure_at.get_or_insert(at);
+        *due = at.min(*due);
     }
 
     /// Returns whether [`Leader::reconfigure`] is due, and clears its timer if so.
