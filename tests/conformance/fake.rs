@@ -5,13 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundel::base::access::{Access, Scope};
+use roundel::base::access::Access;
 use roundel::base::call::{
     Call, CallError, Coverage, Finger, Health, MemberView, NodeRef, NodeState, Overview, Reply,
     Target,
@@ -26,16 +25,11 @@ use roundel::base::rng::seeded;
 use roundel::base::version::{Stamp, Version};
 use roundel::runtime::client::Connection;
 use roundel::runtime::door::{FrameConnection, serve};
-use roundel::runtime::driver::Clock;
 use roundel::runtime::gena;
 use roundel::runtime::http::{handle_datagram, post_datagram};
-use roundel::runtime::owner::Keeper;
 use roundel::runtime::reception::Options;
-use roundel::runtime::update::Images;
-use roundel::service::http::caller::{AccessPolicy, Keys};
 use roundel::service::method::Table;
 use roundel::service::{Backend, Environment, Service};
-use serde_json::value::RawValue;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, watch};
 
@@ -416,7 +410,6 @@ pub struct UnservedBoard {
 }
 
 /// Creates a fake board and its service. Needs a Tokio runtime for the event publisher.
-// Long function: a line for each field of the service's environment.
 pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
     let board = FakeBoard(Arc::new(Mutex::new(State {
         id: setup.id,
@@ -434,58 +427,8 @@ pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
         real_sleep: false,
     })));
     let (changed, changes) = watch::channel(());
-    let mut env = Environment {
-        id: setup.id,
-        name: "fake".parse().unwrap(),
-        version: "0.1.0".into(),
-        endpoint: at,
-        cluster_name: "home".parse().unwrap(),
-        boot: 4,
-        config: RawValue::from_string(r#"{"cluster":"home"}"#.into()).unwrap(),
-        problems: Arc::default(),
-        medium: None,
-        hosts: vec!["boards.example".into(), "kitchen.local".into()],
-        description_xml: Arc::new(|local| Bytes::from(format!("<root>{local}</root>"))),
-        config_id: Default::default(),
-        server: "Linux/0 UPnP/1.1 roundel/0".into(),
-        publisher: gena::start(board.clone(), changes, seeded([2; 32], 0)),
-        // The board is unclaimed, and no password can be stored at this path.
-        owner: Keeper::new(Path::new("/nowhere"), None).unwrap(),
-        // The board was not booted from an image.
-        installer: Images::new(Path::new("/nowhere"), None),
-        peers: roundel::service::zre::off(),
-        log: roundel::service::relay::Log::OFF,
-        discovered: Arc::new(|| {
-            let far = "192.0.2.9:38400".parse().unwrap();
-            vec![("barn".parse().unwrap(), Id::of(b"far"), far)]
-        }),
-        memory_bytes: Arc::new(|| Some(9_000_000)),
-        written_bytes: Arc::new(|| Some(70_000)),
-        program: watch::Sender::new(Arc::default()).subscribe(),
-        engine: Arc::new(roundel::script::Off("no engine in this test".into())),
-        devices: Arc::new(roundel::service::program::device::Silent),
-        journal: Arc::default(),
-        entrance: AccessPolicy {
-            keys: watch::Sender::new(Arc::new(Keys {
-                is_private: false,
-                generation: 0,
-                access: Access::Provisional,
-                keyring: None,
-            }))
-            .subscribe(),
-            loopback: Scope::Admin,
-            soap_writes: true,
-            on_link: Arc::new(|_| true),
-            now: {
-                let clock = Clock::start();
-                Arc::new(move || clock.now())
-            },
-            is_clock_set: Arc::new(|| true),
-        },
-        has_vector_clock: false,
-        reply_delay_mean_ms: 0,
-        seed: [1; 32],
-    };
+    let mut env = crate::environment::environment(setup.id, at);
+    env.publisher = gena::start(board.clone(), changes, seeded([2; 32], 0));
     (setup.env)(&mut env);
     let service = Service::with_table(board.clone(), env, setup.table);
     UnservedBoard {

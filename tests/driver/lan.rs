@@ -187,7 +187,7 @@ impl World {
 
 impl World {
     /// The monotonic and wall-clock time as the board reads them.
-    pub(super) fn clock_of(&self, index: usize) -> Now {
+    pub fn clock_of(&self, index: usize) -> Now {
         let node = &self.nodes[index];
         let wall_ms = match node.is_clock_unset {
             true => self.now.0 / 1_000,
@@ -278,6 +278,10 @@ impl World {
                 }
                 Output::Answer(answer) => drop(self.replies.insert(answer.call, answer.result)),
                 Output::Relayed(relayed) => {
+                    if let Some(requests) = &mut node.relayed {
+                        requests.push(relayed);
+                        continue;
+                    }
                     let now = self.clock_of(index);
                     let answer = self.forwarded_reply.clone().or(Some(relayed.request));
                     let board = self.board_mut(index);
@@ -415,10 +419,7 @@ impl World {
                 self.handle_packet(packet);
                 continue;
             }
-            let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-            let timeouts = processes.filter_map(|process| process.board.poll_timeout());
-            let next = timeouts.chain(delivery).min();
-            let Some(next) = next.filter(|at| *at <= until) else {
+            let Some(next) = self.next_due().filter(|at| *at <= until) else {
                 self.now = until;
                 return;
             };
@@ -427,6 +428,13 @@ impl World {
                 self.fire_timers();
             }
         }
+    }
+
+    /// The time of the next delivery or timer.
+    pub fn next_due(&self) -> Option<Time> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        let timeouts = processes.filter_map(|process| process.board.poll_timeout());
+        timeouts.chain(self.queue.front().map(|it| it.at)).min()
     }
 
     pub fn run_for(&mut self, duration: Duration) {

@@ -14,7 +14,7 @@ use roundel_base::rng::seeded;
 use roundel_base::store::{Batch, Load, Loaded, StoreError};
 use roundel_base::strong::Election;
 use roundel_base::time::Time;
-use roundel_proto::board::{Board, LinkId, Settings};
+use roundel_proto::board::{Board, LinkId, RelayedRequest, Settings};
 use roundel_proto::keyring::Origin;
 use roundel_security::identity::{Identity, Signer};
 
@@ -23,7 +23,7 @@ use super::process::{CLUSTER, Process, settings};
 use super::storage::MemoryStore;
 
 pub struct Node {
-    pub(super) pkcs8: Vec<u8>,
+    pub pkcs8: Vec<u8>,
     pub id: Id,
     pub endpoint: SocketAddr,
     pub cluster: Name,
@@ -66,6 +66,8 @@ pub struct Node {
     pub values_read: usize,
     /// The program that the board last published.
     pub program: Arc<Program>,
+    /// Set to `Some` to collect the forwarded requests, which the test then answers.
+    pub relayed: Option<Vec<RelayedRequest>>,
 }
 
 impl Node {
@@ -101,6 +103,7 @@ impl Node {
             loads: 0,
             values_read: 0,
             program: Arc::default(),
+            relayed: None,
         }
     }
 

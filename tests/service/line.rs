@@ -1,0 +1,146 @@
+//! The connections between sites. Starts the same tasks as `runtime/site`, with channels in place
+//! of TCP and TLS. The port of an address names a ring, whose router picks a running board.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use roundel_base::id::Id;
+use roundel_base::time::Time;
+use roundel_proto::site::link::Event;
+use roundel_script::BoxFuture;
+use roundel_security::identity::Identity;
+use roundel_service::Service;
+use roundel_service::site::{Destination, Dialer, SiteLink};
+use roundel_wire::site::{Greeting, Verdict};
+use serde_json::json;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use crate::client::insist;
+use crate::executor::{now, sleep, spawn, timeout};
+use crate::world::{self, Board, SECOND};
+
+/// The port of ring 0.
+const FIRST_PORT: u16 = 50_000;
+const LATENCY: Duration = Duration::from_millis(20);
+
+/// A frame, and the time of its arrival.
+type Segment = (Time, Bytes);
+type Connection = (UnboundedSender<Segment>, UnboundedReceiver<Segment>);
+
+/// Pairs two rings, which then know each other as `site0`, `site1` and so on.
+pub async fn pair(inviting: usize, invited: usize) {
+    let params = json!({"name": format!("site{invited}"), "as": format!("site{inviting}"),
+        "reach": format!("router.test:{}", FIRST_PORT + inviting as u16)});
+    let result = insist(inviting, "invite_site", params).await;
+    insist(
+        invited,
+        "add_site",
+        json!({"invitation": result["invitation"]}),
+    )
+    .await;
+}
+
+impl Dialer for Board {
+    fn port(&self) -> u16 {
+        FIRST_PORT + self.ring as u16
+    }
+
+    fn identity(&self) -> Option<Identity> {
+        self.with_ring(|it| Identity::from_pkcs8(&it.nodes[self.index].pkcs8).ok())
+    }
+
+    fn greet(&self, to: Destination, greeting: Greeting) -> BoxFuture<'_, Result<Verdict, String>> {
+        Box::pin(async move { Ok(greet(*self, &to, greeting).await.ok_or("no answer")?.1) })
+    }
+}
+
+async fn greet(from: Board, to: &Destination, greeting: Greeting) -> Option<(Board, Verdict)> {
+    let peer = world::any_board((to.addresses[0].port - FIRST_PORT).into()).await;
+    let verdict = peer.spawn(async move |it| it.greet_site(from.id(), greeting).await.0);
+    Some((peer, verdict.await.ok()?))
+}
+
+/// Starts a board's tasks as its program gains sites and a council.
+pub async fn supervise(board: Board, service: Service<Board>) {
+    service.reach_sites_with(Arc::new(board));
+    let (mut program, mut tasks) = (service.env().program.clone(), BTreeMap::new());
+    while program.changed().await.is_ok() {
+        for (pairing, _) in service.dialled_sites() {
+            let task = dial(board, service.clone(), pairing);
+            tasks.entry(pairing).or_insert_with(|| spawn(task));
+        }
+        if let (true, it) = (service.has_sites(), service.clone()) {
+            let task = async move { it.monitor_sites().await };
+            tasks.entry(Id::ZERO).or_insert_with(|| spawn(task));
+        }
+        if let (Some(id), it) = (service.council_id(), service.clone()) {
+            let task = async move { it.run_council(id).await };
+            tasks.entry(id).or_insert_with(|| spawn(task));
+        }
+    }
+}
+
+async fn dial(board: Board, service: Service<Board>, pairing: Id) {
+    loop {
+        if let Some(to) = service.turn_to_dial(pairing).await
+            && let Some((peer, Verdict::Accepted)) =
+                greet(board, &to, Greeting::Link(pairing)).await
+        {
+            world::log(format!("{board:?} links with {peer:?}"));
+            let (there, back) = (unbounded_channel(), unbounded_channel());
+            drop(peer.spawn(async move |it| run(&it, board, pairing, (back.0, there.1)).await));
+            run(&service, peer, pairing, (there.0, back.1)).await;
+        }
+        sleep(SECOND).await;
+    }
+}
+
+async fn run(service: &Service<Board>, peer: Board, pairing: Id, connection: Connection) {
+    let from = (peer.id(), [192, 0, 2, 1].into());
+    let Ok(link) = service.open_site_link(pairing, from).await else {
+        return;
+    };
+    let (writer, mut reader) = connection;
+    let receive = async {
+        while let Some((at, bytes)) = reader.recv().await {
+            sleep(at.since(now())).await;
+            link.update(|it| it.handle_bytes(now(), &bytes)).unwrap();
+        }
+    };
+    tokio::select! {
+        biased;
+        () = receive => {}
+        () = drive(service, &link, writer) => {}
+        () = service.maintain_site_link(&link) => {}
+        () = service.copy_from_site(&link) => {}
+    }
+    service.close_site_link(&link);
+}
+
+/// Carries out the outputs and timeouts of a link until it ends.
+async fn drive(service: &Service<Board>, link: &Arc<SiteLink>, writer: UnboundedSender<Segment>) {
+    let (mut updates, mut tasks) = (link.updates(), Vec::new());
+    while !link.is_closed() && link.with_machine(|it| it.handle_timeout(now())).is_ok() {
+        while let Some(frame) = link.with_machine(|it| it.poll_transmit(now())) {
+            let _ = writer.send((now() + LATENCY, frame));
+        }
+        while let Some(event) = link.poll_event() {
+            let (service, link) = (service.clone(), link.clone());
+            match event {
+                Event::Request(number, request) => tasks.push(spawn(async move {
+                    service.answer_site(link, number, request).await;
+                })),
+                Event::Council(frame) => {
+                    world::with(|it| it.on_council_frame.clone())(&frame);
+                    service.receive_council_frame(&link, frame);
+                }
+                _ => {}
+            }
+        }
+        let (due, paced) = link.with_machine(|it| (it.poll_timeout(), it.transmit_time()));
+        let due = paced.map_or(due, |at| at.min(due));
+        timeout(due.since(now()), updates.changed()).await;
+    }
+}

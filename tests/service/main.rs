@@ -1,0 +1,68 @@
+//! Seeded worlds that run the real service on real boards, on one thread and in virtual time.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `executor` | tasks and timers |
+//! | `world` | the rings of `tests/driver`, with a service on each board |
+//! | `line` | the connections between sites, in place of `runtime/site` |
+//! | `client` | HTTP and JSON-RPC requests |
+//! | `council`, `watch`, `copy` | the workloads, their faults and their checks |
+
+#[path = "../driver/mod.rs"]
+#[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
+mod driver;
+#[path = "../conformance/environment.rs"]
+mod environment;
+
+mod client;
+mod copy;
+mod council;
+mod executor;
+mod line;
+mod watch;
+mod world;
+
+/// Seeds of each kind of world, and their number with `--long`.
+const SEEDS: (u64, u64) = (30, 300);
+/// Seeds that run twice, to compare their traces.
+const REPEATED_SEEDS: u64 = 2;
+
+/// Runs the seeds of a workload, or the one in `ROUNDEL_SEED`.
+fn run_seeds<F: Future<Output = ()> + 'static>(name: &str, workload: fn() -> F) {
+    let seeds = match std::env::var("ROUNDEL_SEED").map(|it| it.parse().unwrap()) {
+        Ok(seed) => seed..seed + 1,
+        Err(_) if std::env::var_os("ROUNDEL_LONG").is_some() => 0..SEEDS.1,
+        Err(_) => 0..SEEDS.0,
+    };
+    for seed in seeds {
+        let replay = format!("ROUNDEL_SEED={seed} cargo test --test service {name} -- --nocapture");
+        // A world's state belongs to its thread.
+        let run = || {
+            let thread = std::thread::Builder::new().stack_size(32 << 20);
+            let thread = thread.spawn(move || world::run(seed, workload())).unwrap();
+            thread
+                .join()
+                .unwrap_or_else(|_| panic!("to replay: {replay}"))
+        };
+        let trace = run();
+        assert!(
+            seed >= REPEATED_SEEDS || trace == run(),
+            "the trace varies: {replay}"
+        );
+    }
+}
+
+#[test]
+fn council_never_signs_twice_when_its_driver_fails() {
+    run_seeds("council", council::run);
+}
+
+#[test]
+fn watch_gets_each_event_once_and_in_order_across_leaders() {
+    run_seeds("watch", watch::run);
+}
+
+#[test]
+fn copy_keeps_every_version_when_boards_restart() {
+    run_seeds("copy", copy::run);
+}
