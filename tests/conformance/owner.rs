@@ -295,12 +295,22 @@ async fn wrong_passwords_are_counted_before_they_are_hashed() {
     let board = OwnedBoard::new();
     let session = board.claim().await;
     let wrong = json!({"password": "battery staple"});
+    let refused = board.post(TLS, "login", wrong.clone(), "").await;
+    assert_refused(&refused, 401, "the password is wrong");
+    // Each guess is polled once, so no hash is awaited and the limit has no time to refill.
+    let guesser = Client {
+        from: "192.0.2.8:50000",
+        ..TLS
+    };
     for _ in 0..5 {
-        let refused = board.post(TLS, "login", wrong.clone(), "").await;
-        assert_refused(&refused, 401, "the password is wrong");
+        tokio::select! {
+            biased;
+            _ = board.post(guesser, "login", wrong.clone(), "") => {}
+            () = async {} => {}
+        }
     }
     let right = json!({"password": PASSWORD});
-    let refused = board.post(TLS, "login", right.clone(), "").await;
+    let refused = board.post(guesser, "login", right.clone(), "").await;
     assert_refused(&refused, 429, "too many attempts; try again in");
     let here = board.post(LOCAL, "login", right, "").await;
     assert_eq!(here.status, 200, "the board itself is another source");

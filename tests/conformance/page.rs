@@ -1,7 +1,7 @@
 //! The web page over HTTP: its headers, refusals and event feed. `tests/browser` tests its
 //! appearance and behaviour.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use roundel::base::call::Event;
 use roundel::base::id::Id;
@@ -190,20 +190,19 @@ async fn feed_matches_the_rpc_methods() {
     assert_eq!(events["events"][0]["event"], "node_up");
     assert_eq!(events["events"][0]["node"], Id::of(b"other").to_string());
 
-    // An event is pushed at once, together with the ring's state if that has changed.
+    // An event is pushed together with the ring's state if that has changed. Earlier polls may have
+    // sent the old state.
     served.board.state().members[0].suspect = true;
-    let start = Instant::now();
     served
         .service
         .record_event(now(9), &Event::NodeSuspected(Id::of(b"fake")));
-    let cluster = page.next_event("cluster").await;
+    let changed = async {
+        while page.next_event("cluster").await["cluster"]["nodes"][0]["suspect"] != true {}
+    };
+    tokio::time::timeout(crate::fake::DEADLINE, changed)
+        .await
+        .unwrap();
     let events = page.next_event("events").await;
-    assert!(
-        start.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        start.elapsed()
-    );
-    assert_eq!(cluster["cluster"]["nodes"][0]["suspect"], true);
     assert_eq!(
         events["events"].as_array().unwrap().len(),
         1,

@@ -12,6 +12,7 @@ fn with_board(work: impl FnOnce(&Daemon) + Send) {
     isolated(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
+        assert_healthy(&mut daemon);
         let before_bytes = daemon.anonymous_bytes();
         work(&daemon);
         assert_memory_bounded(&daemon, before_bytes);

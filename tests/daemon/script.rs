@@ -290,6 +290,24 @@ fn workers(board: &Daemon) -> Vec<i32> {
     ids.map(|id| id.expect("a number")).collect()
 }
 
+/// Returns whether a worker has run a script for long enough to get `SCHED_IDLE`.
+fn has_idle_priority(worker: i32) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{worker}/stat")).unwrap_or_default();
+    stat.rsplit(") ")
+        .next()
+        .and_then(|it| it.split(' ').nth(38))
+        == Some("5")
+}
+
+/// Lets such a worker compete with the other tests for the processor. It may have ended.
+fn restore_priority(worker: i32) {
+    let arguments = ["--other", "--pid", "0", &worker.to_string()];
+    std::process::Command::new("chrt")
+        .args(arguments)
+        .output()
+        .unwrap();
+}
+
 #[test]
 fn worker_crash_fails_only_its_own_run() {
     keyed(|board| {
@@ -298,9 +316,10 @@ fn worker_crash_fails_only_its_own_run() {
         let at = board.address;
         let run = std::thread::spawn(move || rpc(Client::new(at, DEADLINE), &request));
         let worker = until("a worker runs it", DEADLINE, || match workers(board)[..] {
-            [one] => Ok(one),
+            [one] if has_idle_priority(one) => Ok(one),
             ref all => Err(format!("{all:?}")),
         });
+        restore_priority(worker);
         // A second run starts another worker, because this one is busy.
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
         kill(Pid::from_raw(worker), Signal::SIGSEGV).expect("it is there");
@@ -374,7 +393,18 @@ fn burn(board: &Daemon) {
     let set = json!({"name": "burn", "code": burn, "timeout": 7_000});
     board.call("set_method", set).unwrap();
     // The CPU time of each call depends on the load of the machine.
-    let mut calls = (0..20).map(|_| board.call("burn", json!({})).unwrap_err());
+    let mut calls = (0..20).map(|_| {
+        let client = Client::new(board.address, DEADLINE);
+        let call = std::thread::spawn(move || client.call("burn", json!({})).unwrap_err());
+        while !call.is_finished() {
+            let starved = workers(board)
+                .into_iter()
+                .filter(|it| has_idle_priority(*it));
+            starved.for_each(restore_priority);
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        call.join().unwrap()
+    });
     let error = calls.find(|error| code(error) != -32023);
     let error = error.expect("it uses up its processor time");
     assert_eq!(code(&error), -32003, "{error}");

@@ -418,10 +418,12 @@ async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
 #[tokio::test]
 async fn busy_process_gets_idle_priority_and_is_not_reused() {
     let workers = Workers::default();
-    let waits = "const end = Date.now() + 400; while (Date.now() < end); 1";
+    // Only the time in which the script runs counts, not that in which it waits for a core.
+    let waits = "for (let ticks = 0, last; ticks < 120; ) { const now = Date.now(); \
+                 ticks += now != last; last = now }; 1";
     let busy = tokio::spawn({
         let workers = workers.clone();
-        async move { run(&workers, text(waits, 20_000)).await }
+        async move { run(&workers, text(waits, 200_000)).await }
     });
     let has_idle_priority = async {
         // The 41st field is the policy: 5 is SCHED_IDLE.

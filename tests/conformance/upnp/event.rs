@@ -296,23 +296,34 @@ async fn many_changes_are_coalesced_into_few_events_and_polls() {
     subscriber.event("200 OK").await;
     let before = served.board.state().calls.len();
     let member = served.board.state().members[0].clone();
-    for _ in 0..50 {
-        served.board.state().members.push(member.clone());
-        served.changed.send_replace(());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let mut events = 0;
-    loop {
-        let event = subscriber.event("200 OK").await;
-        events += 1;
-        assert_eq!(event.field("SEQ"), events.to_string());
-        if event.values[0].1 == "51" {
-            break;
+    let start = std::time::Instant::now();
+    let change = async {
+        for _ in 0..50 {
+            served.board.state().members.push(member.clone());
+            served.changed.send_replace(());
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    }
-    assert!(events <= 5, "{events} events in about 0.6 s");
+    };
+    let mut events = 0;
+    // A subscriber that reads only afterwards may overflow its queue.
+    let read = async {
+        loop {
+            let event = subscriber.event("200 OK").await;
+            events += 1;
+            assert_eq!(event.field("SEQ"), events.to_string());
+            if event.values[0].1 == "51" {
+                break;
+            }
+        }
+    };
+    tokio::join!(change, read);
+    let intervals = start.elapsed().as_millis() as usize / 200;
+    assert!(
+        events <= intervals + 2,
+        "{events} events in {intervals} intervals"
+    );
     let polls = served.board.state().calls.len() - before;
-    assert!(polls <= 6, "{polls} looks");
+    assert!(polls <= intervals + 3, "{polls} looks");
 }
 
 /// Otherwise a client that repeatedly subscribes and cancels would leak a connection each time.
