@@ -13,7 +13,9 @@
 //! 3. The same membership, failure detection and replication code therefore runs on a real board
 //!    and in the simulator (`tests/sim`), which runs many boards in one process with seeded faults.
 //! 4. The **service** ([`service`]) turns client requests into calls on the board, and replies into
-//!    responses. It holds no state of the ring.
+//!    responses. It stores nothing itself, but holds volatile state: sessions, quotas, caches,
+//!    etcd's watches, links to sites, running copies, and the council's state machine.
+//!    `tests/service` runs the last four on real boards in virtual time.
 //! 5. The **node** ([`node`]) builds all of this from the configuration.
 //!
 //! The path of a put, from the socket to the disk and back:
@@ -62,7 +64,7 @@
 //!
 //! # Layers
 //!
-//! Each layer is a crate in its own folder of `src/`, and is re-exported here as a module. Its
+//! Each layer is a crate in its own folder of `src/`, with a module here for its exports. Its
 //! `Cargo.toml` lists the layers that it may use, so the compiler keeps sockets, the database and
 //! upper layers out of `proto`. Imports point strictly downward, and layers of the same height do
 //! not import each other. `tests/tidy` enforces both rules, and refuses clocks, sockets, files and
@@ -105,17 +107,16 @@
 //! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/` |
 //! | quorum reads and writes, scans | `proto/replication/`, `proto/board/bucket/` |
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
-//! | DeCube's frames and deltas | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
-//! | foreign peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
+//! | DeCube peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
-//! | files: transfers, S3, media server | `service/{file,s3,upnp/media}/`, `wire/s3/` |
+//! | files: transfers, media server | `service/{file,upnp/media}/` |
 //! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
-//! | the council | `wire/council/`; `council/`; `service/site/council/` |
+//! | the council | `wire/council/`; `council/`; `service/council/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
@@ -173,15 +174,64 @@
 //! - No input from the network makes a board panic, grow without bound or stop answering.
 //! - An idle ring whose membership does not change writes to disk only for its daily scrub.
 
-pub use roundel_base as base;
-pub use roundel_cli as cli;
-pub use roundel_config as config;
-pub use roundel_council as council;
-pub use roundel_node as node;
-pub use roundel_proto as proto;
-pub use roundel_runtime as runtime;
-pub use roundel_script as script;
-pub use roundel_security as security;
-pub use roundel_service as service;
-pub use roundel_telemetry as telemetry;
-pub use roundel_wire as wire;
+/// Exports the listed names of each layer. Its other public names serve only the layers above it.
+macro_rules! export {
+    ($($module:ident = $layer:ident { $($name:ident)* })*) => {$(
+        #[doc = concat!("The exported names of [`", stringify!($layer), "`].")]
+        pub mod $module {
+            pub use $layer::{$($name),*};
+        }
+    )*};
+}
+
+export! {
+    base = roundel_base {
+        access call cell code endpoint hint id item keys limit member merge mount object owner pace
+        pointer problem program rng site store strong sync table text time tree version
+    }
+    cli = roundel_cli {
+        Cli args bench call client command completions credential demo doctor export failure fleet
+        get import join key leave list lock log main man nodes out output pages picture progress put
+        relay remove ring rpc run script search shape shell span status target terminal tls top
+        update value watch zre
+    }
+    config = roundel_config {
+        Config ConfigError File LogConfig LogFormat OnTerminate Overrides Salvage SsdpConfig
+        Structure check default_name file salvage spoken valid
+    }
+    council = roundel_council {
+        Config Council Decision Ledger Member Motion Outcome Problem Progress ProofError RECORD Rows
+        Submission Transmit Verify Write quorum verify_proof
+    }
+    node = roundel_node { RunError key_file run warning }
+    proto = roundel_proto {
+        admission board clock consensus detector duty fingerprint gena keyring mdns object owner
+        placement program relay replication ring roster schedule session site ssdp zmtp zre
+    }
+    runtime = roundel_runtime {
+        alarm allocator certificate client counters datadir device discovery door driver executable
+        gena http httpmu identity interface keyring mdns memorydir opening owner privilege probe
+        program reception relay site store stream tls udp update worker zre
+    }
+    script = roundel_script {
+        Answered Asked BoxFuture Engine Fault Host HostCall HostReply Job JobResult Later Off Ran
+        Realm RunId frame line_bytes queue
+    }
+    security = roundel_security {
+        certificate cipher hex hkdf hmac identity key password rnd1 seal sigv4 spake2 token window
+    }
+    service = roundel_service {
+        Backend DescriptionSource DiscoverySource Environment Facts Failure Granting MemorySource
+        Publisher Service SubscribeFuture WrittenSource address call caller control delta device
+        duplex exchange http journal method owner program quota relay site stream update upnp web
+        zre
+    }
+    telemetry = roundel_telemetry {
+        count_http count_refused_connection count_request count_zmq count_zre_skipped head operation
+        render
+    }
+    wire = roundel_wire {
+        conditional control council decube description device etcd form frame gena httpu jsonrpc
+        mdns peer relay s3 scpd site soap ssdp update xml zmtp zre
+    }
+}

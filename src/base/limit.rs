@@ -95,8 +95,8 @@ pub const CONNECTIONS_MAX: usize = 256;
 /// TLS handshakes per second with all unauthenticated clients together. Each takes about 3 ms of a
 /// Pi Zero's CPU.
 pub const TLS_HANDSHAKES_MAX: u32 = 64;
-/// Not used: sources take turns at handshakes.
 #[doc(hidden)]
+#[deprecated = "not used: sources take turns at handshakes"]
 pub const TLS_HANDSHAKES_PER_SOURCE_MAX: u32 = 8;
 /// Depth of a JSON document.
 pub const JSON_DEPTH_MAX: usize = 64;
@@ -475,26 +475,13 @@ pub const PROBLEM_FILE_BYTES_MAX: u64 = 64 * 1_024;
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::CLOCK_SAMPLE_AGE_MAX as CLOCK_HEARD_TIME_MAX;
-#[doc(hidden)]
-pub use self::JOIN_REQUESTS_MAX as ASKING_MAX;
-#[doc(hidden)]
-pub use self::KEEP_ALIVE_SECONDS as IDLE_SECONDS_TOLD;
-#[doc(hidden)]
-pub use self::KEYRING_RETRY_INTERVAL as KEYRING_AGAIN_TIME;
-#[doc(hidden)]
-pub use self::LINK_STALL_TIME_MAX as LINK_UNTAKEN_TIME_MAX;
-#[doc(hidden)]
-pub use self::REMOVAL_VOTE_INTERVAL as GIVE_UP_PERIOD;
-#[doc(hidden)]
-pub use self::REMOVAL_VOTE_TIME_MAX as GIVE_UP_VOTE_TIME_MAX;
-#[doc(hidden)]
-pub use self::SUSPECT_FANOUT_MAX as SUSPECT_TOLD_MAX;
-#[doc(hidden)]
-pub use self::UNAUTHENTICATED_BODIES_BYTES_MAX as STRANGERS_BODIES_BYTES_MAX;
-#[doc(hidden)]
-pub use self::UNAUTHENTICATED_HEAVY_REQUESTS_MAX as STRANGERS_HEAVY_REQUESTS_MAX;
-#[doc(hidden)]
-pub use self::UNAUTHENTICATED_REPLIES_BYTES_MAX as STRANGERS_ANSWERS_HELD_BYTES_MAX;
-#[doc(hidden)]
-pub use self::UNAUTHENTICATED_REQUESTS_MAX as STRANGERS_REQUESTS_MAX;
+pub use self::{
+    CLOCK_SAMPLE_AGE_MAX as CLOCK_HEARD_TIME_MAX, JOIN_REQUESTS_MAX as ASKING_MAX,
+    KEEP_ALIVE_SECONDS as IDLE_SECONDS_TOLD, KEYRING_RETRY_INTERVAL as KEYRING_AGAIN_TIME,
+    LINK_STALL_TIME_MAX as LINK_UNTAKEN_TIME_MAX, REMOVAL_VOTE_INTERVAL as GIVE_UP_PERIOD,
+    REMOVAL_VOTE_TIME_MAX as GIVE_UP_VOTE_TIME_MAX, SUSPECT_FANOUT_MAX as SUSPECT_TOLD_MAX,
+    UNAUTHENTICATED_BODIES_BYTES_MAX as STRANGERS_BODIES_BYTES_MAX,
+    UNAUTHENTICATED_HEAVY_REQUESTS_MAX as STRANGERS_HEAVY_REQUESTS_MAX,
+    UNAUTHENTICATED_REPLIES_BYTES_MAX as STRANGERS_ANSWERS_HELD_BYTES_MAX,
+    UNAUTHENTICATED_REQUESTS_MAX as STRANGERS_REQUESTS_MAX,
+};

@@ -229,14 +229,13 @@ impl fmt::Debug for IncarnationId {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Standing {
-    #[doc(hidden)]
     pub fn holds(self) -> bool {
         self.is_storage_member()
     }
 
-    #[doc(hidden)]
     pub fn struck_off(self) -> Standing {
         self.after_removal()
     }

@@ -10,7 +10,6 @@ pub mod code;
 pub mod endpoint;
 pub mod hint;
 pub mod id;
-#[doc(hidden)]
 pub mod integrity;
 pub mod item;
 pub mod keys;

@@ -129,9 +129,7 @@ fn read_bounded(name: &str, from: impl Read, bytes_max: usize) -> Result<Vec<u8>
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::EncodedValue as Sent;
-#[doc(hidden)]
-pub use self::ReadOptions as Reading;
+pub use self::{EncodedValue as Sent, ReadOptions as Reading};
 
 #[cfg(test)]
 mod tests {

@@ -76,6 +76,4 @@ pub fn raise_open_file_limit() -> io::Result<()> {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::drop_privileges as give_up;
-#[doc(hidden)]
-pub use self::raise_open_file_limit as raise_files;
+pub use self::{drop_privileges as give_up, raise_open_file_limit as raise_files};

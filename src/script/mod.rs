@@ -194,10 +194,4 @@ impl Engine for Off {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::BoxFuture as Later;
-#[doc(hidden)]
-pub use self::HostCall as Asked;
-#[doc(hidden)]
-pub use self::HostReply as Answered;
-#[doc(hidden)]
-pub use self::JobResult as Ran;
+pub use self::{BoxFuture as Later, HostCall as Asked, HostReply as Answered, JobResult as Ran};

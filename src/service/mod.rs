@@ -342,20 +342,17 @@ async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()
 #[doc(hidden)]
 pub use {http::caller, upnp::control, upnp::device};
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    #[doc(hidden)]
     pub fn facts(&self) -> &Environment {
         self.env()
     }
 
-    #[doc(hidden)]
     pub fn moment(&self, max: Duration) -> Duration {
         self.jitter(max)
     }
 }
 
 #[doc(hidden)]
-pub use self::Environment as Facts;
-#[doc(hidden)]
-pub use self::SubscribeFuture as Granting;
+pub use self::{Environment as Facts, SubscribeFuture as Granting};

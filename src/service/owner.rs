@@ -385,10 +385,6 @@ fn parse_body<'r, T: Deserialize<'r>>(request: &'r Request, shape: &str) -> Resu
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::OwnerError as DeskError;
-#[doc(hidden)]
-pub use self::OwnerRequest as Ask;
-#[doc(hidden)]
-pub use self::OwnerStore as Desk;
-#[doc(hidden)]
-pub use self::SessionFuture as Begun;
+pub use self::{
+    OwnerError as DeskError, OwnerRequest as Ask, OwnerStore as Desk, SessionFuture as Begun,
+};

@@ -149,6 +149,4 @@ pub fn request(message: &Message) -> Bytes {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::LogFuture as Answering;
-#[doc(hidden)]
-pub use self::LogRequest as Ask;
+pub use self::{LogFuture as Answering, LogRequest as Ask};

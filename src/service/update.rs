@@ -181,8 +181,4 @@ pub trait Installer: Send + Sync {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::ProgressFuture as Taking;
-#[doc(hidden)]
-pub use self::UpdateRequest as Ask;
-#[doc(hidden)]
-pub use self::UploadProgress as Taken;
+pub use self::{ProgressFuture as Taking, UpdateRequest as Ask, UploadProgress as Taken};

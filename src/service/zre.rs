@@ -64,8 +64,4 @@ pub fn off() -> Peers {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::ZreFuture as Answering;
-#[doc(hidden)]
-pub use self::ZreReply as Told;
-#[doc(hidden)]
-pub use self::ZreRequest as Ask;
+pub use self::{ZreFuture as Answering, ZreReply as Told, ZreRequest as Ask};

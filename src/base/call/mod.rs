@@ -479,6 +479,4 @@ impl CallError {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::HealthProblem as Trouble;
-#[doc(hidden)]
-pub use self::RemovalProgress as GivingUp;
+pub use self::{HealthProblem as Trouble, RemovalProgress as GivingUp};

@@ -179,12 +179,7 @@ pub struct ScheduleView {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::Firing as Occasion;
-#[doc(hidden)]
-pub use self::Misfire as Incident;
-#[doc(hidden)]
-pub use self::MisfireReason as Mishap;
-#[doc(hidden)]
-pub use self::RunOutcome as Ended;
-#[doc(hidden)]
-pub use self::ScheduleView as DutyView;
+pub use self::{
+    Firing as Occasion, Misfire as Incident, MisfireReason as Mishap, RunOutcome as Ended,
+    ScheduleView as DutyView,
+};

@@ -292,10 +292,4 @@ impl Program {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::Authority as By;
-#[doc(hidden)]
-pub use self::Namespace as Shelf;
-#[doc(hidden)]
-pub use self::Schedule as Duty;
-#[doc(hidden)]
-pub use self::firing as occasion;
+pub use self::{Authority as By, Namespace as Shelf, Schedule as Duty, firing as occasion};

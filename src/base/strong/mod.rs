@@ -146,6 +146,4 @@ pub struct Snapshot {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::LogPosition as End;
-#[doc(hidden)]
-pub use self::RecoverySource as Salvage;
+pub use self::{LogPosition as End, RecoverySource as Salvage};

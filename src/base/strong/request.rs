@@ -198,14 +198,7 @@ pub struct WatchPage {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::EpochPosition as LegacyEnd;
-#[doc(hidden)]
-pub use self::LeaseBinding as Tie;
-#[doc(hidden)]
-pub use self::LeaseInfo as Tenure;
-#[doc(hidden)]
-pub use self::MergeChunk as Legacy;
-#[doc(hidden)]
-pub use self::MergeConflict as Standing;
-#[doc(hidden)]
-pub use self::WatchPage as Seen;
+pub use self::{
+    EpochPosition as LegacyEnd, LeaseBinding as Tie, LeaseInfo as Tenure, MergeChunk as Legacy,
+    MergeConflict as Standing, WatchPage as Seen,
+};

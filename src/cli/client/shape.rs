@@ -456,46 +456,48 @@ pub fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue
     Box::<RawValue>::deserialize(from).map(Some)
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl NodeRef {
-    #[doc(hidden)]
     pub fn called(&self) -> String {
         self.label()
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl RemovalProgress {
-    #[doc(hidden)]
     pub fn spoken(&self) -> String {
         self.describe()
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl MediumState {
-    #[doc(hidden)]
     pub fn spoken(&self) -> String {
         self.describe()
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Voters {
-    #[doc(hidden)]
     pub fn spoken(&self, nodes: &[Node]) -> String {
         self.describe(nodes)
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Node {
-    #[doc(hidden)]
     pub fn called(&self) -> String {
         self.label()
     }
 }
 
 #[doc(hidden)]
-pub use self::GetResult as Got;
-#[doc(hidden)]
-pub use self::RemovalProgress as GivingUp;
+pub use self::{GetResult as Got, RemovalProgress as GivingUp};
 
 #[cfg(test)]
 mod tests {

@@ -278,11 +278,7 @@ fn display_width(cell: &str) -> usize {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::escaped as shown;
-#[doc(hidden)]
-pub use self::format_ms as spoken_time;
-#[doc(hidden)]
-pub use self::sanitize as tame;
+pub use self::{escaped as shown, format_ms as spoken_time, sanitize as tame};
 
 #[cfg(test)]
 mod tests {

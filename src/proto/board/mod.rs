@@ -594,9 +594,9 @@ impl Board {
 #[doc(hidden)]
 pub use self::strong::DryRun as Rehearsal;
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Board {
-    #[doc(hidden)]
     pub fn poll_incident(&mut self) -> Option<Misfire> {
         self.poll_misfire()
     }

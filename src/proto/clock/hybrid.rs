@@ -172,14 +172,13 @@ fn latest_ms(wall_ms: u64) -> u64 {
     wall_ms + limit::CLOCK_DRIFT_MAX.as_millis() as u64
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Hybrid {
-    #[doc(hidden)]
     pub fn hear(&mut self, stamp: Stamp) {
         self.observe_high_water(stamp)
     }
 
-    #[doc(hidden)]
     pub fn told_ms(&self, now: Now, others: &PeerClocks) -> Option<u64> {
         self.median_ms(now, others)
     }

@@ -55,9 +55,9 @@ impl PeerClocks {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl PeerClocks {
-    #[doc(hidden)]
     pub fn told_ms(&self, now: Time) -> Vec<u64> {
         self.times_ms(now)
     }

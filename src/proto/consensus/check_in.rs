@@ -145,24 +145,21 @@ impl Group {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    #[doc(hidden)]
     pub fn ask(&mut self, voters: impl IntoIterator<Item = Id>) {
         self.send_check_in(voters)
     }
 
-    #[doc(hidden)]
     pub fn stop_asking(&mut self) {
         self.end_check_in()
     }
 
-    #[doc(hidden)]
     pub fn unheard(&self) -> impl Iterator<Item = Id> {
         self.awaited_boards()
     }
 
-    #[doc(hidden)]
     pub fn end_asking(&mut self) {
         self.stop_waiting_for_offline()
     }

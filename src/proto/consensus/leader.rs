@@ -396,39 +396,33 @@ impl Group {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    #[doc(hidden)]
     pub fn act(&mut self, change: Bytes) -> Option<u64> {
         self.propose(change)
     }
 
-    #[doc(hidden)]
     pub fn able(&self) -> Vec<Voter> {
         self.eligible_voters()
     }
 
-    #[doc(hidden)]
     pub fn drop_second(&mut self) {
         self.drop_second_voter()
     }
 
-    #[doc(hidden)]
     pub fn choose(&mut self, now: Vec<Voter>) -> bool {
         self.change_voters(now)
     }
 
-    #[doc(hidden)]
     pub fn send_again(&mut self) {
         self.retransmit()
     }
 
-    #[doc(hidden)]
     pub fn heirs(&self) -> Vec<Id> {
         self.transfer_targets()
     }
 
-    #[doc(hidden)]
     pub fn waits(&self) -> bool {
         self.is_waiting()
     }

@@ -445,19 +445,17 @@ impl Group {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    #[doc(hidden)]
     pub fn decided(&self) -> u64 {
         self.commit_index()
     }
 
-    #[doc(hidden)]
     pub fn is_asking(&self) -> bool {
         self.is_checking_in()
     }
 
-    #[doc(hidden)]
     pub fn invite(&mut self, learners: impl IntoIterator<Item = Id>) {
         self.set_learners(learners)
     }

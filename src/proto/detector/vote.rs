@@ -178,14 +178,13 @@ impl Votes {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Votes {
-    #[doc(hidden)]
     pub fn ripen(&mut self, suspect: &Id, subject: Subject) {
         self.mark_timed_out(suspect, subject)
     }
 
-    #[doc(hidden)]
     pub fn ripe(&self, suspect: &Id) -> Option<Subject> {
         self.timed_out(suspect)
     }

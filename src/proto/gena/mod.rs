@@ -501,9 +501,9 @@ fn duration(seconds: u32) -> Duration {
     Duration::from_secs(seconds.into())
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Publisher {
-    #[doc(hidden)]
     pub fn handle_ask(
         &mut self,
         now: Time,

@@ -169,24 +169,21 @@ impl Keys {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    #[doc(hidden)]
     pub fn asking(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
         self.join_requests()
     }
 
-    #[doc(hidden)]
     pub fn door(&self, now: Time, alone: bool) -> PairingState {
         self.pairing_state(now, alone)
     }
 
-    #[doc(hidden)]
     pub fn note_asking(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
         self.record_join_request(now, hello, endpoint)
     }
 
-    #[doc(hidden)]
     pub fn came_in(&mut self, id: &Id, kid: &Kid) {
         self.record_joined(id, kid)
     }

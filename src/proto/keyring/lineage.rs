@@ -148,19 +148,17 @@ fn digest(key: &ClusterKey) -> [u8; 32] {
     key.derive(&[b"roundel past 1"])
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Lineage {
-    #[doc(hidden)]
     pub fn drawer(&self, key: &ClusterKey) -> Option<Id> {
         self.creator(key)
     }
 
-    #[doc(hidden)]
     pub fn told_with(&self, key: &ClusterKey) -> Lineage {
         self.for_offer(key)
     }
 
-    #[doc(hidden)]
     pub fn note_told(&mut self, theirs: &Lineage, missed_revocation: bool) {
         self.merge_known(theirs, missed_revocation)
     }

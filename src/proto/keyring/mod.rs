@@ -435,48 +435,36 @@ fn import(kept: StoredKeyring, given: ClusterKey) -> StoredKeyring {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    #[doc(hidden)]
     pub fn callers(&self) -> Keyring {
         self.client_keyring()
     }
 
-    #[doc(hidden)]
     pub fn know(&mut self, members: impl IntoIterator<Item = Id>) {
         self.record_members(members)
     }
 
-    #[doc(hidden)]
     pub fn give_up(&mut self) {
         self.release_key()
     }
 
-    #[doc(hidden)]
     pub fn is_unkept(&self) -> bool {
         self.needs_persist()
     }
 
-    #[doc(hidden)]
     pub fn keep_again(&mut self) {
         self.retry_persist()
     }
 
-    #[doc(hidden)]
     pub fn poll_kept(&mut self) -> Option<StoredKeyring> {
         self.poll_persist()
     }
 }
 
 #[doc(hidden)]
-pub use self::JoinRequest as Asking;
-#[doc(hidden)]
-pub use self::KeySignature as Drawn;
-#[doc(hidden)]
-pub use self::KeyringFormatError as KeptError;
-#[doc(hidden)]
-pub use self::OfferResult as Taken;
-#[doc(hidden)]
-pub use self::OfferSender as Giver;
-#[doc(hidden)]
-pub use self::StoredKeyring as Kept;
+pub use self::{
+    JoinRequest as Asking, KeySignature as Drawn, KeyringFormatError as KeptError,
+    OfferResult as Taken, OfferSender as Giver, StoredKeyring as Kept,
+};

@@ -246,9 +246,9 @@ fn supersedes(key: &ClusterKey, other: &ClusterKey) -> bool {
     (key.epoch(), key.kid()) > (other.epoch(), other.kid())
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    #[doc(hidden)]
     pub fn take(
         &mut self,
         now: Time,

@@ -249,14 +249,13 @@ pub fn check_length(password: &str) -> Result<(), Refused> {
 #[doc(hidden)]
 pub use roundel_base::owner::Refused;
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Owner {
-    #[doc(hidden)]
     pub fn is_to_replace(&self, theirs: &Credential) -> bool {
         self.is_superseded_by(theirs)
     }
 
-    #[doc(hidden)]
     pub fn handle_kept(&mut self, credential: Credential) {
         self.handle_persisted(credential)
     }

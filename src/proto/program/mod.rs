@@ -398,9 +398,9 @@ fn is_valid(entry: &Entry) -> bool {
     is_name(&entry.place.name) && bytes <= limit::DEFINITION_BYTES_MAX
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Definitions {
-    #[doc(hidden)]
     pub fn held(&self) -> Vec<(WireSlot, Version)> {
         self.versions()
     }

@@ -285,9 +285,9 @@ fn rank(id: &Id, turn: u64) -> u64 {
     rank ^ (rank >> 31)
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Write {
-    #[doc(hidden)]
     pub fn let_one_rest(&self, targets: &mut [WriteTarget], turn: u64) {
         self.defer_one_sync(targets, turn)
     }

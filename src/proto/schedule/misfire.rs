@@ -60,9 +60,9 @@ impl Scheduler {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Scheduler {
-    #[doc(hidden)]
     pub fn poll_incident(&mut self) -> Option<Misfire> {
         self.poll_misfire()
     }

@@ -334,9 +334,7 @@ fn transcript(domain: &[u8], signer: &Id, other: &Id) -> Vec<u8> {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::AuthenticatedPeer as Believed;
-#[doc(hidden)]
-pub use self::HandshakeContext as Terms;
+pub use self::{AuthenticatedPeer as Believed, HandshakeContext as Terms};
 
 #[cfg(test)]
 mod tests;

@@ -517,9 +517,9 @@ fn with_port(address: SocketAddr, port: u16) -> SocketAddr {
     address
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Ssdp {
-    #[doc(hidden)]
     pub fn heard(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
         self.discovered()
     }

@@ -117,9 +117,9 @@ impl roundel_service::Backend for Handle {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Handle {
-    #[doc(hidden)]
     pub fn relayed(&self, token: u64, answer: Option<Bytes>) {
         self.reply_forwarded(token, answer)
     }

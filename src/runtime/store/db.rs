@@ -547,9 +547,9 @@ pub(super) fn is_full(error: &fjall::Error) -> bool {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl OpenError {
-    #[doc(hidden)]
     pub fn asks_for_new_start(&self) -> bool {
         self.needs_restart()
     }

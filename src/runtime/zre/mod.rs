@@ -476,6 +476,4 @@ fn peer_info(view: &View<'_>) -> Peer {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::Channels as Ends;
-#[doc(hidden)]
-pub use self::PeerMessage as Heard;
+pub use self::{Channels as Ends, PeerMessage as Heard};

@@ -357,9 +357,9 @@ impl<B: Backend> Service<B> {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    #[doc(hidden)]
     pub fn turn_away(&self, fields: &Fields) -> Option<Answer> {
         self.precheck_credentials(fields)
     }

@@ -1,8 +1,8 @@
-//! The methods for the council and its keys. `service/site/council` implements them.
+//! The methods for the council and its keys. `service/council` implements them.
 
 use super::{Method, Param, Run, Scope, Takes};
 
-/// A method that `service/site/council` implements.
+/// A method that `service/council` implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CouncilMethod {
     /// Puts a value.

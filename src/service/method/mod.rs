@@ -116,7 +116,7 @@ pub enum Run {
     File(FileMethod),
     /// The method concerns sites; `service/site` implements it.
     Site(SiteMethod),
-    /// The method concerns the council; `service/site/council` implements it.
+    /// The method concerns the council; `service/council` implements it.
     Council(CouncilMethod),
 }
 

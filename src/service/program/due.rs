@@ -448,19 +448,17 @@ impl<B: Backend> Service<B> {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    #[doc(hidden)]
     pub async fn note_event(&self, event: &str, board: Option<Id>, hops: u8) {
         self.raise_event(event, board, hops).await
     }
 
-    #[doc(hidden)]
     pub async fn note_line(&self, line: &str, me: Id) -> bool {
         self.raise_log_event(line, me).await
     }
 
-    #[doc(hidden)]
     pub fn note_incident(&self, misfire: &Misfire) {
         self.log_misfire(misfire)
     }

@@ -264,9 +264,9 @@ fn write_message(text: &mut String, name: &str, data: Outcome) {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    #[doc(hidden)]
     pub fn happened(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
         self.record_event(now, event)
     }

@@ -492,19 +492,11 @@ impl postcard::ser_flavors::Flavor for Payload {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::OperationKind as Goal;
-#[doc(hidden)]
-pub use self::OperationRequest as Operate;
-#[doc(hidden)]
-pub use self::OperationResult as Operated;
-#[doc(hidden)]
-pub use self::PairingState as Door;
-#[doc(hidden)]
-pub use self::PlacementDigest as Agreement;
-#[doc(hidden)]
-pub use self::RosterDigest as Knowledge;
-#[doc(hidden)]
-pub use self::schedule as duty;
+pub use self::{
+    OperationKind as Goal, OperationRequest as Operate, OperationResult as Operated,
+    PairingState as Door, PlacementDigest as Agreement, RosterDigest as Knowledge,
+    schedule as duty,
+};
 
 #[cfg(test)]
 mod tests;

@@ -154,8 +154,4 @@ pub struct DelayState {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::KeyChange as Touch;
-#[doc(hidden)]
-pub use self::ScheduleMessage as Duty;
-#[doc(hidden)]
-pub use self::TimerProgress as Count;
+pub use self::{KeyChange as Touch, ScheduleMessage as Duty, TimerProgress as Count};

@@ -365,14 +365,7 @@ pub enum Consensus {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::ClientOp as Wish;
-#[doc(hidden)]
-pub use self::ClientReply as Told;
-#[doc(hidden)]
-pub use self::ClientRequest as Ask;
-#[doc(hidden)]
-pub use self::LogReport as Account;
-#[doc(hidden)]
-pub use self::LogSummary as Outline;
-#[doc(hidden)]
-pub use self::Stats as Figures;
+pub use self::{
+    ClientOp as Wish, ClientReply as Told, ClientRequest as Ask, LogReport as Account,
+    LogSummary as Outline, Stats as Figures,
+};

@@ -469,29 +469,25 @@ impl State {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl State {
-    #[doc(hidden)]
     pub fn tenure(&self, key: &Key) -> Option<LeaseInfo> {
         self.lease_info(key)
     }
 
-    #[doc(hidden)]
     pub fn is_past(&self, board: Id, start: u64) -> bool {
         self.is_earlier_boot(board, start)
     }
 
-    #[doc(hidden)]
     pub fn pass(&mut self, revision: Revision) {
         self.skip_entry(revision)
     }
 
-    #[doc(hidden)]
     pub fn act(&mut self, request: Request) -> Answer {
         self.execute(request)
     }
 
-    #[doc(hidden)]
     pub fn free_items(&self) -> impl Iterator<Item = (&Key, &Value, Revision)> {
         self.unleased_items()
     }

@@ -363,9 +363,9 @@ fn random_bytes(rng: &mut Rng) -> Zeroizing<[u8; RANDOM_BYTES]> {
     Zeroizing::new(rng.random())
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Codes {
-    #[doc(hidden)]
     pub fn leave_off(&mut self) {
         self.cancel_entered()
     }

@@ -474,9 +474,9 @@ impl Partial {
     }
 }
 
-// Released names, kept for programs that use them.
+#[doc(hidden)]
+#[deprecated = "renamed; use the method that this one calls"]
 impl Partial {
-    #[doc(hidden)]
     pub fn heard_of(&mut self, id: Id) {
         self.handle_hint(id)
     }

@@ -168,6 +168,4 @@ impl<B: Backend> Service<B> {
 
 // Released names, kept for programs that use them.
 #[doc(hidden)]
-pub use self::DeviceCall as Order;
-#[doc(hidden)]
-pub use self::DeviceClient as Speaker;
+pub use self::{DeviceCall as Order, DeviceClient as Speaker};
