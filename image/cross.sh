@@ -5,12 +5,13 @@ set -eu
 
 usage() {
     cat <<'TEXT'
-usage: image/cross.sh ARCHITECTURE [--test]
+usage: image/cross.sh ARCHITECTURE [--check | --test]
        image/cross.sh --tools
 
 Compiles roundel as a static binary and prints its path.
 
   ARCHITECTURE  aarch64, armv7 or x86_64
+  --check       only check that the program compiles
   --test        build each crate's unit tests and the scenario tests instead of the program
   --tools       install the missing build tools and exit
 
@@ -36,7 +37,7 @@ x86_64 | amd64) triple=x86_64-unknown-linux-musl ;;
 esac
 tests=
 case ${2:-} in
-'') ;;
+'' | --check) ;;
 --test) tests=yes ;;
 *) usage >&2 && exit 2 ;;
 esac
@@ -90,7 +91,12 @@ done
 # One time for every commit: C sources are built anew when it changes, and all that links them.
 export SOURCE_DATE_EPOCH=1
 
-if [ -n "$tests" ]; then
+if [ "${2:-}" = --check ]; then
+    # Build scripts still compile their C sources.
+    export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"
+    cargo-zigbuild check --locked --bin roundel -Z build-std=std,panic_abort --target "$triple" \
+        --profile board
+elif [ -n "$tests" ]; then
     # Tests unwind; and they are not flashed, so what takes longest is left out.
     export CARGO_PROFILE_BOARD_LTO=off CARGO_PROFILE_BOARD_CODEGEN_UNITS=16
     export CARGO_PROFILE_BOARD_PANIC=unwind CARGO_TARGET_DIR="$PWD/target/cross/test"

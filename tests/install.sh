@@ -18,6 +18,7 @@ xauth xauth
 tshark tshark
 curl curl
 jq jq
+patch patch
 strace strace
 ethtool ethtool
 systemd-analyze systemd
@@ -125,3 +126,4 @@ fi
 if ! [ -d target/library/node_modules/etcd3 ]; then
     npm install --silent --no-audit --no-fund --prefix target/library etcd3@1
 fi
+image/cross.sh --tools

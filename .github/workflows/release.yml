@@ -10,7 +10,17 @@ permissions:
   contents: write
 
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
+  # Builds both ARM binaries, checks their sizes, and boots the image in QEMU.
+  image:
+    uses: ./.github/workflows/ci.yml
+    with:
+      targets: image
+
   release:
+    needs: [test, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:

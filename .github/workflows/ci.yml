@@ -1,0 +1,42 @@
+# Runs the checks that must pass before a merge. A release also runs those of the card image.
+name: CI
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+    inputs:
+      targets:
+        description: The targets of tests/ to run, instead of the default set
+        type: string
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Make room for the builds
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /opt/hostedtoolcache
+
+      # The tests install Debian 12's packages, and create namespaces and loop devices.
+      - name: Test
+        env:
+          TARGETS: ${{ inputs.targets }}
+        run: |
+          docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" \
+            --workdir /src --env DEBIAN_FRONTEND=noninteractive --env TARGETS \
+            rust:1.95-bookworm sh -euc '
+              apt-get update -q
+              apt-get install -q -y --no-install-recommends python3-venv
+              rustup component add clippy rustfmt
+              git config --global --add safe.directory /src
+              .ci/run $TARGETS
+            '
