@@ -1,5 +1,5 @@
-//! Mutants: bugs that a faulty driver, clock or store simulates. None of this code is in the
-//! product, and the simulator's checks must catch each mutant.
+//! Tests of the checkers: bugs that a faulty driver, clock or store simulates from outside. They
+//! show that a checker notices wrong output. `tests/mutant` removes rules from the product itself.
 
 use std::collections::BTreeMap;
 

@@ -74,8 +74,7 @@ pub struct Change {
     pub after: Option<Value>,
 }
 
-/// A fault that the worlds must detect. Each stands for a mistake in the product, and is made
-/// outside of it.
+/// A test of the oracle. Each stands for a mistake in the product, and is made outside of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// An incomplete page passes for a complete one.

@@ -220,3 +220,35 @@ fn every_test_is_a_target() {
     }
     assert!(count > 10, "only {count} tests found");
 }
+
+/// Only `--long` builds the mutants, so an outdated patch would go unnoticed for a long time.
+#[test]
+fn every_mutant_still_applies() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let paths = fs::read_dir(root.join("tests/mutant"))
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    for path in paths.filter(|it| it.extension().is_some()) {
+        let patch = fs::read_to_string(&path).unwrap();
+        let (file, hunk) = patch
+            .split_once("+++ b/")
+            .unwrap()
+            .1
+            .split_once('\n')
+            .unwrap();
+        let before = Vec::from_iter(hunk.lines().filter_map(|it| it.strip_prefix([' ', '-'])));
+        let source = fs::read_to_string(root.join(file)).unwrap();
+        assert!(source.contains(&before.join("\n")), "{path:?} is outdated");
+    }
+}
+
+#[test]
+fn at_most_three_tests_are_repeated() {
+    let lines = include_str!("../repeated.txt").lines();
+    assert!(
+        lines
+            .filter(|it| !it.is_empty() && !it.starts_with('#'))
+            .count()
+            <= 3
+    );
+}
