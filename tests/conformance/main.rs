@@ -6,7 +6,6 @@ mod access;
 mod chord;
 mod destination;
 mod discovery;
-mod environment;
 mod execute;
 mod fake;
 mod grpc;

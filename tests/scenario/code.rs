@@ -95,7 +95,7 @@ fn board_joins_by_code_after_its_pairing_window() {
     assert!(world.board(3).keys().is_confirmed());
     assert_eq!(attempts(&mut world, 1), None, "it is void");
     // No other board is waiting to be admitted.
-    assert_eq!(world.board(1).keys().asking().count(), 0);
+    assert_eq!(world.board(1).keys().join_requests().count(), 0);
 }
 
 #[test]
@@ -548,5 +548,5 @@ fn unauthenticated_code_links_are_limited_and_expire() {
     assert!(world.unauthenticated_links(0) <= 1);
     handshake_as(&mut world, &mut dialer, 0, &attacker, PairingState::Code)
         .expect("there is room again");
-    assert!(world.board(0).keys().asking().count() <= 2);
+    assert!(world.board(0).keys().join_requests().count() <= 2);
 }

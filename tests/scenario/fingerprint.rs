@@ -214,7 +214,7 @@ fn confirmation_excludes_boards_that_paired_and_left() {
     for board in [0, 1] {
         let keys = world.board(board).keys();
         assert!(keys.is_confirmed());
-        assert_eq!(keys.callers().previous, None);
+        assert_eq!(keys.client_keyring().previous, None);
     }
     // Board 2 still holds the pairing key, which admits it neither now nor later.
     world.start(2);
@@ -232,7 +232,13 @@ fn confirmation_excludes_boards_that_paired_and_left() {
     world.start(2);
     world.run_for(SECOND * 20);
     assert_eq!(world.overview(0).members.len(), 2);
-    assert!(world.board(0).keys().asking().any(|(id, _)| *id == spare));
+    assert!(
+        world
+            .board(0)
+            .keys()
+            .join_requests()
+            .any(|(id, _)| *id == spare)
+    );
 }
 
 #[test]

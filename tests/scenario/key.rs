@@ -83,20 +83,25 @@ fn board_that_arrives_after_the_pairing_window_must_be_accepted() {
     assert_eq!(world.overview(2).members.len(), 1);
     assert!(is_one_ring(&mut world, &[0, 1]));
     let id = world.nodes[2].id;
-    let asking: Vec<Id> = world.board(0).keys().asking().map(|(id, _)| *id).collect();
+    let asking: Vec<Id> = world
+        .board(0)
+        .keys()
+        .join_requests()
+        .map(|(id, _)| *id)
+        .collect();
     assert_eq!(asking, [id]);
     // A refused board is no longer listed, but can still be accepted.
     world.request(0, Call::Refuse { id }).unwrap();
     world.kill(2);
     world.start(2);
     world.run_for(SECOND * 5);
-    assert_eq!(world.board(0).keys().asking().count(), 0);
+    assert_eq!(world.board(0).keys().join_requests().count(), 0);
     world.request(0, Call::Accept { id }).unwrap();
     world.run_for(SECOND * 5);
     (0..3).for_each(|index| world.announce(index));
     world.run_for(SECOND * 10);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    assert_eq!(world.board(0).keys().asking().count(), 0);
+    assert_eq!(world.board(0).keys().join_requests().count(), 0);
 }
 
 #[test]
@@ -459,7 +464,7 @@ fn forged_announcements_and_chosen_ids_add_no_member() {
     }
     world.run_for(SECOND * 20);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    assert_eq!(world.board(0).keys().asking().count(), 0);
+    assert_eq!(world.board(0).keys().join_requests().count(), 0);
     assert_eq!(world.misdirected, 0, "it probes none of them");
     assert!(
         world.unauthenticated_links(0) <= 64,

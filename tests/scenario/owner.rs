@@ -329,7 +329,7 @@ fn accepted_board_brings_no_invitation_join_code_or_former_key() {
     assert_eq!(world.overview(0).members.len(), 2);
     let keys = world.board(1).keys();
     assert!(!keys.is_accepted(&id) && !keys.codes.is_open());
-    assert!(keys.callers().find(&former).is_none());
+    assert!(keys.client_keyring().find(&former).is_none());
 }
 
 #[test]

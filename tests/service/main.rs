@@ -23,7 +23,7 @@ mod watch;
 mod world;
 
 /// Seeds of each kind of world, and their number with `--long`.
-const SEEDS: (u64, u64) = (30, 300);
+const SEEDS: (u64, u64) = (50, 500);
 /// Seeds that run twice, to compare their traces.
 const REPEATED_SEEDS: u64 = 2;
 

@@ -29,12 +29,12 @@ struct Progress {
     version: Option<u64>,
 }
 
-type Seen = Rc<RefCell<Progress>>;
+type SharedProgress = Rc<RefCell<Progress>>;
 
 pub async fn run() {
     add_ring(random(2..5)).await;
     let first = until("the first put", put).await;
-    let (fast, slow) = (Seen::default(), Seen::default());
+    let (fast, slow) = (SharedProgress::default(), SharedProgress::default());
     let written = Rc::new(RefCell::new(vec![first]));
     let _watchers = [(&fast, 1), (&slow, 15_000)]
         .map(|(seen, pause_ms)| spawn(watch(first, seen.clone(), pause_ms)));
@@ -87,7 +87,7 @@ async fn leader() -> Option<Board> {
     boards(0).into_iter().find(is_leader)
 }
 
-async fn watch(first: u64, seen: Seen, pause_ms: usize) {
+async fn watch(first: u64, seen: SharedProgress, pause_ms: usize) {
     loop {
         let start = seen.borrow().covered.last().map_or(first, |it| it.end);
         let (board, seen) = (any_board(0).await, seen.clone());
@@ -97,7 +97,7 @@ async fn watch(first: u64, seen: Seen, pause_ms: usize) {
 }
 
 /// Reads one stream, until it reports an error.
-async fn read(service: &Service<Board>, mut next: u64, seen: &Seen, pause_ms: usize) {
+async fn read(service: &Service<Board>, mut next: u64, seen: &SharedProgress, pause_ms: usize) {
     let body = json!({"create_request": {"key": KEY, "start_revision": next.to_string()}});
     let answer = open(service, "POST /v3/watch", body.to_string().into()).await;
     let AnswerBody::Pieces(mut lines) = answer.body else {

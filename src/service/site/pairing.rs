@@ -62,11 +62,8 @@ impl<B: Backend> Sites<'_, B> {
                 ));
             }
         };
-        if addresses
-            .iter()
-            .any(|it| it.port == self.host.env().endpoint.port())
-            && through.is_none()
-        {
+        let own_port = self.host.env().endpoint.port();
+        if through.is_none() && addresses.iter().any(|it| it.port == own_port) {
             return Err(Failure::params(format!(
                 "that is the board's own port, which must never be open to the internet; forward \
                  port {} and name that one",
