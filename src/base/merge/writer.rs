@@ -190,7 +190,7 @@ impl Writer {
         entries.retain(|(name, _)| names.insert(name.clone()));
         remove_entries(state, &|name| names.contains(name));
         let (part, first) = self.advance(state, kind, entries.len().max(1) as u64, now);
-        for (number, (name, json)) in (first..).zip(entries) {
+        for (number, (name, json)) in (first..=u64::MAX).zip(entries) {
             let field = json.map(|json| Field { stamp: now, json });
             part.entries.push(Entry {
                 number,
