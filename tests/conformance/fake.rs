@@ -3,9 +3,6 @@
 //! The bucket is a map, and the ring is a list of members that the test sets. A forwarded request
 //! goes directly to the service of another fake. The fake performs none of the real board's checks.
 
-#[path = "environment.rs"]
-mod environment;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -430,7 +427,7 @@ pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
         real_sleep: false,
     })));
     let (changed, changes) = watch::channel(());
-    let mut env = environment::environment(setup.id, at);
+    let mut env = crate::environment::environment(setup.id, at);
     env.publisher = gena::start(board.clone(), changes, seeded([2; 32], 0));
     (setup.env)(&mut env);
     let service = Service::with_table(board.clone(), env, setup.table);

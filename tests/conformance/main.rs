@@ -6,6 +6,7 @@ mod access;
 mod chord;
 mod destination;
 mod discovery;
+mod environment;
 mod execute;
 mod fake;
 mod grpc;

@@ -301,11 +301,9 @@ fn has_idle_priority(worker: i32) -> bool {
 
 /// Lets such a worker compete with the other tests for the processor. It may have ended.
 fn restore_priority(worker: i32) {
-    let arguments = ["--other", "--pid", "0", &worker.to_string()];
-    std::process::Command::new("chrt")
-        .args(arguments)
-        .output()
-        .unwrap();
+    let commands = format!("chrt --other --pid 0 {worker}; renice 0 -p {worker}");
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", &commands]).output().unwrap();
 }
 
 #[test]

@@ -16,6 +16,8 @@
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports)]
 mod driver;
+#[path = "../conformance/environment.rs"]
+mod environment;
 #[path = "../conformance/fake.rs"]
 #[allow(dead_code)]
 mod fake;
