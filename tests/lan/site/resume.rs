@@ -40,7 +40,6 @@ enum Fault {
 }
 
 #[test]
-#[ignore = "waits for links to time out; tests/service has the kill: ./tests/run --long"]
 fn copy_resumes_after_a_router_restart_with_a_new_address_and_a_killed_board() {
     copy_with(&[Fault::SourceAddressChanges, Fault::KeeperBoardDies]);
 }
