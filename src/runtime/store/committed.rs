@@ -1,12 +1,14 @@
 //! The file `committed`: a sequence number that the database has durably reached.
 //!
 //! A journal that has lost its end looks like one whose last write a power cut has torn. Only a
-//! record outside it tells them apart. The file follows the commits by up to two seconds and is
-//! never synced, since an older number is true as well. It holds the number and its complement.
+//! record outside it tells them apart. The file follows the commits by up to two seconds, without
+//! a sync, since an older number is true as well. It holds the number and its complement.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
+
+use super::db::Db;
 
 const FILE: &str = "committed";
 
@@ -21,6 +23,17 @@ pub(super) fn write(store: &Path, number: u64) -> io::Result<()> {
     let mut options = File::options();
     let options = options.write(true).create(true).truncate(false);
     options.open(store.join(FILE))?.write_all(&encode(number))
+}
+
+/// Creates the file if it is missing or damaged, as after a salvage or an upgrade. Otherwise all
+/// stored data would be unprotected until the next commit.
+pub(super) fn ensure(store: &Path, db: &Db) -> fjall::Result<()> {
+    if let (None, Some(number)) = (read(store), db.last_seqno()) {
+        // After a kill, the end of the journal may be only in the page cache.
+        db.sync()?;
+        crate::datadir::write_atomically(&store.join(FILE), &encode(number))?;
+    }
+    Ok(())
 }
 
 /// Removes the file, before the sequence numbers start again.

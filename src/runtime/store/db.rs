@@ -354,6 +354,11 @@ impl Db {
         self.database.persist(PersistMode::Buffer)
     }
 
+    /// Makes all writes so far durable.
+    pub fn sync(&self) -> fjall::Result<()> {
+        self.database.persist(PersistMode::SyncData)
+    }
+
     /// Lets the worker catch up before fjall would wait for it.
     pub fn wait_for_worker(&self) -> fjall::Result<()> {
         self.wait_for_sealed(SEALED_MEMTABLES_MAX)

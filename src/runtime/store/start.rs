@@ -106,6 +106,8 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     if db.is_raised && !has_large {
         large::create_directory(&path.join(large::DIRECTORY)).map_err(fail)?;
     }
+    // A store on a full disk must still open. The first commit tries again.
+    let _ = committed::ensure(path, &db);
     Ok(db)
 }
 

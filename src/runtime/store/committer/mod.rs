@@ -459,7 +459,7 @@ impl Committer {
     /// Brings the byte counts of the status up to date.
     fn measure(&mut self) {
         if self.recorded.is_none() {
-            // After a salvage or an upgrade, nothing protects the journal until this is written.
+            // The first group also proves the last writes of the previous run durable.
             self.record_committed();
         }
         if self

@@ -137,6 +137,21 @@ fn torn_last_group_is_cut_off_and_is_damage_only_if_it_was_committed() {
 }
 
 #[test]
+fn journal_that_is_cut_after_a_salvage_or_an_upgrade_and_before_any_commit_is_damage() {
+    for emptied in ["db/keyspaces/0/current", "committed"] {
+        let temp = tempfile::tempdir().unwrap();
+        let (journal, _) = written(temp.path());
+        fs::write(temp.path().join(emptied), "").unwrap();
+        drop(crate::store::start::open(temp.path(), false).unwrap());
+        let whole = (Vec::from_iter(0..GROUPS), false);
+        assert_eq!(reopened(copy_of(temp.path()).path()), whole, "{emptied}");
+        let bytes = data(&journal);
+        fs::write(&journal, &bytes[..bytes.len() / 2]).unwrap();
+        assert!(reopened(temp.path()).1, "{emptied}");
+    }
+}
+
+#[test]
 fn writes_after_a_missing_journal_survive_the_next_start() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, _) = written(temp.path());
