@@ -229,15 +229,10 @@ impl fmt::Debug for IncarnationId {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Standing {
-    pub fn holds(self) -> bool {
-        self.is_storage_member()
-    }
-
-    pub fn struck_off(self) -> Standing {
-        self.after_removal()
+    crate::renamed! {
+        holds => is_storage_member(Self) -> bool;
+        struck_off => after_removal(Self) -> Standing;
     }
 }
 

@@ -24,6 +24,7 @@ pub mod pointer;
 pub mod problem;
 pub mod program;
 pub mod rate;
+mod renamed;
 pub mod rng;
 pub mod site;
 pub mod store;

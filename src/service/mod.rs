@@ -342,15 +342,10 @@ async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()
 #[doc(hidden)]
 pub use {http::caller, upnp::control, upnp::device};
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    pub fn facts(&self) -> &Environment {
-        self.env()
-    }
-
-    pub fn moment(&self, max: Duration) -> Duration {
-        self.jitter(max)
+    roundel_base::renamed! {
+        facts => env(&Self) -> &Environment;
+        moment => jitter(&Self, max: Duration) -> Duration;
     }
 }
 

@@ -456,44 +456,24 @@ pub fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue
     Box::<RawValue>::deserialize(from).map(Some)
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl NodeRef {
-    pub fn called(&self) -> String {
-        self.label()
-    }
+    roundel_base::renamed! { called => label(&Self) -> String; }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl RemovalProgress {
-    pub fn spoken(&self) -> String {
-        self.describe()
-    }
+    roundel_base::renamed! { spoken => describe(&Self) -> String; }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl MediumState {
-    pub fn spoken(&self) -> String {
-        self.describe()
-    }
+    roundel_base::renamed! { spoken => describe(&Self) -> String; }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Voters {
-    pub fn spoken(&self, nodes: &[Node]) -> String {
-        self.describe(nodes)
-    }
+    roundel_base::renamed! { spoken => describe(&Self, nodes: &[Node]) -> String; }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Node {
-    pub fn called(&self) -> String {
-        self.label()
-    }
+    roundel_base::renamed! { called => label(&Self) -> String; }
 }
 
 #[doc(hidden)]

@@ -594,10 +594,6 @@ impl Board {
 #[doc(hidden)]
 pub use self::strong::DryRun as Rehearsal;
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Board {
-    pub fn poll_incident(&mut self) -> Option<Misfire> {
-        self.poll_misfire()
-    }
+    roundel_base::renamed! { poll_incident => poll_misfire(&mut Self) -> Option<Misfire>; }
 }

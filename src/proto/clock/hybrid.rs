@@ -172,15 +172,10 @@ fn latest_ms(wall_ms: u64) -> u64 {
     wall_ms + limit::CLOCK_DRIFT_MAX.as_millis() as u64
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Hybrid {
-    pub fn hear(&mut self, stamp: Stamp) {
-        self.observe_high_water(stamp)
-    }
-
-    pub fn told_ms(&self, now: Now, others: &PeerClocks) -> Option<u64> {
-        self.median_ms(now, others)
+    roundel_base::renamed! {
+        hear => observe_high_water(&mut Self, stamp: Stamp);
+        told_ms => median_ms(&Self, now: Now, others: &PeerClocks) -> Option<u64>;
     }
 }
 

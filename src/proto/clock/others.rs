@@ -55,12 +55,8 @@ impl PeerClocks {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl PeerClocks {
-    pub fn told_ms(&self, now: Time) -> Vec<u64> {
-        self.times_ms(now)
-    }
+    roundel_base::renamed! { told_ms => times_ms(&Self, now: Time) -> Vec<u64>; }
 }
 
 #[doc(hidden)]

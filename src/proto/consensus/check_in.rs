@@ -145,22 +145,11 @@ impl Group {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    pub fn ask(&mut self, voters: impl IntoIterator<Item = Id>) {
-        self.send_check_in(voters)
-    }
-
-    pub fn stop_asking(&mut self) {
-        self.end_check_in()
-    }
-
-    pub fn unheard(&self) -> impl Iterator<Item = Id> {
-        self.awaited_boards()
-    }
-
-    pub fn end_asking(&mut self) {
-        self.stop_waiting_for_offline()
+    roundel_base::renamed! {
+        ask => send_check_in(&mut Self, voters: impl IntoIterator<Item = Id>);
+        stop_asking => end_check_in(&mut Self);
+        unheard => awaited_boards(&Self) -> impl Iterator<Item = Id>;
+        end_asking => stop_waiting_for_offline(&mut Self);
     }
 }

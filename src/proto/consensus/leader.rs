@@ -396,34 +396,14 @@ impl Group {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    pub fn act(&mut self, change: Bytes) -> Option<u64> {
-        self.propose(change)
-    }
-
-    pub fn able(&self) -> Vec<Voter> {
-        self.eligible_voters()
-    }
-
-    pub fn drop_second(&mut self) {
-        self.drop_second_voter()
-    }
-
-    pub fn choose(&mut self, now: Vec<Voter>) -> bool {
-        self.change_voters(now)
-    }
-
-    pub fn send_again(&mut self) {
-        self.retransmit()
-    }
-
-    pub fn heirs(&self) -> Vec<Id> {
-        self.transfer_targets()
-    }
-
-    pub fn waits(&self) -> bool {
-        self.is_waiting()
+    roundel_base::renamed! {
+        act => propose(&mut Self, change: Bytes) -> Option<u64>;
+        able => eligible_voters(&Self) -> Vec<Voter>;
+        drop_second => drop_second_voter(&mut Self);
+        choose => change_voters(&mut Self, now: Vec<Voter>) -> bool;
+        send_again => retransmit(&mut Self);
+        heirs => transfer_targets(&Self) -> Vec<Id>;
+        waits => is_waiting(&Self) -> bool;
     }
 }

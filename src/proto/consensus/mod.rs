@@ -445,19 +445,11 @@ impl Group {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Group {
-    pub fn decided(&self) -> u64 {
-        self.commit_index()
-    }
-
-    pub fn is_asking(&self) -> bool {
-        self.is_checking_in()
-    }
-
-    pub fn invite(&mut self, learners: impl IntoIterator<Item = Id>) {
-        self.set_learners(learners)
+    roundel_base::renamed! {
+        decided => commit_index(&Self) -> u64;
+        is_asking => is_checking_in(&Self) -> bool;
+        invite => set_learners(&mut Self, learners: impl IntoIterator<Item = Id>);
     }
 }
 

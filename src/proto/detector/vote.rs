@@ -178,15 +178,10 @@ impl Votes {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Votes {
-    pub fn ripen(&mut self, suspect: &Id, subject: Subject) {
-        self.mark_timed_out(suspect, subject)
-    }
-
-    pub fn ripe(&self, suspect: &Id) -> Option<Subject> {
-        self.timed_out(suspect)
+    roundel_base::renamed! {
+        ripen => mark_timed_out(&mut Self, suspect: &Id, subject: Subject);
+        ripe => timed_out(&Self, suspect: &Id) -> Option<Subject>;
     }
 }
 

@@ -501,15 +501,10 @@ fn duration(seconds: u32) -> Duration {
     Duration::from_secs(seconds.into())
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Publisher {
-    pub fn handle_ask(
-        &mut self,
-        now: Time,
-        incoming: SubscribeRequest,
-    ) -> Result<Granted, Refused> {
-        self.handle_request(now, incoming)
+    roundel_base::renamed! {
+        handle_ask => handle_request(&mut Self, now: Time, incoming: SubscribeRequest)
+            -> Result<Granted, Refused>;
     }
 }
 

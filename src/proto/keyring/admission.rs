@@ -169,22 +169,12 @@ impl Keys {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    pub fn asking(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
-        self.join_requests()
-    }
-
-    pub fn door(&self, now: Time, alone: bool) -> PairingState {
-        self.pairing_state(now, alone)
-    }
-
-    pub fn note_asking(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
-        self.record_join_request(now, hello, endpoint)
-    }
-
-    pub fn came_in(&mut self, id: &Id, kid: &Kid) {
-        self.record_joined(id, kid)
+    roundel_base::renamed! {
+        asking => join_requests(&Self) -> impl Iterator<Item = (&Id, &JoinRequest)>;
+        door => pairing_state(&Self, now: Time, alone: bool) -> PairingState;
+        note_asking => record_join_request(&mut Self, now: Time, hello: &Hello, endpoint: SocketAddr)
+           ;
+        came_in => record_joined(&mut Self, id: &Id, kid: &Kid);
     }
 }

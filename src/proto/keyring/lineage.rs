@@ -148,18 +148,10 @@ fn digest(key: &ClusterKey) -> [u8; 32] {
     key.derive(&[b"roundel past 1"])
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Lineage {
-    pub fn drawer(&self, key: &ClusterKey) -> Option<Id> {
-        self.creator(key)
-    }
-
-    pub fn told_with(&self, key: &ClusterKey) -> Lineage {
-        self.for_offer(key)
-    }
-
-    pub fn note_told(&mut self, theirs: &Lineage, missed_revocation: bool) {
-        self.merge_known(theirs, missed_revocation)
+    roundel_base::renamed! {
+        drawer => creator(&Self, key: &ClusterKey) -> Option<Id>;
+        told_with => for_offer(&Self, key: &ClusterKey) -> Lineage;
+        note_told => merge_known(&mut Self, theirs: &Lineage, missed_revocation: bool);
     }
 }

@@ -435,31 +435,14 @@ fn import(kept: StoredKeyring, given: ClusterKey) -> StoredKeyring {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    pub fn callers(&self) -> Keyring {
-        self.client_keyring()
-    }
-
-    pub fn know(&mut self, members: impl IntoIterator<Item = Id>) {
-        self.record_members(members)
-    }
-
-    pub fn give_up(&mut self) {
-        self.release_key()
-    }
-
-    pub fn is_unkept(&self) -> bool {
-        self.needs_persist()
-    }
-
-    pub fn keep_again(&mut self) {
-        self.retry_persist()
-    }
-
-    pub fn poll_kept(&mut self) -> Option<StoredKeyring> {
-        self.poll_persist()
+    roundel_base::renamed! {
+        callers => client_keyring(&Self) -> Keyring;
+        know => record_members(&mut Self, members: impl IntoIterator<Item = Id>);
+        give_up => release_key(&mut Self);
+        is_unkept => needs_persist(&Self) -> bool;
+        keep_again => retry_persist(&mut Self);
+        poll_kept => poll_persist(&mut Self) -> Option<StoredKeyring>;
     }
 }
 

@@ -246,15 +246,9 @@ fn supersedes(key: &ClusterKey, other: &ClusterKey) -> bool {
     (key.epoch(), key.kid()) > (other.epoch(), other.kid())
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Keys {
-    pub fn take(
-        &mut self,
-        now: Time,
-        offer: &[u8],
-        sender: &OfferSender<'_>,
-    ) -> Option<OfferResult> {
-        self.handle_offer(now, offer, sender)
+    roundel_base::renamed! {
+        take => handle_offer(&mut Self, now: Time, offer: &[u8], sender: &OfferSender<'_>)
+            -> Option<OfferResult>;
     }
 }

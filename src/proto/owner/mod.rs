@@ -249,15 +249,10 @@ pub fn check_length(password: &str) -> Result<(), Refused> {
 #[doc(hidden)]
 pub use roundel_base::owner::Refused;
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Owner {
-    pub fn is_to_replace(&self, theirs: &Credential) -> bool {
-        self.is_superseded_by(theirs)
-    }
-
-    pub fn handle_kept(&mut self, credential: Credential) {
-        self.handle_persisted(credential)
+    roundel_base::renamed! {
+        is_to_replace => is_superseded_by(&Self, theirs: &Credential) -> bool;
+        handle_kept => handle_persisted(&mut Self, credential: Credential);
     }
 }
 

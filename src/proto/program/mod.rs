@@ -398,12 +398,8 @@ fn is_valid(entry: &Entry) -> bool {
     is_name(&entry.place.name) && bytes <= limit::DEFINITION_BYTES_MAX
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Definitions {
-    pub fn held(&self) -> Vec<(WireSlot, Version)> {
-        self.versions()
-    }
+    roundel_base::renamed! { held => versions(&Self) -> Vec<(WireSlot, Version)>; }
 }
 
 #[cfg(test)]

@@ -285,11 +285,9 @@ fn rank(id: &Id, turn: u64) -> u64 {
     rank ^ (rank >> 31)
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Write {
-    pub fn let_one_rest(&self, targets: &mut [WriteTarget], turn: u64) {
-        self.defer_one_sync(targets, turn)
+    roundel_base::renamed! {
+        let_one_rest => defer_one_sync(&Self, targets: &mut [WriteTarget], turn: u64);
     }
 }
 

@@ -60,10 +60,6 @@ impl Scheduler {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Scheduler {
-    pub fn poll_incident(&mut self) -> Option<Misfire> {
-        self.poll_misfire()
-    }
+    roundel_base::renamed! { poll_incident => poll_misfire(&mut Self) -> Option<Misfire>; }
 }

@@ -517,10 +517,8 @@ fn with_port(address: SocketAddr, port: u16) -> SocketAddr {
     address
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Ssdp {
-    pub fn heard(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
-        self.discovered()
+    roundel_base::renamed! {
+        heard => discovered(&Self) -> impl Iterator<Item = (LinkKey, &Entry)>;
     }
 }

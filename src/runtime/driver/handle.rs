@@ -117,10 +117,6 @@ impl roundel_service::Backend for Handle {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Handle {
-    pub fn relayed(&self, token: u64, answer: Option<Bytes>) {
-        self.reply_forwarded(token, answer)
-    }
+    roundel_base::renamed! { relayed => reply_forwarded(&Self, token: u64, answer: Option<Bytes>); }
 }

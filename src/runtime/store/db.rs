@@ -552,10 +552,6 @@ pub(super) fn is_full(error: &fjall::Error) -> bool {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl OpenError {
-    pub fn asks_for_new_start(&self) -> bool {
-        self.needs_restart()
-    }
+    roundel_base::renamed! { asks_for_new_start => needs_restart(&Self) -> bool; }
 }

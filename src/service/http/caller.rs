@@ -357,11 +357,9 @@ impl<B: Backend> Service<B> {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    pub fn turn_away(&self, fields: &Fields) -> Option<Answer> {
-        self.precheck_credentials(fields)
+    roundel_base::renamed! {
+        turn_away => precheck_credentials(&Self, fields: &Fields) -> Option<Answer>;
     }
 }
 

@@ -264,11 +264,9 @@ fn write_message(text: &mut String, name: &str, data: Outcome) {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl<B: Backend> Service<B> {
-    pub fn happened(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
-        self.record_event(now, event)
+    roundel_base::renamed! {
+        happened => record_event(&Self, now: Now, event: &Event) -> (&'static str, Option<Id>);
     }
 }
 

@@ -469,27 +469,13 @@ impl State {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl State {
-    pub fn tenure(&self, key: &Key) -> Option<LeaseInfo> {
-        self.lease_info(key)
-    }
-
-    pub fn is_past(&self, board: Id, start: u64) -> bool {
-        self.is_earlier_boot(board, start)
-    }
-
-    pub fn pass(&mut self, revision: Revision) {
-        self.skip_entry(revision)
-    }
-
-    pub fn act(&mut self, request: Request) -> Answer {
-        self.execute(request)
-    }
-
-    pub fn free_items(&self) -> impl Iterator<Item = (&Key, &Value, Revision)> {
-        self.unleased_items()
+    roundel_base::renamed! {
+        tenure => lease_info(&Self, key: &Key) -> Option<LeaseInfo>;
+        is_past => is_earlier_boot(&Self, board: Id, start: u64) -> bool;
+        pass => skip_entry(&mut Self, revision: Revision);
+        act => execute(&mut Self, request: Request) -> Answer;
+        free_items => unleased_items(&Self) -> impl Iterator<Item = (&Key, &Value, Revision)>;
     }
 }
 

@@ -363,12 +363,8 @@ fn random_bytes(rng: &mut Rng) -> Zeroizing<[u8; RANDOM_BYTES]> {
     Zeroizing::new(rng.random())
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Codes {
-    pub fn leave_off(&mut self) {
-        self.cancel_entered()
-    }
+    roundel_base::renamed! { leave_off => cancel_entered(&mut Self); }
 }
 
 #[cfg(test)]

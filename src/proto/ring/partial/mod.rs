@@ -474,12 +474,8 @@ impl Partial {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
 impl Partial {
-    pub fn heard_of(&mut self, id: Id) {
-        self.handle_hint(id)
-    }
+    roundel_base::renamed! { heard_of => handle_hint(&mut Self, id: Id); }
 }
 
 #[doc(hidden)]
