@@ -184,11 +184,10 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if args.first().is_some_and(|name| name == supervisor::NAME) {
         return supervisor::supervise(&args[1..]);
     }
-    let cli = match parse(&args) {
-        Ok(cli) => cli,
+    let (cli, json) = match parse(&args) {
+        Ok(parsed) => parsed,
         Err(error) => return report_unparsed(&args, &error),
     };
-    let json = cli.verb.json();
     let mut out = Out::stdout();
     let result = cli.verb.run(&mut out).and_then(|()| Ok(out.flush()?));
     match result {
@@ -224,23 +223,24 @@ fn report_unparsed(args: &[OsString], error: &clap::Error) -> ExitCode {
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
-/// Parses the command line.
+/// Parses the command line, and returns whether it has `--json` too.
 ///
 /// The parser for all verbs takes half a megabyte, which the allocator would retain for as long as
 /// a board runs. A parser for `run` alone is therefore tried first; help and errors come from the
 /// full parser.
-fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse(args: &[OsString]) -> Result<(Cli, bool), clap::Error> {
     #[derive(Parser)]
     enum RunOnly {
         Run(run::Args),
     }
     let is_run = args.get(1).is_some_and(|verb| verb == "run");
-    match is_run.then(|| RunOnly::try_parse_from(args)) {
-        Some(Ok(RunOnly::Run(args))) => Ok(Cli {
-            verb: Verb::Run(args),
-        }),
-        _ => Cli::from_arg_matches(&command().try_get_matches_from(args)?),
-    }
+    let matches = match is_run.then(|| RunOnly::command().try_get_matches_from(args)) {
+        Some(Ok(matches)) => matches,
+        _ => command().try_get_matches_from(args)?,
+    };
+    let verb = std::iter::successors(Some(&matches), |it| Some(it.subcommand()?.1)).last();
+    let json = verb.is_some_and(|it| matches!(it.try_get_one::<bool>("json"), Ok(Some(true))));
+    Ok((Cli::from_arg_matches(&matches)?, json))
 }
 
 /// Returns the definition of the whole command line, for parsing, completions and manual pages.
@@ -249,51 +249,6 @@ pub fn command() -> clap::Command {
 }
 
 impl Verb {
-    fn json(&self) -> bool {
-        match self {
-            Verb::Put(args) => args.client.json,
-            Verb::Get(args) => args.client.json,
-            Verb::Remove(args) => args.client.json,
-            Verb::List(args) | Verb::Scan(args) => args.client.json,
-            Verb::Count(args) => args.options.client.json,
-            Verb::Add(args) | Verb::Discard(args) => args.options.client.json,
-            Verb::Field(args) => args.options.client.json,
-            Verb::Cp(args) => args.client.json,
-            Verb::Ls(args) => args.client.json,
-            Verb::Rm(args) => args.client.json,
-            Verb::Share(args) => args.client.json,
-            Verb::Status(args) => args.client.json,
-            Verb::Check(args) => args.client.json,
-            Verb::Extract(args) => args.json,
-            Verb::Ring(args) => args.client.json,
-            Verb::Nodes(args) => args.client.json,
-            Verb::Top(args) => args.client.json,
-            Verb::Call(args) => args.client.json,
-            Verb::Lock(args) => args.client.json,
-            Verb::Watch(args) => args.client.json,
-            Verb::Script(args) => args.json(),
-            Verb::Job(args) => args.client.json,
-            Verb::Shell(args) => args.client.json,
-            Verb::Search(args) => args.json,
-            Verb::Join(args) => args.client.json,
-            Verb::Leave(args) => args.client.json,
-            Verb::Update(args) => args.client.json,
-            Verb::Bench(args) => args.client.json,
-            Verb::Doctor(args) => args.client.json,
-            Verb::Export(args) => args.client.json,
-            Verb::Backup(args) => args.client.json,
-            Verb::Import(args) => args.client.json,
-            Verb::Demo(args) => args.json,
-            Verb::Zre(args) => args.json(),
-            Verb::Relay(args) => args.json(),
-            Verb::Key(args) => args.json(),
-            Verb::Site(args) => args.json(),
-            Verb::Council(args) => args.json(),
-            Verb::Run(args) => args.json,
-            Verb::Completions(_) | Verb::Man(_) => false,
-        }
-    }
-
     fn run(self, out: &mut Out) -> Result<(), Failure> {
         match self {
             Verb::Run(args) => run::run(args),
@@ -377,6 +332,22 @@ mod tests {
     }
 
     #[test]
+    fn json_option_is_found_at_any_depth_and_not_in_values() {
+        for (line, expected) in [
+            ("run --json", true),
+            ("site --json", true),
+            ("council get k --json", true),
+            ("council get k", false),
+            ("put k -- --json", false),
+            ("completions bash", false),
+        ] {
+            let words = ["roundel"].into_iter().chain(line.split(' '));
+            let args: Vec<_> = words.map(OsString::from).collect();
+            assert_eq!(parse(&args).unwrap().1, expected, "{line}");
+        }
+    }
+
+    #[test]
     fn run_only_parser_matches_full_parser() {
         let describe = |parsed: Result<Cli, clap::Error>| match parsed {
             Ok(cli) => format!("{cli:?}"),
@@ -394,7 +365,10 @@ mod tests {
                 .into_iter()
                 .chain(rest.split_whitespace());
             let args: Vec<_> = words.map(OsString::from).collect();
-            assert_eq!(describe(parse(&args)), describe(Cli::try_parse_from(&args)));
+            assert_eq!(
+                describe(parse(&args).map(|it| it.0)),
+                describe(Cli::try_parse_from(&args))
+            );
         }
     }
 }

@@ -96,19 +96,6 @@ struct Message {
     text: String,
 }
 
-impl Args {
-    fn client(&self) -> &ClientArgs {
-        match &self.what {
-            Action::Log { client, .. } => client,
-            Action::Send(send) => &send.client,
-        }
-    }
-
-    pub(super) fn json(&self) -> bool {
-        self.client().json
-    }
-}
-
 /// Prints the log, or sends messages.
 ///
 /// # Errors

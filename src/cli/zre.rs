@@ -76,10 +76,6 @@ impl Args {
             | Action::Shout { client, .. } => client,
         }
     }
-
-    pub(super) fn json(&self) -> bool {
-        self.client().json
-    }
 }
 
 /// Lists the peers, or sends a message to them.
@@ -93,7 +89,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         Action::Whisper { peer, text, .. } => ("whisper", json!({"peer": peer, "text": text})),
         Action::Shout { group, text, .. } => ("shout", json!({"group": group, "text": text})),
     };
-    if args.json() {
+    if args.client().json {
         let result = client.call(method, &params).await?;
         return Ok(writeln!(out, "{}", result.get())?);
     }

@@ -82,29 +82,6 @@ enum Verb {
     Verify(proof::VerifyArgs),
 }
 
-impl Args {
-    /// Returns whether JSON output was requested.
-    pub fn json(&self) -> bool {
-        match &self.verb {
-            None => self.client.json,
-            Some(Verb::Status(client) | Verb::Resume(client)) => client.json,
-            Some(Verb::Found(args)) => args.client.json,
-            Some(Verb::Join(args)) => args.client.json,
-            Some(Verb::Admit(args)) => args.client.json,
-            Some(Verb::Dismiss(args)) => args.client.json,
-            Some(Verb::Agree(args)) => args.client.json,
-            Some(Verb::Leave(args)) => args.client.json,
-            Some(Verb::Put(args)) => args.client.json,
-            Some(Verb::Get(args)) => args.client.json,
-            Some(Verb::Remove(args)) => args.client.json,
-            Some(Verb::List(args)) => args.client.json,
-            Some(Verb::Watch(args)) => args.client.json,
-            Some(Verb::Prove(args)) => args.client.json,
-            Some(Verb::Verify(args)) => args.json,
-        }
-    }
-}
-
 /// Runs the subcommand.
 ///
 /// # Errors

@@ -151,23 +151,6 @@ pub struct JobArgs {
     pub(super) client: ClientArgs,
 }
 
-impl Args {
-    pub(super) fn json(&self) -> bool {
-        match &self.what {
-            Action::List { client }
-            | Action::Show { client, .. }
-            | Action::Remove { client, .. }
-            | Action::Log { client, .. }
-            | Action::Test { client, .. }
-            | Action::Pull { client, .. }
-            | Action::Push { client, .. } => client.json,
-            Action::Set(set) => set.client.json,
-            Action::Zone(zone) => zone.client.json,
-            Action::Pause(pause) | Action::Resume(pause) => pause.client.json,
-        }
-    }
-}
-
 /// Runs the subcommand.
 ///
 /// # Errors

@@ -67,11 +67,6 @@ enum Verb {
 }
 
 impl Args {
-    /// Returns whether JSON output was requested.
-    pub fn json(&self) -> bool {
-        self.client().json
-    }
-
     fn client(&self) -> &ClientArgs {
         match &self.verb {
             None => &self.client,
@@ -94,7 +89,7 @@ impl Args {
 pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let board = &mut target::connect(args.client()).await?;
     match &args.verb {
-        None | Some(Verb::List(_)) => list::run(board, args.json(), out).await,
+        None | Some(Verb::List(_)) => list::run(board, args.client().json, out).await,
         Some(Verb::Invite(args)) => pairing::invite(board, args, out).await,
         Some(Verb::Add(args)) => pairing::add(board, args, out).await,
         Some(Verb::Share(args)) => setting::share(board, args, out).await,
