@@ -71,7 +71,8 @@ pub fn flip_bit(store: &Path, value: &str) {
 fn board_exits_with_advice_when_store_is_corrupted_twice_in_a_row() {
     let lab = Lab::new(ROUNDEL, "worn", 1);
     let mut node = Node::start(&lab, 0);
-    let store = lab.directory().join("data1/store/db");
+    // The journals are left out: filling them can take longer than the minute between two restarts.
+    let store = lab.directory().join("data1/store/db/keyspaces");
     for (round, key) in ["first", "second"].into_iter().enumerate() {
         // Too large for the record cache, which would answer without reading the damaged block.
         let value = &format!("the {key} of two values{}", "-".repeat(2_000));
