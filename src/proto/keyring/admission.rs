@@ -173,8 +173,8 @@ impl Keys {
     roundel_base::renamed! {
         asking => join_requests(&Self) -> impl Iterator<Item = (&Id, &JoinRequest)>;
         door => pairing_state(&Self, now: Time, alone: bool) -> PairingState;
-        note_asking => record_join_request(&mut Self, now: Time, hello: &Hello, endpoint: SocketAddr)
-           ;
+        note_asking =>
+            record_join_request(&mut Self, now: Time, hello: &Hello, endpoint: SocketAddr);
         came_in => record_joined(&mut Self, id: &Id, kid: &Kid);
     }
 }
