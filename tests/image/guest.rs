@@ -18,6 +18,8 @@ use serde_json::{Value, json};
 
 /// Deadline from power-on to `ready`: five times the goal of 15 s.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(75);
+/// Held by a test that runs three guests or more. Two such tests together miss every deadline.
+pub static MANY_GUESTS: Mutex<()> = Mutex::new(());
 /// The size of the card that an image is written to.
 pub const CARD_BYTES: u64 = 1 << 30;
 /// Address of the USB controller's GAHBCFG register on a Raspberry Pi 3. Its lowest bit enables

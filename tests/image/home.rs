@@ -78,6 +78,7 @@ fn set_up_disk(page: SocketAddr, id: &str) {
 fn three_fresh_boards_form_a_ring_take_a_disk_and_survive_a_loss() {
     let out = tempfile::tempdir().expect("a directory");
     let images = BOARDS.map(|board| guest::build(board, &[], out.path()));
+    let _turn = guest::MANY_GUESTS.lock();
     let lab = Lab::new(ROUNDEL, "home", 1);
     let _dhcp = Dhcp::start(&lab);
     let cards = [0, 1, 2].map(|number| boot::write_card(&lab, &images[number], number));

@@ -48,6 +48,7 @@ fn another_key(lab: &Lab) -> String {
 #[test]
 #[ignore = "boots four machines: ./tests/run --long"]
 fn guests_with_same_key_form_ring_over_link_local_and_other_key_stays_out() {
+    let _turn = guest::MANY_GUESTS.lock();
     let lab = Lab::new(ROUNDEL, "alone", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let out = lab.directory().join("image");
