@@ -60,12 +60,14 @@ fn guests_with_same_key_form_ring_over_link_local_and_other_key_stays_out() {
     guest::write_boot_file(&cards[3].0, "cluster.key", &another_key(&lab));
     let mut guests: Vec<Guest<'_>> = (0..)
         .zip(&cards)
-        .map(|(number, card)| boot::power_on(&lab, number, card))
+        .map(|(number, card)| {
+            // One at a time, since a guest needs a whole core to boot in time.
+            let mut guest = boot::power_on(&lab, number, card);
+            guest.wait_ready();
+            guest.wait_link_local();
+            guest
+        })
         .collect();
-    for guest in &mut guests {
-        guest.wait_ready();
-        guest.wait_link_local();
-    }
     let mut ring: Vec<String> = guests[..3].iter().map(|it| it.id().to_owned()).collect();
     ring.sort();
     let check = || {

@@ -203,8 +203,12 @@ impl Browser {
 
     /// Replaces the content of a field by typing `text`.
     pub fn fill(&self, selector: &str, text: &str) {
-        let element = self.element(selector);
-        self.command("POST", &format!("/element/{element}/clear"), &json!({}));
+        // Its dialog may open only after the board has answered.
+        until(selector, DEADLINE, || {
+            let element = self.element(selector);
+            let path = format!("/session/{}/element/{element}/clear", self.session);
+            request("POST", &path, &json!({}))
+        });
         self.append(selector, text);
     }
 
