@@ -191,14 +191,30 @@ impl Browser {
     }
 
     /// Clicks an element, after scrolling it out from under the page's header as a user would.
+    /// WebDriver aims first and clicks later. A click that misses because a banner has moved the
+    /// element in between is withheld from the page, and repeated.
     pub fn click(&self, selector: &str) {
-        let scroll = format!(
-            "document.querySelector({selector:?}).scrollIntoView({{block: 'center', \
-             behavior: 'instant'}})"
+        let aim = format!(
+            "const aimed = document.querySelector({selector:?});
+            aimed.scrollIntoView({{block: 'center', behavior: 'instant'}});
+            window.missed = false;
+            window.aiming = new AbortController();
+            addEventListener('click', (event) => {{
+                const path = event.composedPath();
+                const own = [aimed, aimed.closest('select'), ...aimed.labels ?? []];
+                window.missed = event.isTrusted && !own.some((it) => path.includes(it));
+                if (window.missed) {{ event.preventDefault(); event.stopImmediatePropagation(); }}
+            }}, {{capture: true, once: true, signal: window.aiming.signal}});"
         );
-        self.run(&scroll);
-        let path = format!("/element/{}/click", self.element(selector));
-        self.command("POST", &path, &json!({}));
+        until(selector, DEADLINE, || {
+            self.run(&aim);
+            let path = format!("/element/{}/click", self.element(selector));
+            self.command("POST", &path, &json!({}));
+            match self.run("window.aiming?.abort(); return window.missed") {
+                Value::Bool(true) => Err("the click missed".to_owned()),
+                _ => Ok(()),
+            }
+        });
     }
 
     /// Replaces the content of a field by typing `text`.
