@@ -305,6 +305,7 @@ fn claimed_paired_boards_bring_no_password_into_a_keyed_ring() {
         world.run_for(SECOND);
         assert!(all_store(&world, 1..3, &credential(7, "stranger")));
         accept(&mut world, 1);
+        accept(&mut world, 2);
         for at in 0..3 {
             let key = crate::key::current_kid(&world, at);
             assert_eq!(key, crate::key::current_kid(&world, 0), "round {round}");
@@ -315,6 +316,50 @@ fn claimed_paired_boards_bring_no_password_into_a_keyed_ring() {
                 "round {round}, {at}"
             );
         }
+    }
+}
+
+#[test]
+fn only_accepted_boards_of_a_paired_group_get_the_key() {
+    use crate::key::{current_kid, is_one_ring};
+    for round in 0..8 {
+        let mut world = ring_and_fresh_cards(4);
+        drop(world.put(3, "brought", "1").unwrap());
+        accept(&mut world, 1);
+        world.kill(1);
+        world.start(1);
+        // The others keep asking after their window has closed.
+        world.run_for(SECOND * 30 + limit::PAIRING_TIME * (round % 2));
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        assert_eq!(world.get(0, "brought").unwrap(), "\"1\"");
+        assert_ne!(current_kid(&world, 2), current_kid(&world, 0));
+
+        // Board 2 still lists the board that accepts it as a member.
+        let id = world.nodes[2].id;
+        world.request(1, Call::Accept { id }).unwrap();
+        world.converge(&[0, 1, 2], SECOND * 60);
+        assert_ne!(current_kid(&world, 3), current_kid(&world, 0));
+        accept(&mut world, 3);
+        assert!(is_one_ring(&mut world, &[0, 1, 2, 3]));
+    }
+}
+
+#[test]
+fn paired_boards_that_are_accepted_at_once_join_with_their_data() {
+    for _ in 0..16 {
+        let mut world = ring_and_fresh_cards(3);
+        drop(world.put(1, "brought", "1").unwrap());
+        drop(world.put(1, "strong/brought", "2").unwrap());
+        let id = world.nodes[2].id;
+        world.request(0, Call::Accept { id }).unwrap();
+        let id = world.nodes[1].id;
+        world.request(0, Call::Accept { id }).unwrap();
+        world.heal();
+        world.announce(0);
+        world.run_for(SECOND * 60);
+        assert!(crate::key::is_one_ring(&mut world, &[0, 1, 2]));
+        assert_eq!(world.get(0, "brought").unwrap(), "\"1\"");
+        assert_eq!(world.get(0, "strong/brought").unwrap(), "\"2\"");
     }
 }
 

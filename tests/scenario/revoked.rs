@@ -55,7 +55,7 @@ fn assert_home_key_wins(world: &mut World, key: roundel_security::key::Kid, own:
     }
     assert_eq!(current_kid(world, HOME), key);
     assert!(is_one_ring(world, own));
-    assert!(!own.contains(&STOLEN));
+    assert!(world.board(STOLEN).keys().keyring().find(&key).is_none());
     assert_eq!(world.get(HOME, "k").as_deref(), Ok("\"v\""));
 }
 
@@ -89,6 +89,20 @@ fn board_that_followed_the_thief_rejoins_without_the_thiefs_key() {
         world.start(SHED);
         world.run_for(SECOND * 5);
         world.heal();
+        assert_home_key_wins(&mut world, key, &[HOME, SHED]);
+    }
+}
+
+/// The order in which the two links come up depends on ids that are random in each round.
+#[test]
+fn board_that_meets_the_thief_and_its_ring_at_once_passes_no_key_on() {
+    for _ in 0..20 {
+        let mut world = stolen_with(0, 5);
+        let key = current_kid(&world, HOME);
+        world.kill(HOME);
+        world.heal();
+        world.start(HOME);
+        world.start(SHED);
         assert_home_key_wins(&mut world, key, &[HOME, SHED]);
     }
 }

@@ -35,8 +35,8 @@ enum Verb {
     Rotate(ring::PlainArgs),
     /// Remove a board permanently, and replace the cluster key so that it cannot rejoin.
     Revoke(ring::BoardArgs),
-    /// Admit a board that does not have the cluster key.
-    Accept(ring::BoardArgs),
+    /// Admit boards that do not have the cluster key.
+    Accept(ring::AcceptArgs),
     /// Create a join code that admits one new board within ten minutes.
     Code(join_code::CodeArgs),
     /// Join a ring with a code from `roundel key code`.
@@ -65,7 +65,8 @@ impl Args {
             Verb::OwnerCode(args) => args.json,
             Verb::Token(args) => args.json,
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
-            Verb::Revoke(args) | Verb::Accept(args) => args.client.json,
+            Verb::Revoke(args) => args.client.json,
+Verb::Accept(args) => args.client.json,
             Verb::S3(args) => args.client.json,
             Verb::Hook(args) => args.client.json,
             Verb::Private(args) => args.client.json,

@@ -44,6 +44,17 @@ pub struct BoardArgs {
     pub(super) client: ClientArgs,
 }
 
+/// Arguments of `roundel key accept`.
+#[derive(Debug, clap::Args)]
+pub struct AcceptArgs {
+    /// Each board's name, id or id prefix, as shown by `roundel key show`. For a board that it does
+    /// not list, give the full id (64 hex digits).
+    #[arg(value_name = "ID|NAME", required = true)]
+    called: Vec<String>,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
 #[derive(Deserialize)]
 struct PreviousKey {
     kid: String,
@@ -109,7 +120,7 @@ pub(super) enum KeyRequest<'a> {
     Show(&'a PlainArgs),
     Rotate(&'a PlainArgs),
     Confirm(&'a PlainArgs),
-    Accept(&'a BoardArgs),
+    Accept(&'a AcceptArgs),
     Revoke(&'a BoardArgs),
 }
 
@@ -124,25 +135,24 @@ impl KeyRequest<'_> {
         }
     }
 
-    /// Builds the call's parameters, which hold the id of the named board, if any.
-    async fn params(&self, board: &mut rpc::Client) -> Result<Value, Failure> {
-        let id = match self {
-            KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => {
-                return Ok(json!({}));
-            }
+    /// Builds the parameters of one call for each named board.
+    async fn params(&self, board: &mut rpc::Client) -> Result<Vec<Value>, Failure> {
+        let ids = match self {
+            KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => Vec::new(),
             KeyRequest::Accept(args) => {
                 let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
                 let asking = state.asking.iter();
                 let asking = asking.map(|it| (it.id.as_str(), Some(it.name.as_str())));
-                nodes::find_board(asking, &args.called, JOIN_REQUEST_REMEDY)?
+                let find = |it: &String| nodes::find_board(asking.clone(), it, JOIN_REQUEST_REMEDY);
+args.called.iter().map(find).collect::<Result<_, _>>()?
             }
             KeyRequest::Revoke(args) => {
                 let state: ClusterState = board.call_as("get_cluster_state", &json!({})).await?;
                 let boards = nodes::ids_and_names(&state.cluster.nodes);
-                nodes::find_board(boards, &args.called, nodes::NAME_REMEDY)?
+                vec![nodes::find_board(boards, &args.called, nodes::NAME_REMEDY)?]
             }
         };
-        Ok(json!({"node": id}))
+        Ok(ids.iter().map(|id| json!({"node": id})).collect())
     }
 }
 
@@ -155,7 +165,11 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     let mut board = target::connect(client)
         .await?
         .with_answer_time_max(REPLY_TIMEOUT);
-    let mut params = request.params(&mut board).await?;
+    let mut calls = request.params(&mut board).await?;
+    let mut params = calls.pop().unwrap_or_else(|| json!({}));
+    for params in &calls {
+        board.call(method, params).await?;
+    }
     let mut previous_state = None;
     if method == CONFIRM {
         let before = board.call(KEY_STATE, &json!({})).await?;

@@ -137,21 +137,25 @@ impl Board {
         };
         let pairing_state = handshake.mine().door;
         let has_room = self.has_room_for_code();
-        let is_code_link = Cell::new(false);
+        let (is_code_link, asks) = (Cell::new(false), Cell::new(false));
         let step = handshake.handle(
             message,
             &HandshakeContext {
                 signer: self.signer.as_ref(),
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
-                    let member = self.cx.is_member(&hello.contact.id);
+                    let member = self.is_from_member(hello, pairing_state);
                     let admission = self.keys.admission(hello, key, pairing_state, member);
+                    asks.set(admission == Some(Admission::Asked));
                     is_code_link.set(has_room && admission == Some(Admission::Code));
                     is_code_link.get()
                         || admission.is_some_and(|admission| admission != Admission::Code)
                 },
             },
         );
+        if asks.get() && pairing_state == PairingState::Window {
+            self.keys.note_waiting();
+        }
         if is_code_link.get() {
             self.note_code_link(id);
         }
@@ -176,6 +180,15 @@ impl Board {
         if step.is_err() || !hello.is_some_and(|hello| self.refuses_as_unencrypted(&hello)) {
             self.apply_handshake_step(id, step);
         }
+    }
+
+    /// Returns whether the sender is in the roster, and has not been accepted by a ring to which
+    /// this board has yet to be admitted.
+    fn is_from_member(&self, hello: &Hello, mine: PairingState) -> bool {
+        let has_moved = matches!(mine, PairingState::Window | PairingState::Asks)
+            && matches!(hello.door, PairingState::Closed | PairingState::Shut)
+            && (hello.cluster.as_ref()).is_some_and(|it| !self.cx.is_own_ring(&it.id));
+        self.cx.is_member(&hello.contact.id) && !has_moved
     }
 
     fn apply_handshake_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
@@ -216,7 +229,7 @@ impl Board {
         let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
         let kid = keys.as_ref().map(LinkKeys::kid);
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
-        let member = self.cx.is_member(&peer);
+        let member = self.is_from_member(&hello, pairing_state);
         let Some(admission) = self.keys.admission(&hello, key, pairing_state, member) else {
             // The keyring has changed since the peer's hello.
             return self.links.drop_link(&mut self.cx, id, true);

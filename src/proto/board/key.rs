@@ -44,6 +44,9 @@ pub(super) struct KeyStore {
     problem: Option<String>,
     /// Number of writes that the driver has not completed.
     in_flight: usize,
+    /// This board has left a ring, and that must be stored first. After a power cut it would
+    /// otherwise give the new key to the members of that ring.
+    follows_roster: bool,
 }
 
 impl KeyStore {
@@ -65,6 +68,10 @@ impl Board {
 
     /// Returns new contents for the keyring file. Report the result with [`Board::handle_keyring`].
     pub fn poll_keyring(&mut self) -> Option<StoredKeyring> {
+        if self.key_store.follows_roster && self.cx.roster_storing.is_some() {
+            return None;
+        }
+        self.key_store.follows_roster = false;
         let keyring = self.keys.poll_persist();
         self.key_store.in_flight += usize::from(keyring.is_some());
         keyring
@@ -233,10 +240,40 @@ impl Board {
         }
     }
 
+    /// Returns whether the peer is revoked, or may be a member only on a revoked board's word. Its
+    /// link can be older than this board's knowledge of the revocation.
+    fn is_excluded(&self, link: &Link) -> bool {
+        let (Some(peer), Some(session)) = (link.peer(), &link.session) else {
+            return false;
+        };
+        let is_unverified = match session.admission {
+            Admission::Member => !self.cx.is_partial() && self.keys.is_unknown(&peer),
+            Admission::Window => self.keys.revoked().next().is_some(),
+            Admission::Asked | Admission::Accepted | Admission::Code => false,
+        };
+        is_unverified || self.keys.is_revoked(&peer)
+    }
+
+    /// Closes the links of excluded boards, except `key_link`. With `is_void`, also those of the
+    /// boards that were accepted here.
+    fn drop_excluded_links(&mut self, key_link: LinkId, is_void: bool) {
+        let was_accepted = |it: &LinkSession| is_void && it.admission == Admission::Accepted;
+        let excluded = self.links.links.iter().filter(|(id, link)| {
+            **id != key_link
+                && (self.is_excluded(link) || link.session.as_ref().is_some_and(was_accepted))
+        });
+        for id in Vec::from_iter(excluded.map(|(id, _)| *id)) {
+            self.links.drop_link(&mut self.cx, id, true);
+        }
+    }
+
     /// Sends the current key to a peer that lacks it or the owner's confirmation of it. Members
     /// also receive the list of revoked boards.
     pub(super) fn send_key(&mut self, id: LinkId, unconfirmed: bool) {
         self.upgrade_link(id);
+        if self.links.links.get(&id).is_some_and(|it| self.is_excluded(it)) {
+            return;
+        }
         let settled = self.cx.phase == Phase::Joined;
         let next = self.rotation.is_some();
         let Some(link) = self.links.links.get_mut(&id) else {
@@ -311,15 +348,14 @@ impl Board {
             return self.links.drop_link(&mut self.cx, id, true);
         };
         let kid = outcome.kid;
-        if let Some(session) = self
-            .links
-            .links
-            .get_mut(&id)
-            .and_then(|l| l.session.as_mut())
-        {
+        if let Some(session) = self.links.session(id) {
             session.note_key(&outcome);
         }
-        if self.keys.generation() != generation {
+        let is_void = self.keys.generation() != generation;
+        if is_void || outcome.revokes {
+            self.drop_excluded_links(id, is_void);
+        }
+        if is_void {
             self.clear_credential(id);
         }
         if outcome.revokes && !outcome.is_next {
@@ -328,7 +364,7 @@ impl Board {
         }
         if outcome.is_news {
             self.cx.counters.count("keys_taken");
-            self.on_key_adopted(admission);
+            self.on_key_adopted(id, admission);
             // The initiator of a rotation informs all members itself. But no other board knows if
             // this board has reverted to its previous key.
             let rotates = next == Some(kid) || self.keys.keyring().current.kid() != kid;
@@ -353,8 +389,14 @@ impl Board {
 
     /// Handles the adoption of a key, either from a ring that this board is joining or from its own
     /// ring.
-    fn on_key_adopted(&mut self, admission: Admission) {
+    fn on_key_adopted(&mut self, key_link: LinkId, admission: Admission) {
         if admission == Admission::Asked {
+            // Only this board was accepted, and not those that it had paired with.
+            let others = self.links.links.keys().filter(|id| **id != key_link);
+            for id in Vec::from_iter(others.copied()) {
+                self.links.drop_link(&mut self.cx, id, true);
+            }
+            self.key_store.follows_roster = !self.cx.is_alone();
             self.member.yield_cluster(&mut self.cx);
         }
         if admission != Admission::Member {

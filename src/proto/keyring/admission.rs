@@ -47,7 +47,7 @@ impl Keys {
             PairingState::Code
         } else if self.window_left(now) > Duration::ZERO {
             PairingState::Window
-        } else if alone && self.accepted.is_empty() && self.revoked.is_empty() {
+        } else if (alone || self.is_waiting) && self.accepted.is_empty() && self.revoked.is_empty() {
             PairingState::Asks
         } else {
             PairingState::Closed
@@ -96,6 +96,11 @@ impl Keys {
             ) => Some(Admission::Asked),
             _ => None,
         }
+    }
+
+    /// Records that this board has requested admission while its window was open.
+    pub(crate) fn note_waiting(&mut self) {
+        self.is_waiting = true;
     }
 
     /// Records a join request from a board that was refused at the hello, if its pairing state asks

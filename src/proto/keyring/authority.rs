@@ -11,6 +11,7 @@
 
 use super::{Admission, Keys, Lineage, OfferSender};
 use roundel_base::keys::Privacy;
+use roundel_base::time::Time;
 use roundel_security::key::{ClusterKey, Kid};
 
 impl Keys {
@@ -68,6 +69,12 @@ impl Keys {
         if how != Admission::Member {
             self.revoked.clear();
             self.lineage.known = None;
+        }
+        if how == Admission::Asked {
+            // Either would let in the boards that this one had paired with.
+            self.keyring.previous = None;
+            self.window_until = Time::ZERO;
+            self.is_waiting = false;
         }
     }
 }

@@ -20,7 +20,8 @@
 //! revocation also checks where a key comes from ([`Lineage`]).
 //!
 //! A board without a common key that arrives after the window is recorded as a join request. It
-//! receives the key once a member admits it, and adopts the key if it is alone and unconfirmed.
+//! receives the key once a member admits it, and adopts the key if it is unconfirmed. It leaves
+//! behind any boards that it had paired with.
 //! This module persists nothing itself: [`Keys::poll_persist`] returns the state to store.
 //!
 //! `admission` decides which boards may connect, `offer` which key takes precedence, and
@@ -120,6 +121,8 @@ pub struct Keys {
     from_key_file: bool,
     confirmed: bool,
     window_until: Time,
+    /// This board requested admission while its window was open, and keeps requesting it.
+    is_waiting: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
@@ -176,6 +179,7 @@ impl Keys {
             keyring: kept.keyring,
             confirmed: kept.confirmed,
             window_until: now + window,
+            is_waiting: false,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,

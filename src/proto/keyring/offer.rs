@@ -137,7 +137,10 @@ impl Keys {
         };
         if member {
             self.merge_revoked(now, &offer.revoked);
-            self.lineage.merge_known(lineage, knows_more);
+            // A sender that only lags behind may know boards on the revoked one's word.
+            if knows_more || !knows_less {
+                self.lineage.merge_known(lineage, knows_more);
+            }
             if knows_more {
                 // The next key arrived before this board knew of the revocation, perhaps from the
                 // revoked board.

@@ -412,7 +412,7 @@ impl Links {
     /// Closes the links to a board that is down, because a stalled stream reports no error.
     pub(super) fn drop_link_to(&mut self, cx: &mut Context, peer: &Id) {
         let links = self.links.iter();
-        let to_peer = links.filter(|(_, l)| matches!(l.state, State::Up(id) if id == *peer));
+        let to_peer = links.filter(|(_, link)| link.peer() == Some(*peer));
         let ids: Vec<LinkId> = to_peer.map(|(id, _)| *id).collect();
         for id in ids {
             self.drop_link(cx, id, true);

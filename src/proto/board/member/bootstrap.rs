@@ -220,20 +220,35 @@ impl Member {
         self.persist_roster(cx);
     }
 
-    /// Raises the id of this board's ring of one above all others, after another ring has admitted
-    /// it. In a merge the lower id survives. That must be the admitting ring, with its owner, its
-    /// key and its removals.
+    /// Puts this board into a ring of one whose id is above all others, after another ring has
+    /// admitted it. In a merge the lower id survives. That must be the admitting ring, with its
+    /// owner, its key and its removals.
     pub(in crate::board) fn yield_cluster(&mut self, cx: &mut Context) {
-        let is_alone = cx.phase == Phase::Joined && cx.member_ids() == [cx.me];
-        let Some(roster) = cx.roster.as_ref().filter(|_| is_alone) else {
+        let is_member = cx.phase == Phase::Joined && cx.is_member(&cx.me);
+        let Some(roster) = cx.roster.as_ref().filter(|_| is_member) else {
             return;
         };
         let mut state = roster.state();
+        let mut changes = Changes::default();
+        if !cx.is_alone() {
+            let others = roster.holders().map(|it| it.id).filter(|id| *id != cx.me);
+            cx.notify(Notice::RingAbandoned(others.collect()));
+            for id in cx.member_ids() {
+                cx.detector.remove(cx.now.time, &id);
+                cx.unsynced.remove(&id);
+            }
+            // The others may be admitted too, and must not take this ring for theirs.
+            state.cluster.id.0 = cx.rng.random();
+            state.entries.retain(|it| it.id == cx.me);
+            state.contacts.retain(|it| it.id == cx.me);
+            changes.entries.clone_from(&state.entries);
+        }
         state.cluster.id.0[..YIELDING_ID_PREFIX.len()].copy_from_slice(&YIELDING_ID_PREFIX);
         cx.roster = Some(Roster::from_state(state).around(cx.me));
         cx.view = None;
         cx.pointers = None;
         self.persist_roster(cx);
+        self.roster_changed(cx, changes, false);
     }
 
     /// Reverts a founding whose roster could not be stored. Returns whether one was in progress.

@@ -83,6 +83,9 @@ export function findings(node) {
     rows.push(['warn', `${called(who)} asks to join. Its id starts with ${grouped(board.id.slice(0, 8))}, and its address is ${board.addr}.`,
       ['Accept', () => accept(board)], ['Refuse', () => refuse(board)]]);
   }
+  if (asking.length > 1) {
+    rows.push(['warn', `${many(asking.length, 'board')} are waiting.`, ['Accept all', () => acceptAll(asking)]]);
+  }
   if (!state?.code?.attempts) code = null;
   if (session.private && asking.length) {
     rows.push(['warn', code ? `Join code ${code}: on the new board, run \`roundel key enter ${code}\`. It is valid `
@@ -111,8 +114,15 @@ function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its console and its own page show the same. It gets the `
       + 'cluster key and the same rights as the other boards.',
-    'Boards that it has paired with are admitted too. Check the list of boards afterwards.',
   ], 'Accept', () => call('accept_node', { node: board.id }));
+}
+
+/** @param {{id: string, name: string}[]} boards */
+function acceptAll(boards) {
+  decide(`Let ${many(boards.length, 'board')} in?`, [
+    ...boards.map((board) => `${called({ name: board.name, hash: board.id })}, whose id starts with ${grouped(board.id.slice(0, 8))}`),
+    'Each gets the cluster key and the same rights as the other boards.',
+  ], 'Accept', () => Promise.all(boards.map((board) => call('accept_node', { node: board.id }))));
 }
 
 function join() {
