@@ -92,6 +92,12 @@ if ! [ -x target/etcd/usr/bin/etcd ]; then
     apt-get update -q
     (cd target/etcd && apt-get download -q etcd-server && dpkg-deb -x etcd*.deb . && rm etcd*.deb)
 fi
+# Unpacked and not installed: its package would start a server that changes the firewall.
+if ! [ -x target/miniupnpd/usr/sbin/miniupnpd ]; then
+    mkdir -p target/miniupnpd
+    apt-get update -q
+    (cd target/miniupnpd && apt-get download -q miniupnpd-nftables && dpkg-deb -x mini*.deb .)
+fi
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client

@@ -101,6 +101,8 @@ pub enum Caller {
     },
     /// A paired site, whose call has this scope.
     Site(Scope),
+    /// A caller whose token, of this scope and id, is limited to a key prefix or a bucket.
+    Limited(Scope, [u8; 8]),
 }
 
 /// The reason why a call is refused. Each message also gives the remedy.
@@ -173,6 +175,7 @@ pub const fn granted(caller: Caller, access: Access) -> Scope {
         (
             Caller::Loopback(scope)
             | Caller::Token(scope)
+            | Caller::Limited(scope, _)
             | Caller::Relayed(scope)
             | Caller::Script(scope)
             | Caller::Site(scope),

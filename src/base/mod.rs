@@ -17,6 +17,7 @@ pub mod limit;
 pub mod member;
 pub mod merge;
 pub mod mount;
+pub mod mtime;
 pub mod object;
 pub mod owner;
 pub mod pace;

@@ -193,6 +193,30 @@ pub enum CopyProblem {
     Local(String),
 }
 
+/// Begins the reason that names a file without room. Older sites know no other variants.
+const NO_ROOM: &str = "there is no room for ";
+
+#[doc(hidden)]
+impl CopyProblem {
+    /// Returns the problem of a copy that has room, but not for the file with this key.
+    pub fn too_large(key: &str) -> Self {
+        CopyProblem::Local(format!("{NO_ROOM}{key:.200}"))
+    }
+
+    /// Returns the key of a [`CopyProblem::too_large`].
+    pub fn large_key(&self) -> Option<&str> {
+        match self {
+            CopyProblem::Local(reason) => reason.strip_prefix(NO_ROOM),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the problem may pass by itself soon.
+    pub fn is_passing(&self) -> bool {
+        matches!(self, CopyProblem::Remote(_) | CopyProblem::Local(_)) && self.large_key().is_none()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

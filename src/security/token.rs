@@ -131,6 +131,14 @@ impl Token {
         }
     }
 
+    /// Returns a token's id if it is revocable, and its expiry. It does not verify the token.
+    #[doc(hidden)]
+    pub fn lifetime(text: &str) -> (Option<[u8; 8]>, Option<u64>) {
+        Token::parse(text).map_or((None, None), |it| {
+            (it.is_revocable.then_some(it.id), it.expires)
+        })
+    }
+
     /// Parses a token without verifying it.
     fn parse(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;

@@ -12,7 +12,7 @@ use roundel_script::queue::Source;
 use super::Failure;
 use super::cause::RunEvent;
 use super::dry_run::DryRunState;
-use super::principal::Principal;
+use super::principal::{Principal, TokenLifetime};
 use roundel_wire::jsonrpc::Code;
 
 /// The origin of a call: a client or a script run, with the limits and mode that it inherits.
@@ -22,6 +22,8 @@ pub(super) struct CallContext {
     pub(super) caller: Caller,
     /// The client's address; `None` for a forwarded call, a timer or a trigger.
     pub(super) from: Option<IpAddr>,
+    /// The client's token, which a share link must not outlive.
+    pub(super) token: TokenLifetime,
     /// The number of script runs that led to this call.
     pub(super) hops: u8,
     /// The run on this board that is waiting for the result.
@@ -55,6 +57,7 @@ impl From<&Principal> for CallContext {
     fn from(principal: &Principal) -> Self {
         CallContext {
             is_awaited: principal.waits,
+            token: principal.token,
             ..CallContext::of_client(principal.caller, principal.from)
         }
     }
@@ -66,6 +69,7 @@ impl From<Caller> for CallContext {
         CallContext {
             caller,
             from: None,
+            token: TokenLifetime::default(),
             hops: 0,
             within: None,
             waiting: Vec::new(),
@@ -113,16 +117,31 @@ impl CallContext {
         attempt.is_some_and(|it| it.can_wait && !it.has_run.load(Ordering::Relaxed))
     }
 
-    /// Returns the member `origin` of a forwarded request: `AUTHENTICATED:KEY:RULE`.
+    /// Returns the member `origin` of a forwarded request: `AUTHENTICATED:KEY:RULE`. A line with
+    /// the token's lifetime may precede it; older boards then ignore the member.
     pub(super) fn origin(&self) -> String {
         let rule = self.rule.as_deref().unwrap_or_default();
-        let source = self.source;
-        format!("{}:{}:{rule}", source.is_authenticated, source.key)
+        let token = self
+            .has_token()
+            .then(|| format!("{}\n", serde_json::json!(self.token)));
+        let (token, source) = (token.unwrap_or_default(), self.source);
+        format!("{token}{}:{}:{rule}", source.is_authenticated, source.key)
+    }
+
+    /// Returns whether the client has a token that can end before the cluster key does.
+    pub(super) fn has_token(&self) -> bool {
+        self.token != TokenLifetime::default()
     }
 
     /// Takes the source and the rule from the member `origin`, if it can be parsed.
     pub(super) fn with_origin(mut self, origin: Option<&str>) -> Self {
-        let mut parts = origin.unwrap_or_default().splitn(3, ':');
+        let mut origin = origin.unwrap_or_default();
+        if let Some((line, rest)) = origin.split_once('\n')
+            && let Ok(token) = serde_json::from_str(line)
+        {
+            (self.token, origin) = (token, rest);
+        }
+        let mut parts = origin.splitn(3, ':');
         if let (Some(is_authenticated), Some(key), Some(rule)) =
             (parts.next(), parts.next(), parts.next())
             && let (Ok(is_authenticated), Ok(key)) = (is_authenticated.parse(), key.parse())

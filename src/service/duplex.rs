@@ -69,8 +69,10 @@ impl StreamRefusal {
     pub fn trailers(self) -> FieldList {
         let code = match self {
             StreamRefusal::Fields => Code::InvalidArgument,
-            StreamRefusal::OpenStreams => Code::ResourceExhausted,
-            StreamRefusal::Calls | StreamRefusal::Stopping => Code::Unavailable,
+            // After any other code, etcd's Go client gives a watch up for good.
+            StreamRefusal::OpenStreams | StreamRefusal::Calls | StreamRefusal::Stopping => {
+                Code::Unavailable
+            }
         };
         vec![
             ("grpc-status", (code as u8).to_string().into()),

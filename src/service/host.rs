@@ -62,6 +62,9 @@ impl<'a, B: Backend> Host<'a, B> {
         fn env() -> &Environment;
         async fn overview() -> Result<Box<Overview>, CallError>;
         fn objects() -> Objects<ServiceRing<B>>;
+        fn is_bucket_marked(bucket: &BucketName) -> bool;
+        async fn mark_bucket(bucket: &BucketName, is_public: bool, context: &CallContext)
+            -> Result<(), Failure>;
         fn check_writable(bucket: &BucketName) -> Result<(), FileError>;
 
         fn now() -> Now;

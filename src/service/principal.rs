@@ -20,6 +20,16 @@ pub(super) struct Principal {
     pub(super) waits: bool,
     /// The client's address.
     pub(super) from: IpAddr,
+    pub(super) token: TokenLifetime,
+}
+
+/// What ends the token of a request. The default is for a request without a token.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(super) struct TokenLifetime {
+    /// The id of a revocable token.
+    pub(super) id: Option<[u8; 8]>,
+    /// Seconds since 1970.
+    pub(super) expires: Option<u64>,
 }
 
 /// The refusal of a request.

@@ -55,6 +55,9 @@ pub trait Carrier: Send + Sync {
 
     /// Runs a computation on another thread. Jobs run one at a time, in order.
     fn offload(&self, job: Box<dyn FnOnce() + Send>);
+
+    /// Closes the connection, because another client needs its transfer slot.
+    fn disconnect(&self) {}
 }
 
 /// Header fields in order, with lower-case names. A name may repeat.

@@ -31,6 +31,18 @@ fn revoke_and_accept_resolve_name_or_id_prefix() {
         assert!(request.contains(&format!("{verb}_node")), "{request}");
         assert!(request.contains(&id.to_string().repeat(64)), "{request}");
     }
+    let fake = ring();
+    assert_eq!(
+        code(&fake.run(&["key", "accept", "roof", &"d".repeat(64)])),
+        0
+    );
+    assert_eq!(
+        fake.requests()
+            .iter()
+            .filter(|it| it.contains("accept_node"))
+            .count(),
+        2
+    );
     // An unlisted board can be named by its full id.
     let unlisted = "d".repeat(64);
     assert_eq!(code(&ring().run(&["key", "revoke", &unlisted])), 0);

@@ -132,6 +132,12 @@ async fn stream_beyond_the_limits_is_refused_and_the_connection_lives() {
         }
         let streams: Vec<_> = (0..128).map(|_| open_stream(&mut client)).collect();
         let stream = client.open(KEEP_ALIVE);
+        assert!(client.next(|it| it.stream == stream).unwrap().ends_stream());
+        client.send(&frame(RESET, 0, stream, &8_u32.to_be_bytes()));
+        assert_answers(&mut client);
+        // Calls whose messages never arrive take the remaining streams.
+        let calls = (0..33).map(|_| client.open("/etcdserverpb.KV/Put"));
+        let stream = calls.max().unwrap();
         let refused = client.next(|it| it.stream == stream).unwrap();
         assert_eq!((refused.kind, refused.payload), (RESET, vec![0, 0, 0, 7]));
         client.send(&frame(RESET, 0, streams[0], &8_u32.to_be_bytes()));

@@ -135,3 +135,21 @@ fn label_is_one_line_of_any_text() {
         assert_eq!(labels(), Value::Null);
     });
 }
+
+#[test]
+fn url_above_the_limit_is_refused_with_its_reason() {
+    keyed(|board| {
+        let path = create(board, json!({"name": "long", "key": "k"}));
+        let answer = curl(
+            board,
+            &format!("GET {path}?value={}", "x".repeat(17_000)),
+            &[],
+            None,
+        );
+        assert!(
+            answer.status == 431 && answer.text().contains("exceed 16 KiB"),
+            "{}",
+            answer.text()
+        );
+    });
+}

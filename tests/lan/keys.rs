@@ -336,3 +336,45 @@ fn key_rotation_under_load_fails_no_call_and_revoked_board_stays_out() {
     );
     outcome.check("after a rotation and a revocation", &nodes);
 }
+
+/// The leak depended on the order of two connections, so `--long` tries it 100 times.
+#[test]
+fn revoked_board_gets_no_key_from_a_board_that_missed_the_revocation() {
+    let rounds = if std::env::var_os("ROUNDEL_LONG").is_some() {
+        25
+    } else {
+        1
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..rounds).for_each(|_| revoke_while_a_board_is_off()));
+        }
+    });
+}
+
+fn revoke_while_a_board_is_off() {
+    let lab = Lab::in_memory(ROUNDEL, "missed", 3);
+    (0..3).for_each(|board| give_key(&lab, board, 1));
+    let mut nodes = ring::form(&lab, 0..3);
+    let thief = nodes.remove(2);
+    nodes[1].kill();
+    let key = nodes[0].call("revoke_node", json!([thief.id])).unwrap()["kid"].take();
+    nodes[0].kill();
+    for _ in 0..5 {
+        thief.call("rotate_key", json!({})).unwrap();
+    }
+    let nodes = [Node::start(&lab, 0), Node::start(&lab, 1)];
+    ring::wait_for_ring(&nodes, REVOKE_TIMEOUT);
+    assert_eq!(assert_one_key(&lab, &nodes), key);
+    wait::holds(
+        "the thief lacks the key",
+        Duration::from_secs(1),
+        Duration::from_millis(200),
+        || {
+            let stolen = state(&thief).to_string();
+            (!stolen.contains(&key.to_string()))
+                .then_some(())
+                .ok_or(stolen)
+        },
+    );
+}

@@ -139,3 +139,37 @@ fn both_sides_of_a_split_keep_their_changes_to_merged_values() {
         assert_eq!(counted, visits + 1 + board as i64, "{}", node.name);
     }
 }
+
+#[test]
+fn trigger_with_each_ends_on_the_total_of_concurrent_counts() {
+    let lab = Lab::new(ROUNDEL, "each-total", 3);
+    (0..3).for_each(|board| crate::keys::give_key(&lab, board, 1));
+    let nodes = ring::form(&lab, 0..3);
+    let code = "function note(params, event) { ring.put('seen/' + event.key, `${event.value}`) }";
+    let program = json!({
+        "methods": [{"name": "note", "code": code, "timeout": 5_000}],
+        "triggers": [{"name": "t", "prefix": "n/", "method": "note", "each": true}],
+    });
+    nodes[0].call("set_program", program).unwrap();
+    nodes[0].call("raise_ring", json!({})).unwrap();
+    let keys = Vec::from_iter((0..10).map(|it| format!("n/{it}")));
+    let start = std::sync::Barrier::new(3);
+    std::thread::scope(|scope| {
+        for node in &nodes {
+            scope.spawn(|| {
+                for key in &keys {
+                    start.wait();
+                    let _checked_below = node.call("add_count", json!([key]));
+                }
+            });
+        }
+    });
+    for key in keys {
+        wait::until(&key, ring::SETTLE_TIMEOUT, || {
+            match nodes[0].get(&format!("seen/{key}")) {
+                Ok(seen) if seen == "3" => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+    }
+}

@@ -141,3 +141,26 @@ fn partial_ring_refuses_files_and_says_why() {
     let refusal = ObjectError::Ring(Rejection::FilesNeedFullMode.into());
     assert_eq!(raise(&mut world, 0), Err(refusal));
 }
+
+/// Sites and councils depend on the ring's id. Which id is lower is random in each round.
+#[test]
+fn raised_ring_keeps_its_id_when_a_board_that_ran_alone_joins() {
+    for round in 0..16 {
+        let mut world = World::new(2);
+        world.partition(&[&[0], &[1]]);
+        world.start_all();
+        world.run_for(SECOND * 10);
+        raise(&mut world, 0).unwrap();
+        drop(world.put(1, "brought", "1").unwrap());
+        let before = world.overview(0).cluster;
+        world.heal();
+        // The raise ends the first link.
+        for from in [round % 2, round / 2 % 2] {
+            world.announce(from);
+            world.run_for(SECOND * 3);
+        }
+        world.converge(&all(2), SECOND * 30);
+        assert_eq!(world.overview(1).cluster, before);
+        assert_eq!(world.get(0, "brought").unwrap(), "\"1\"");
+    }
+}

@@ -6,7 +6,7 @@
 //! | `world` | the rings of `tests/driver`, with a service on each board |
 //! | `line` | the connections between sites, in place of `runtime/site` |
 //! | `client` | HTTP and JSON-RPC requests |
-//! | `council`, `watch`, `copy` | the workloads, their faults and their checks |
+//! | `council`, `watch`, `copy`, `restore` | the workloads, their faults and their checks |
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
@@ -19,6 +19,7 @@ mod copy;
 mod council;
 mod executor;
 mod line;
+mod restore;
 mod watch;
 mod world;
 
@@ -65,4 +66,9 @@ fn watch_gets_each_event_once_and_in_order_across_leaders() {
 #[test]
 fn copy_keeps_every_version_when_boards_restart() {
     run_seeds("copy", copy::run);
+}
+
+#[test]
+fn restore_is_not_copied_back_and_reports_missing_files() {
+    run_seeds("restore", restore::run);
 }

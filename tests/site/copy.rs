@@ -11,16 +11,16 @@ use roundel_proto::site::copy::{CopyState, Outcome};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-fn problem(world: &World) -> Option<CopyProblem> {
+pub fn problem(world: &World) -> Option<CopyProblem> {
     world.keepers[0].status().problem
 }
 
-fn count(world: &World, name: &str) -> usize {
+pub fn count(world: &World, name: &str) -> usize {
     world.ring.store().objects(&bucket(name)).len()
 }
 
 /// Runs a pass, and calls `each` after every step.
-fn pass_with(world: &mut World, mut each: impl FnMut(&mut World)) -> Outcome {
+pub fn pass_with(world: &mut World, mut each: impl FnMut(&mut World)) -> Outcome {
     world.start(0);
     for _ in 0..STEPS_MAX {
         if !world.step() {
@@ -104,7 +104,7 @@ fn object_that_grows_during_the_pass_does_not_exceed_the_limit() {
     });
     assert_eq!((outcome, count(&world, "home.copy")), (Outcome::Failed, 0));
     assert_eq!(world.pass(), Outcome::Blocked);
-    assert_eq!(problem(&world), Some(CopyProblem::LimitReached));
+    assert_eq!(problem(&world), Some(CopyProblem::too_large("a")));
 }
 
 #[test]

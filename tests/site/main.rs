@@ -22,6 +22,7 @@ mod council;
 mod fuzz;
 mod line;
 mod link;
+mod loss;
 mod oracle;
 mod ring;
 mod seed;

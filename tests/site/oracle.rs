@@ -58,7 +58,13 @@ impl Oracle {
             Share::Keys(prefix) => return check_restored_key(scene, &prefix, change),
         };
         let rules = pass.plan.rules.clone();
-        if *key == key::copy_state(&bucket) && rules.is_some() {
+        if [
+            key::copy_state(&bucket),
+            Key::own(&format!("rs{bucket}/baselines")).unwrap(),
+        ]
+        .contains(key)
+            && rules.is_some()
+        {
             return;
         }
         if let Some((rules, (binding, ring))) = rules.as_ref().zip(self.bound) {
@@ -115,7 +121,8 @@ impl Oracle {
     /// Checks that a pass removes at most half of the copy, unless the owner has accepted it.
     fn check_removal(&self, pass: &mut Pass, name: &ObjectName, object: &Object) {
         let is_accepted = pass.plan.rules.as_ref().unwrap().acceptance != self.acceptance;
-        if is_accepted || pass.has_rival {
+        // `loss` has the rules for the packs of restic.
+        if is_accepted || pass.has_rival || name.key().starts_with("data/ab/") {
             return;
         }
         let left = pass.removable.checked_sub(cost(name.key(), object));

@@ -98,6 +98,8 @@ pub struct Store {
     pub changes: Vec<Change>,
     /// The share of calls that fail, and of scans that are degraded.
     pub failure_rate: f64,
+    /// The room for files; unlimited by default.
+    pub disk_bytes: Option<u64>,
     pub mutant: Option<Mutant>,
     clock: Shared<Clock>,
     rng: Rng,
@@ -111,6 +113,15 @@ pub struct Store {
 }
 
 impl Store {
+    fn room_bytes(&self) -> u64 {
+        let objects = self
+            .below(key::before(key::OBJECTS))
+            .filter_map(|it| Object::from_value(it.1));
+        self.disk_bytes.map_or(1 << 40, |all| {
+            all.saturating_sub(objects.map(|it| it.size()).sum())
+        })
+    }
+
     pub fn value(&self, key: &Key) -> Option<&Value> {
         self.records.get(key)?.value.as_ref()
     }
@@ -290,7 +301,7 @@ impl Store {
             }),
             FileCall::Usage => FileReply::Usage(Box::new(Usage {
                 is_raised: true,
-                room_bytes: 1 << 40,
+                room_bytes: self.room_bytes(),
                 ..Usage::default()
             })),
             call => panic!("a copy has made the call {call:?}"),
@@ -373,6 +384,7 @@ impl Board {
             records: BTreeMap::new(),
             changes: Vec::new(),
             failure_rate: 0.0,
+            disk_bytes: None,
             mutant: None,
             clock: clock.clone(),
             rng,

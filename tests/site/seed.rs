@@ -144,7 +144,8 @@ impl Story {
             rate
         };
         self.world.cut();
-        self.world.ring.store().failure_rate = rate;
+        // A pass whose own calls succeed gets far enough to act on the source's faults.
+        self.world.ring.store().failure_rate = if self.draw(3) == 0 { 0.0 } else { rate };
         self.world.server.board.store().failure_rate = rate;
         let is_restore = self.world.plan.rules.is_none();
         let applies = |lie: &Lie| is_on && !(is_restore && *lie == Lie::EndlessList);

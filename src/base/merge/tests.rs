@@ -289,7 +289,18 @@ fn counter_stays_in_range_and_may_count_back_into_it() {
             Err(MergeError::OutOfRange)
         );
     }
-    a.receive(&b.change(Mutation::Count(COUNT_MAX), 3));
+    let other = b.change(Mutation::Count(COUNT_MAX), 3);
+    let mut delta = Merged::of(&other).unwrap();
+    assert_eq!(
+        a.try_change(Mutation::Join(delta.clone()), 3),
+        Err(MergeError::OutOfRange)
+    );
+    delta.parts[0].lanes[0].plus = i64::MAX as u64;
+    assert_eq!(
+        Replica::new(2).try_change(Mutation::Join(delta), 3),
+        Err(MergeError::OutOfRange)
+    );
+    a.receive(&other);
     assert_eq!(
         text(&a.change(Mutation::Count(-1), 4)),
         (2 * COUNT_MAX - 1).to_string()

@@ -339,10 +339,14 @@ fn join_foreign(current: Option<&Record>, state: Merged) -> Result<Applied, Merg
     let Some(delta) = state.validated()?.to_record() else {
         return Ok(Applied::new(current.cloned(), false));
     };
+    let joined = current.map_or(delta.clone(), |stored| join(stored, &delta));
+    let size = |record| Merged::of(record).map_or(0, |state| state.total().abs());
+    if size(&joined) > current.map_or(0, size).max(COUNT_MAX.into()) {
+        return Err(MergeError::OutOfRange);
+    }
     let Some(stored) = current else {
-        return Ok(Applied::new(Some(delta), true));
+        return Ok(Applied::new(Some(joined), true));
     };
-    let joined = join(stored, &delta);
     let overlaps = |record| Merged::of(record).is_some_and(|state| state.has_overlap());
     if overlaps(&joined) && !overlaps(stored) {
         return Err(MergeError::InvalidDelta(

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::job::Job;
+use super::job::{Done, Job};
 use super::meter::{Amount, Meter};
 use super::plan::{Plan, Step};
 use super::session::Session;
@@ -39,6 +39,8 @@ pub(super) struct Batch<'a> {
     json: bool,
     /// The files that were copied or removed.
     pub(super) done: Amount,
+    /// The files of `done` that took the place of another.
+    pub(super) replaced: u64,
     /// The files for which there was nothing to do.
     pub(super) unchanged: u64,
     /// Links, devices and empty folders.
@@ -59,6 +61,7 @@ impl<'a> Batch<'a> {
             detail,
             json,
             done: Amount::default(),
+            replaced: 0,
             unchanged: 0,
             skipped: 0,
             failed: 0,
@@ -115,13 +118,15 @@ impl<'a> Batch<'a> {
             let (own, job, result) = finished.expect("a job does not panic");
             idle.push(own);
             match result {
-                Ok(size) => self.succeed(&job, size),
+                Ok(done) => self.succeed(&job, done),
                 Err(failure) => self.fail(failure.at(&escaped(&job.ends().0))),
             }
         }
     }
 
-    fn succeed(&mut self, job: &Job, size: Option<u64>) {
+    fn succeed(&mut self, job: &Job, done: Option<Done>) {
+        let (size, replaces) = (done.map(|it| it.size), done.is_some_and(|it| it.replaces));
+        self.replaced += u64::from(replaces);
         self.consecutive_outages = 0;
         self.unchanged += u64::from(size.is_none());
         self.done.files += u64::from(size.is_some());

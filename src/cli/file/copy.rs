@@ -33,7 +33,7 @@ is created. If TO is a folder or ends in a slash, files keep their names. With -
 the folder FROM are copied into the folder TO.
 
 Files that are already equal are skipped, so an interrupted copy can be run again. Others are \
-replaced without asking.
+replaced without asking, and counted. Files keep their dates.
 
 Examples:
   roundel cp holiday.mp4 ring:videos/
@@ -291,7 +291,7 @@ fn summary(batch: &Batch<'_>, ms: u64, detail: Detail) -> String {
     if detail == Detail::Json {
         let summary = json!({
             "files": done.files, "bytes": done.bytes, "equal": batch.unchanged,
-            "skipped": batch.skipped, "failed": batch.failed, "ms": ms,
+            "skipped": batch.skipped, "failed": batch.failed, "replaced": batch.replaced, "ms": ms,
         });
         return summary.to_string();
     }
@@ -300,6 +300,7 @@ fn summary(batch: &Batch<'_>, ms: u64, detail: Detail) -> String {
         text += &format!(" ({}) in {}", format_bytes(done.bytes), format_ms(ms));
     }
     for (count, what) in [
+        (batch.replaced, "replaced"),
         (batch.unchanged, "already equal"),
         (batch.skipped, "skipped"),
         (batch.failed, "failed"),

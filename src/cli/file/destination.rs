@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::download::unwritable;
 use super::spelling::PART;
@@ -110,6 +111,19 @@ impl PartFile {
             let _unsupported = file.set_permissions(permissions);
         }
         Ok(PartFile { path, file })
+    }
+
+    /// Sets the file's date, in nanoseconds since 1970, if its file system can.
+    pub(super) fn set_date(&self, nanos: i128) {
+        let distance = u64::try_from(nanos.abs()).map(Duration::from_nanos);
+        let date = distance.map(|it| {
+            if nanos < 0 {
+                UNIX_EPOCH - it
+            } else {
+                UNIX_EPOCH + it
+            }
+        });
+        let _unsupported = date.map(|it| self.file.set_modified(it));
     }
 
     /// Syncs the file and gives it its name.

@@ -1,14 +1,14 @@
 //! Downloads one file with `GET /files`. After a failure it continues from the same byte, on
-//! another board if there is one. The result is compared with the stored MD5.
+//! another board if there is one. The result is compared with the stored ETag.
 
 use std::io::{self, Write};
 
 use http_body_util::BodyExt;
 use hyper::Method;
 use hyper::header::{HeaderValue, RANGE};
-use md5::{Digest, Md5};
 use tokio::time::timeout;
 
+use super::etag::EtagCheck;
 use super::meter::Gauge;
 use super::session::{Attempts, STALL_TIMEOUT, Session, Stat, request};
 use crate::failure::{Failure, Kind};
@@ -21,22 +21,22 @@ struct Download<'a> {
     /// The whole file, as the first response with data described it.
     stored: Option<Stat>,
     received: u64,
-    md5: Md5,
+    check: Option<EtagCheck>,
 }
 
-/// Writes a file's content to `writer`, and returns its size.
+/// Writes a file's content to `writer`, and returns its description.
 pub(super) async fn download(
     session: &mut Session,
     name: &ObjectName,
     writer: &mut (dyn Write + Send),
     gauge: &mut Gauge,
-) -> Result<u64, Failure> {
+) -> Result<Stat, Failure> {
     let mut download = Download {
         writer,
         gauge,
         stored: None,
         received: 0,
-        md5: Md5::new(),
+        check: None,
     };
     let (mut attempts, mut failed_at) = (Attempts::default(), 0);
     while let Err(failure) = download.resume(session, name).await {
@@ -46,13 +46,10 @@ pub(super) async fn download(
         session.prepare_retry(&mut attempts, failure).await?;
     }
     download.writer.flush().map_err(unwritable)?;
-    let md5: [u8; 16] = download.md5.finalize().into();
-    let is_intact = download.stored.is_some_and(|stored| {
-        stored.size == download.received && stored.md5().is_none_or(|it| it == md5)
-    });
-    match is_intact {
-        true => Ok(download.received),
-        false => Err(Failure::new(
+    let is_intact = download.check.is_none_or(EtagCheck::matches);
+    match download.stored {
+        Some(stored) if is_intact && stored.size == download.received => Ok(stored),
+        _ => Err(Failure::new(
             Kind::Failed,
             "the data that arrived does not match the file's MD5",
             "copy it again; if this recurs, check the network and run `roundel status`",
@@ -72,9 +69,12 @@ impl Download<'_> {
         let response = response.map_err(|_| session.stalled())??;
         let whole = Stat::of(&response).map(|rest| Stat {
             size: rest.size.saturating_add(self.received),
-            etag: rest.etag,
+            ..rest
         });
-        if self.received > 0 && whole != self.stored {
+        let content = |it: &Stat| (it.size, it.etag.clone());
+        if self.received == 0 {
+            self.check = whole.as_ref().and_then(EtagCheck::new);
+        } else if whole.as_ref().map(content) != self.stored.as_ref().map(content) {
             let what = "the file was replaced during the download";
             return Err(Failure::new(Kind::Failed, what, "copy it again"));
         }
@@ -88,7 +88,7 @@ impl Download<'_> {
             };
             let piece = frame.into_data().unwrap_or_default();
             self.writer.write_all(&piece).map_err(unwritable)?;
-            self.md5.update(&piece);
+            self.check.iter_mut().for_each(|it| it.update(&piece));
             self.received += piece.len() as u64;
             self.gauge.advance(piece.len());
         }

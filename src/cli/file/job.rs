@@ -11,7 +11,7 @@ use super::location::SCHEME;
 use super::meter::Gauge;
 use super::session::{Session, Stat};
 use super::source::Source;
-use super::upload::upload;
+use super::upload::{send, unreadable};
 use crate::failure::{Failure, Kind};
 use crate::output::out::Out;
 use crate::path::is_stream;
@@ -39,6 +39,14 @@ pub(super) enum Action {
     Remove,
 }
 
+/// The result of a [`Job`] that changed something.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Done {
+    pub(super) size: u64,
+    /// The target existed before.
+    pub(super) replaces: bool,
+}
+
 impl Job {
     /// Returns the source and, unless the file is removed, the target, in the form of arguments.
     pub(super) fn ends(&self) -> (String, Option<String>) {
@@ -51,12 +59,12 @@ impl Job {
         }
     }
 
-    /// Does the work. Returns the file's size, or `None` if there was nothing to do.
+    /// Does the work. Returns `None` if there was nothing to do.
     pub(super) async fn run(
         &self,
         session: &mut Session,
         gauge: &mut Gauge,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<Done>, Failure> {
         let name = &self.name;
         let mut params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
         match &self.action {
@@ -67,13 +75,16 @@ impl Job {
             }
             Action::Copy(to) => {
                 params["to"] = to.to_string().into();
+                let replaces = session.stat(to).await?.is_some();
                 let copied = session.call("_copy_object", &params).await;
-                copied.map(|_| Some(self.size)).map_err(suggest_recursion)
+                copied
+                    .map(|_| done(self.size, replaces))
+                    .map_err(suggest_recursion)
             }
             Action::Remove => match session.call("_remove_object", &params).await {
                 Ok(result) => {
                     let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
-                    Ok((result["removed"] != false).then_some(self.size))
+                    Ok(done(self.size, false).filter(|_| result["removed"] != false))
                 }
                 Err(failure) if failure.kind() == Kind::NotFound => Ok(None),
                 Err(failure) => Err(failure),
@@ -88,29 +99,66 @@ async fn save(
     stored: Option<&Stat>,
     destination: &Destination,
     gauge: &mut Gauge,
-) -> Result<Option<u64>, Failure> {
+) -> Result<Option<Done>, Failure> {
     let root = &destination.root;
     if root == Path::new("-") {
         let mut out = Out::stdout();
-        return download(session, name, &mut out, gauge).await.map(Some);
+        return Ok(done(
+            download(session, name, &mut out, gauge).await?.size,
+            false,
+        ));
     }
     if destination.relative.is_empty() && is_stream(root) {
         let stream = File::options().append(true).open(root);
         let mut stream = stream.map_err(unwritable)?;
-        return download(session, name, &mut stream, gauge).await.map(Some);
+        return Ok(done(
+            download(session, name, &mut stream, gauge).await?.size,
+            false,
+        ));
     }
     let path = destination.prepare()?;
+    let replaces = path.exists();
+    let stored = match stored {
+        // A listing lacks the sizes of the parts.
+        Some(listed) if replaces && listed.is_multipart() => session.stat(name).await?,
+        stored => stored.cloned(),
+    };
     // A local file that cannot be read is replaced.
     if let Some(stored) = stored
         && let Ok(mut local) = Source::open(&path).await
-        && let Ok(true) = local.equals(stored.size, stored.md5()).await
+        && let Ok(true) = local.equals(&stored).await
     {
         return Ok(None);
     }
     let mut part = PartFile::create(&path).map_err(unwritable)?;
-    let size = download(session, name, &mut part.file, gauge).await?;
+    let stored = download(session, name, &mut part.file, gauge).await?;
+    stored.modified.inspect(|it| part.set_date(*it));
     part.finish(destination).await?;
-    Ok(Some(size))
+    Ok(done(stored.size, replaces))
+}
+
+/// Uploads a file or, for `-`, standard input, unless the ring has its content under this name.
+async fn upload(
+    session: &mut Session,
+    path: &Path,
+    name: &ObjectName,
+    gauge: &mut Gauge,
+) -> Result<Option<Done>, Failure> {
+    let mut source = Source::open(path).await.map_err(unreadable)?;
+    let stored = session.stat(name).await?;
+    if let Some(stored) = &stored
+        && source.equals(stored).await.map_err(unreadable)?
+    {
+        return Ok(None);
+    }
+    Ok(done(
+        send(session, source, name, gauge).await?,
+        stored.is_some(),
+    ))
+}
+
+fn done(size: u64, replaces: bool) -> Option<Done> {
+    Some(Done { size, replaces })
 }
 
 fn suggest_recursion(failure: Failure) -> Failure {

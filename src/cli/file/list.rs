@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::listing::{Entry, Listing};
 use super::location::{Location, SCHEME};
 use super::session::Session;
+use super::state::{self, FileState};
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_bytes, note};
@@ -60,6 +61,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         json: args.client.json,
         lines: 0,
     };
+    if !args.client.json && location.as_ref().is_none_or(|it| it.key.is_empty()) {
+        let files = FileState::parse(state::fetch(session.client()).await.as_deref());
+        files.unfinished().inspect(|text| note(text));
+    }
     let Some(location) = location else {
         return list_buckets(&mut session, &mut printer).await;
     };

@@ -24,6 +24,7 @@ impl Entry {
         Stat {
             size: self.size,
             etag: self.etag.trim_matches('"').to_owned(),
+            ..Stat::default()
         }
     }
 }

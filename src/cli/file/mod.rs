@@ -15,6 +15,7 @@ mod batch;
 pub(crate) mod copy;
 mod destination;
 pub(crate) mod download;
+mod etag;
 mod job;
 pub(crate) mod list;
 mod listing;

@@ -1,6 +1,6 @@
 //! `roundel rm`: removes files, folders and buckets.
 
-use std::io::{IsTerminal, stderr, stdin};
+use std::io::{IsTerminal, Write, stderr, stdin};
 
 use serde_json::json;
 
@@ -32,8 +32,11 @@ Examples:
   roundel rm -r ring:photos")]
 pub(crate) struct Args {
     /// The files, folders or buckets to remove.
-    #[arg(value_name = "ring:BUCKET/KEY", required = true)]
+    #[arg(value_name = "ring:BUCKET/KEY", required_unless_present = "unfinished")]
     locations: Vec<String>,
+    /// Drop all unfinished multipart uploads instead, including those that are running.
+    #[arg(long, conflicts_with_all = ["locations", "recursive"])]
+    unfinished: bool,
     /// Remove everything below a folder.
     #[arg(short, long, short_alias = 'R')]
     recursive: bool,
@@ -50,6 +53,16 @@ pub(crate) struct Args {
     pub(crate) client: ClientArgs,
 }
 
+async fn drop_uploads(session: &mut Session, json: bool, out: &mut Out) -> Result<(), Failure> {
+    let result = session.call("_drop_uploads", &json!({})).await?;
+    let result: serde_json::Value = serde_json::from_str(result.get()).unwrap_or_default();
+    let uploads = counted(result["dropped"].as_u64().unwrap_or(0), "unfinished upload");
+    Ok(match json {
+        true => writeln!(out, "{result}"),
+        false => writeln!(out, "dropped {uploads}"),
+    }?)
+}
+
 /// Removes the files, and then the buckets that were named.
 ///
 /// # Errors
@@ -62,6 +75,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         .map(|it| Location::parse(it, FOR_KEYS));
     let locations = locations.collect::<Result<Vec<_>, _>>()?;
     let mut session = Session::connect(&args.client).await?;
+    if args.unfinished {
+        return drop_uploads(&mut session, args.client.json, out).await;
+    }
     let (mut selections, mut buckets) = (Vec::new(), Vec::new());
     for (location, text) in locations.iter().zip(&args.locations) {
         let is_bucket = !text.contains('/');

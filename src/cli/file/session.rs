@@ -30,11 +30,12 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::{escaped, note};
 use crate::output::progress::clear_line;
 use roundel_base::access::Scope;
+use roundel_base::mtime;
 use roundel_base::object::ObjectName;
 use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
-use roundel_security::hex;
 use roundel_security::token::Token;
+use roundel_wire::conditional::parse_date;
 use roundel_wire::form;
 use roundel_wire::jsonrpc::Code;
 
@@ -81,26 +82,32 @@ pub(super) struct Attempts {
 }
 
 /// The length and entity tag of a stored file.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Stat {
     pub(super) size: u64,
     /// Without quotes.
     pub(super) etag: String,
+    /// The sizes of a multipart upload's parts, as `SIZE*COUNT,…`.
+    pub(super) parts: Option<String>,
+    /// The file's own date, or else that of its upload, in nanoseconds since 1970.
+    pub(super) modified: Option<i128>,
 }
 
 impl Stat {
     /// Reads the header of a response. The size is that of the response's body.
     pub(super) fn of(response: &Response<Incoming>) -> Option<Stat> {
-        let text = |name| response.headers().get(name)?.to_str().ok();
+        let text = |name: &str| response.headers().get(name)?.to_str().ok();
+        let uploaded = || Some(i128::from(parse_date(text("last-modified")?)?) * 1_000_000_000);
         Some(Stat {
-            size: text(CONTENT_LENGTH)?.parse().ok()?,
-            etag: text(ETAG)?.trim_matches('"').to_owned(),
+            size: text(CONTENT_LENGTH.as_str())?.parse().ok()?,
+            etag: text(ETAG.as_str())?.trim_matches('"').to_owned(),
+            parts: text("x-roundel-parts").map(str::to_owned),
+            modified: text(mtime::FIELD).and_then(mtime::parse).or_else(uploaded),
         })
     }
 
-    /// Returns the MD5 of the content. A file that was uploaded in parts has none.
-    pub(super) fn md5(&self) -> Option<[u8; 16]> {
-        hex::decode(&self.etag)
+    pub(super) fn is_multipart(&self) -> bool {
+        self.etag.contains('-')
     }
 }
 
@@ -348,7 +355,7 @@ impl Session {
         })
     }
 
-    fn client(&mut self) -> &mut Client {
+    pub(super) fn client(&mut self) -> &mut Client {
         if self.board != self.ring.current.load(Ordering::Relaxed) {
             *self = self.another();
         }

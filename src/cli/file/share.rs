@@ -21,18 +21,21 @@ use roundel_base::time::WallTime;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Anybody who has the link and can reach the board can download the file. The link ends early if the \
-file is replaced or the cluster key is rotated.
+file is replaced, the token that made it ends, or the cluster key is rotated.
 
 Anybody on the LAN can read and list a public bucket, and televisions show its videos, music and \
-pictures. --public and --private require admin access.
+pictures. --public, --private and --end-all require admin access.
 
 Examples:
   roundel share ring:photos/2026/a.jpg --expires 12h
   roundel share ring:videos --public")]
 pub(crate) struct Args {
     /// The file to share, or with --public or --private a bucket.
-    #[arg(value_name = "ring:BUCKET/KEY")]
-    location: String,
+    #[arg(value_name = "ring:BUCKET/KEY", required_unless_present = "end_all")]
+    location: Option<String>,
+    /// End all links that exist now.
+    #[arg(long, conflicts_with_all = ["location", "expires", "public", "private"])]
+    end_all: bool,
     /// How long the link is valid, such as 45m, 12h or 30d.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = span::parse)]
     expires: Duration,
@@ -51,7 +54,10 @@ pub(crate) struct Args {
 /// # Errors
 /// Fails if no board is found or the call fails.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let location = Location::parse(&args.location, "list the files with `roundel ls`")?;
+    let Some(location) = &args.location else {
+        return end_all(&args.client, out).await;
+    };
+    let location = Location::parse(location, "list the files with `roundel ls`")?;
     let (bucket, is_for_bucket) = (location.bucket.as_str(), args.public || args.private);
     if is_for_bucket && !location.key.is_empty() {
         let what = "only a whole bucket can be public or private";
@@ -105,6 +111,19 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         None => "the link does not expire, because every file of an open ring is public".to_owned(),
     });
     Ok(())
+}
+
+async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
+    let result = target::connect(args)
+        .await?
+        .call("_end_shares", &json!({}))
+        .await?;
+    let text = if args.json {
+        result.get()
+    } else {
+        "all share links have ended"
+    };
+    Ok(writeln!(out, "{text}")?)
 }
 
 /// Returns the scheme, host and port at which other machines reach the board.

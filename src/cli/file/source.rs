@@ -2,13 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use md5::{Digest, Md5};
 use tokio::sync::mpsc;
+
+use super::etag::EtagCheck;
+use super::session::Stat;
 
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 256 * 1_024;
@@ -20,6 +22,8 @@ const HEAD_BYTES_MIN: usize = 1_024 * 1_024;
 pub(super) struct Source {
     origin: Origin,
     position: u64,
+    /// A regular file's date, in nanoseconds since 1970.
+    pub(super) modified: Option<i128>,
 }
 
 #[derive(Debug)]
@@ -44,9 +48,13 @@ impl Source {
         }
         let file = File::open(path)?;
         let metadata = file.metadata()?;
+        let nanos =
+            i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
+        let modified = metadata.is_file().then_some(nanos);
         // The files in /proc claim to be empty.
         if !metadata.is_file() || metadata.len() == 0 {
-            return Source::of_pipe(Box::new(file)).await;
+            let pipe = Source::of_pipe(Box::new(file)).await?;
+            return Ok(Source { modified, ..pipe });
         }
         let origin = Origin::File {
             file,
@@ -54,13 +62,21 @@ impl Source {
             modified: metadata.modified()?,
         };
         let position = 0;
-        Ok(Source { origin, position })
+        Ok(Source {
+            origin,
+            position,
+            modified,
+        })
     }
 
     /// Wraps bytes that are in memory.
     pub(super) fn of_bytes(head: Bytes) -> Self {
         let (origin, position) = (Origin::Pipe { head, rest: None }, 0);
-        Source { origin, position }
+        Source {
+            origin,
+            position,
+            modified: None,
+        }
     }
 
     /// Reads on a thread that is never joined, because a pipe may block forever.
@@ -88,7 +104,11 @@ impl Source {
             rest: has_more.then_some(pieces),
         };
         let position = 0;
-        Ok(Source { origin, position })
+        Ok(Source {
+            origin,
+            position,
+            modified: None,
+        })
     }
 
     /// Returns the length in bytes, which is unknown for a long pipe.
@@ -148,17 +168,17 @@ impl Source {
         Ok(Some(piece).filter(|piece| !piece.is_empty()))
     }
 
-    /// Returns whether the data has this length and MD5. A long pipe is never equal.
-    pub(super) async fn equals(&mut self, length: u64, md5: Option<[u8; 16]>) -> io::Result<bool> {
-        let Some(expected) = md5.filter(|_| self.length() == Some(length)) else {
+    /// Returns whether the data equals a stored file. A long pipe is never equal.
+    pub(super) async fn equals(&mut self, stored: &Stat) -> io::Result<bool> {
+        let has_size = self.length() == Some(stored.size);
+        let Some(mut check) = EtagCheck::new(stored).filter(|_| has_size) else {
             return Ok(false);
         };
-        let mut md5 = Md5::new();
         while let Some(piece) = self.next().await? {
-            md5.update(&piece);
+            check.update(&piece);
         }
         self.rewind();
-        Ok(md5.finalize()[..] == expected)
+        Ok(check.matches())
     }
 }
 

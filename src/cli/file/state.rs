@@ -15,6 +15,7 @@ pub(crate) const METHOD: &str = "_get_file_state";
 #[serde(default)]
 pub(crate) struct FileState {
     pub(crate) bytes: u64,
+    unfinished_bytes: u64,
     room_bytes: u64,
     limited_by: Option<String>,
     pub(crate) under_replicated_bytes: u64,
@@ -73,6 +74,7 @@ impl FileState {
             0 => (Severity::Warning, usage),
             _ => (Severity::Normal, usage),
         }];
+        lines.extend(self.unfinished().map(|text| (Severity::Normal, text)));
         if self.under_replicated_bytes > 0 {
             let bytes = format_bytes(self.under_replicated_bytes);
             let text = format!("a replica is missing for {bytes}");
@@ -94,6 +96,13 @@ impl FileState {
             lines.push((Severity::Problem, text));
         }
         lines
+    }
+
+    /// Describes the bytes that no listing shows.
+    pub(super) fn unfinished(&self) -> Option<String> {
+        let bytes = format_bytes(self.unfinished_bytes);
+        let text = format!("unfinished uploads take {bytes}; `roundel rm --unfinished` drops them");
+        (self.unfinished_bytes > 0).then_some(text)
     }
 
     /// Describes the files as something that an export leaves out.

@@ -1,7 +1,6 @@
 //! Uploads one file with `PUT /files`, and compares the MD5 that the board computed.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use hyper::Method;
@@ -15,30 +14,13 @@ use super::session::{Attempts, STALL_TIMEOUT, Session, read_short, request};
 use super::source::Source;
 use crate::client::rpc::RequestBody;
 use crate::failure::{Failure, Kind};
+use roundel_base::mtime;
 use roundel_base::object::ObjectName;
 use roundel_security::hex;
 
 /// A larger body waits for `100 Continue`. A board does not drain it after a refusal, and closing
 /// the connection could discard the reason.
 const UNANNOUNCED_BYTES_MAX: u64 = 512 * 1_024;
-
-/// Uploads a file or, for `-`, standard input. Returns its size, or `None` if the ring already has
-/// the same content under this name.
-pub(super) async fn upload(
-    session: &mut Session,
-    path: &Path,
-    name: &ObjectName,
-    gauge: &mut Gauge,
-) -> Result<Option<u64>, Failure> {
-    let mut source = Source::open(path).await.map_err(unreadable)?;
-    if let Some(stored) = session.stat(name).await? {
-        let is_equal = source.equals(stored.size, stored.md5()).await;
-        if is_equal.map_err(unreadable)? {
-            return Ok(None);
-        }
-    }
-    send(session, source, name, gauge).await.map(Some)
-}
 
 /// Uploads the data, and returns its size.
 pub(super) async fn send(
@@ -68,6 +50,9 @@ async fn put(
     let mut request = request(Method::PUT, name).map(|_| RequestBody::Pieces(pieces));
     if let Some(length) = source.length() {
         request.headers_mut().insert(CONTENT_LENGTH, length.into());
+    }
+    if let Some(Ok(date)) = source.modified.map(|it| mtime::format(it).try_into()) {
+        request.headers_mut().insert(mtime::FIELD, date);
     }
     let accepted = Arc::new(Notify::new());
     if source.length().is_none_or(|it| it > UNANNOUNCED_BYTES_MAX) {
@@ -116,7 +101,7 @@ async fn put(
     }
 }
 
-fn unreadable(error: io::Error) -> Failure {
+pub(super) fn unreadable(error: io::Error) -> Failure {
     let kind = match error.kind() {
         io::ErrorKind::NotFound => Kind::NotFound,
         _ => Kind::Failed,

@@ -66,7 +66,7 @@ impl Args {
             Verb::Token(args) => args.json,
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
             Verb::Revoke(args) => args.client.json,
-Verb::Accept(args) => args.client.json,
+            Verb::Accept(args) => args.client.json,
             Verb::S3(args) => args.client.json,
             Verb::Hook(args) => args.client.json,
             Verb::Private(args) => args.client.json,

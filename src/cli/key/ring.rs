@@ -144,7 +144,7 @@ impl KeyRequest<'_> {
                 let asking = state.asking.iter();
                 let asking = asking.map(|it| (it.id.as_str(), Some(it.name.as_str())));
                 let find = |it: &String| nodes::find_board(asking.clone(), it, JOIN_REQUEST_REMEDY);
-args.called.iter().map(find).collect::<Result<_, _>>()?
+                args.called.iter().map(find).collect::<Result<_, _>>()?
             }
             KeyRequest::Revoke(args) => {
                 let state: ClusterState = board.call_as("get_cluster_state", &json!({})).await?;

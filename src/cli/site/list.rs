@@ -139,6 +139,7 @@ fn without_copy<'a>(shares: &'a [String], copies: &[CopyState]) -> Vec<&'a Strin
 fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
     let paint = out.paint;
     let state = match copy {
+        CopyState { missing: 1.., .. } => paint.bad("ended with files missing"),
         CopyState { done: true, .. } => paint.good("done"),
         CopyState { held: true, .. } => paint.bad("held"),
         CopyState { running: true, .. } => "copying".to_owned(),

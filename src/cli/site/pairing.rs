@@ -30,6 +30,9 @@ pub(super) struct InviteArgs {
     /// Where the other ring can reach this one: HOST or HOST:PORT. Can be repeated.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', group = "way")]
     reach: Vec<String>,
+    /// Ask the router by UPnP to forward that port, for as long as the site exists.
+    #[arg(long, conflicts_with = "through")]
+    map_port: bool,
     /// Meet through this site, which must serve this ring.
     #[arg(long, value_name = "SITE", group = "way")]
     through: Option<String>,
@@ -71,7 +74,7 @@ pub(super) async fn invite(
     let port = sites(board).await?.port;
     let params = json!({
         "name": args.name, "reach": (!args.reach.is_empty()).then_some(&args.reach),
-        "through": args.through, "as": args.own_name,
+        "through": args.through, "as": args.own_name, "map_port": args.map_port.then_some(true),
     });
     let result = call(&mut board.confidential().await?, "_invite_site", params).await?;
     let invitation = result["invitation"].as_str().unwrap_or_default();
@@ -79,7 +82,9 @@ pub(super) async fn invite(
     if args.client.json {
         return Ok(());
     }
-    if !args.reach.is_empty() {
+    if args.map_port {
+        note("the boards now ask the router to forward the port; `roundel site` shows its answer");
+    } else if !args.reach.is_empty() {
         note(&format!(
             "{} must lead to TCP port {port} of this board. Forward that port in your router, and \
              never port {}",

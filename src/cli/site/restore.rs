@@ -75,6 +75,9 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
     for (share, result) in started {
         finish(board, args, (share, result), out).await?;
     }
+    if refused.is_ok() && args.share.is_none() && !args.client.json {
+        note("a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys");
+    }
     refused
 }
 
@@ -123,7 +126,22 @@ async fn finish(
         members.insert("bytes".to_owned(), copy.bytes.into());
     }
     let text = format!("restored {} from {site} to {target}", copy.contents());
-    report(&result, &text, &args.client, out)
+    if copy.missing > 0 {
+        let next = escaped(copy.problem.as_deref().unwrap_or_default());
+        return Err(Failure::new(
+            Kind::Failed,
+            escaped(&format!("{text}, but not all")),
+            next,
+        ));
+    }
+    report(&result, &text, &args.client, out)?;
+    if copy.public && !args.client.json {
+        note(&escaped(&match result["bucket"] == **share {
+            true => format!("{target} is public again"),
+            false => format!("the original was public; see `roundel share {target} --public`"),
+        }));
+    }
+    Ok(())
 }
 
 /// Polls until the restore is done. An interrupted link only delays it.

@@ -50,6 +50,12 @@ pub(super) struct SetArgs {
     /// Stop serving the site.
     #[arg(long, group = "change")]
     no_serve: bool,
+    /// Ask the router by UPnP to forward the port of the invitation.
+    #[arg(long, group = "change", conflicts_with = "no_map_port")]
+    map_port: bool,
+    /// Stop asking the router, and close that port.
+    #[arg(long, group = "change")]
+    no_map_port: bool,
     /// Replace the ZRE groups whose shouts cross the link. Can be repeated. Both sides must carry
     /// a group.
     #[arg(
@@ -94,6 +100,7 @@ pub(super) async fn set(board: &mut Client, args: &SetArgs, out: &mut Out) -> Re
         "name": args.site, "allow": args.allow, "rate_kib": args.rate,
         "reach": (!args.reach.is_empty()).then_some(&args.reach),
         "serve": (args.serve || args.no_serve).then_some(args.serve),
+        "map_port": (args.map_port || args.no_map_port).then_some(args.map_port),
         "carry": (!args.carry.is_empty() || args.no_carry).then_some(&args.carry),
     });
     let result = call(board, SET_SITE, params).await?;

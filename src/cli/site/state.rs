@@ -48,6 +48,8 @@ pub(super) struct CopyState {
     pub(super) bucket: Option<String>,
     pub(super) restore: bool,
     pub(super) done: bool,
+    pub(super) missing: u64,
+    pub(super) public: bool,
     pub(super) max_bytes: Option<u64>,
     pub(super) keep_days: Option<u64>,
     pub(super) running: bool,

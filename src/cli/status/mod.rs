@@ -109,7 +109,12 @@ fn status_lines(
         replicated(state, stats, files, evidence, paint)
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
-    for (index, (severity, text)) in files.describe().into_iter().enumerate() {
+    let mut about_files = files.describe();
+    if files.has_files() && state.cluster.access.as_deref() == Some("provisional") {
+        let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
+        about_files.push((Severity::Warning, text.to_owned()));
+    }
+    for (index, (severity, text)) in about_files.into_iter().enumerate() {
         let text = match severity {
             Severity::Normal => text,
             Severity::Warning => paint.warn(&text),

@@ -239,14 +239,7 @@ impl Board {
             return self.links.drop_link(&mut self.cx, id, true);
         }
         let up = keys.is_some();
-        let is_same_ring = hello
-            .cluster
-            .as_ref()
-            .is_some_and(|it| self.cx.is_own_ring(&it.id));
-        if up
-            && session::is_raised(&hello.versions)
-            && !self.files.follow(&mut self.cx, is_same_ring)
-        {
+        if up && session::is_raised(&hello.versions) && !self.follow_raised(&hello) {
             return self.links.drop_link(&mut self.cx, id, true);
         }
         if let Some(link) = self.links.links.get_mut(&id) {
@@ -274,6 +267,22 @@ impl Board {
         }
         self.start_link(id, hello, kid);
         self.begin_code(id, pairing_state);
+    }
+
+    /// Raises this board because a peer is raised. Returns whether it could.
+    ///
+    /// A single board that was not raised has no sites and no council. The peer's ring may have
+    /// both, and they depend on its id, so it must survive the merge.
+    fn follow_raised(&mut self, hello: &Hello) -> bool {
+        let (mine, theirs) = (self.cx.ring_id(), hello.cluster.as_ref().map(|it| it.id));
+        let yields = !self.cx.files.is_raised && self.cx.is_alone() && mine < theirs;
+        let has_followed = self
+            .files
+            .follow(&mut self.cx, theirs.is_some() && mine == theirs);
+        if yields && self.cx.files.is_raised {
+            self.member.yield_cluster(&mut self.cx);
+        }
+        has_followed
     }
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.

@@ -271,7 +271,12 @@ impl Board {
     /// also receive the list of revoked boards.
     pub(super) fn send_key(&mut self, id: LinkId, unconfirmed: bool) {
         self.upgrade_link(id);
-        if self.links.links.get(&id).is_some_and(|it| self.is_excluded(it)) {
+        if self
+            .links
+            .links
+            .get(&id)
+            .is_some_and(|it| self.is_excluded(it))
+        {
             return;
         }
         let settled = self.cx.phase == Phase::Joined;

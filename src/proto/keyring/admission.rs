@@ -47,7 +47,8 @@ impl Keys {
             PairingState::Code
         } else if self.window_left(now) > Duration::ZERO {
             PairingState::Window
-        } else if (alone || self.is_waiting) && self.accepted.is_empty() && self.revoked.is_empty() {
+        } else if (alone || self.is_waiting) && self.accepted.is_empty() && self.revoked.is_empty()
+        {
             PairingState::Asks
         } else {
             PairingState::Closed

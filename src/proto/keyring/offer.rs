@@ -128,13 +128,8 @@ impl Keys {
         }
         let theirs: BTreeSet<Id> = offer.revoked.iter().copied().collect();
         // A sender that has missed a revocation may have received its key from the revoked board.
-        let (knows_less, knows_more) = match member {
-            true => (
-                !theirs.is_superset(&self.revoked),
-                !theirs.is_subset(&self.revoked),
-            ),
-            false => (false, false),
-        };
+        let knows_less = member && !theirs.is_superset(&self.revoked);
+        let knows_more = member && !theirs.is_subset(&self.revoked);
         if member {
             self.merge_revoked(now, &offer.revoked);
             // A sender that only lags behind may know boards on the revoked one's word.

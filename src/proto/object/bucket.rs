@@ -67,6 +67,15 @@ impl<R: Ring> Objects<R> {
         if self.has_objects(name).await? {
             return Err(ObjectError::BucketNotEmpty);
         }
+        self.abort_all(name).await?;
+        let removed = self.remove(key::bucket(name)).await?;
+        removed.map(drop).ok_or(ObjectError::NoSuchBucket)
+    }
+
+    /// Aborts all multipart uploads of a bucket, and returns their number.
+    #[doc(hidden)]
+    pub async fn abort_all(&self, name: &BucketName) -> Result<usize, ObjectError> {
+        let mut count = 0;
         let mut request = ListRequest::first(limit::PAGE_ITEMS_MAX);
         loop {
             let uploads = self.list_uploads(name, &request).await?;
@@ -74,13 +83,12 @@ impl<R: Ring> Objects<R> {
                 self.end_upload(object, *id).await?;
                 self.note_garbage().await;
             }
+            count += uploads.entries.len();
             request.after = uploads.next;
             if request.after.is_none() {
-                break;
+                return Ok(count);
             }
         }
-        let removed = self.remove(key::bucket(name)).await?;
-        removed.map(drop).ok_or(ObjectError::NoSuchBucket)
     }
 
     /// Lists all buckets by name.

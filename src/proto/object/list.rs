@@ -144,17 +144,26 @@ impl<R: Ring> Objects<R> {
         bucket: &BucketName,
         request: &ListRequest,
     ) -> Result<Listing<Entry>, ObjectError> {
-        let entry = |key: &str, value: &Value| {
-            let object: Object = decode(value)?;
-            Ok(Entry {
-                key: key.to_owned(),
-                size: object.size(),
-                etag: object.etag(),
-                time_ms: object.time_ms,
-                metadata_bytes: metadata_bytes(&object.metadata),
-                checksum: object.checksum,
-            })
+        let entry = |key: &str, object: Object| Entry {
+            key: key.to_owned(),
+            size: object.size(),
+            etag: object.etag(),
+            time_ms: object.time_ms,
+            metadata_bytes: metadata_bytes(&object.metadata),
+            checksum: object.checksum,
         };
+        self.list_with(bucket, request, entry).await
+    }
+
+    /// Like [`Objects::list`], with the entry that a function makes of each key and record.
+    #[doc(hidden)]
+    pub async fn list_with<T>(
+        &self,
+        bucket: &BucketName,
+        request: &ListRequest,
+        entry: impl Fn(&str, Object) -> T,
+    ) -> Result<Listing<T>, ObjectError> {
+        let entry = |key: &str, value: &Value| Ok(entry(key, decode(value)?));
         self.list_records(key::OBJECTS, bucket, request, entry)
             .await
     }

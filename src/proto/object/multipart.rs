@@ -15,6 +15,8 @@ use roundel_base::object::{
 
 /// Records of parts that are removed at the same time.
 const REMOVALS_MAX: usize = 32;
+/// Pages of parts that are added up for the owner: several uploads of the largest size.
+const COUNTED_PAGES_MAX: usize = 50;
 
 /// The state of an upload that a client wants to complete.
 #[derive(Clone, Debug)]
@@ -117,6 +119,20 @@ impl<R: Ring> Objects<R> {
             }
         }
         Ok(parts)
+    }
+
+    /// Returns the bytes of unfinished uploads, as far as their parts can be listed quickly.
+    #[doc(hidden)]
+    pub async fn unfinished_bytes(&self) -> u64 {
+        let (mut cursor, mut bytes) = (Cursor::new(key::PARTS, ""), 0);
+        for _ in 0..COUNTED_PAGES_MAX {
+            let Ok(Some(page)) = cursor.next_page(self, limit::PAGE_ITEMS_MAX).await else {
+                break;
+            };
+            let parts = page.iter().filter_map(|it| UploadedPart::from_value(&it.1));
+            bytes += parts.map(|it| it.part.size).sum::<u64>();
+        }
+        bytes
     }
 
     /// Verifies the numbers and MD5s of the parts that a client wants to join.

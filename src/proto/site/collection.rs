@@ -223,7 +223,8 @@ impl Wanted<'_> {
 }
 
 fn compare(mut heads: Vec<Head>, has_more: bool, digest: Id, now_ms: u64) -> Comparison {
-    let is_same = !has_more && Head::digest(&heads) == digest;
+    let is_same =
+        !has_more && (Head::dated_digest(&heads) == digest || Head::digest(&heads) == digest);
     let (count, mut bytes) = (heads.len(), 0);
     heads.retain(|head| {
         bytes += head.encoded_bytes();

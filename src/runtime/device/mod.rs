@@ -11,6 +11,7 @@ mod cache;
 mod client;
 mod login;
 mod resolve;
+mod router;
 mod trust;
 mod upnp;
 mod web;
@@ -32,6 +33,7 @@ use roundel_wire::jsonrpc::Code;
 
 use cache::Cache;
 use client::Client;
+pub(crate) use router::Router;
 
 /// Timeout of a request or an action, including the search for the device.
 const TIME_MAX: Duration = Duration::from_secs(5);
@@ -74,6 +76,9 @@ enum DeviceError {
     /// The device or this board refused the request: the script or the definition is wrong.
     #[error("{0}")]
     Refused(String),
+    /// It rejected an action with this UPnP error.
+    #[error("{1}")]
+    Fault(u16, String),
 }
 
 impl Devices {
@@ -94,7 +99,9 @@ impl DeviceClient for Devices {
             let done = timeout(TIME_MAX, shared.find_and_send(&device, &call)).await;
             let result = done.unwrap_or_else(|_| Err(timed_out())).map_err(|error| {
                 let code = match error {
-                    DeviceError::Refused(_) | DeviceError::Undescribed(_) => Code::InvalidParams,
+                    DeviceError::Refused(_)
+                    | DeviceError::Fault(..)
+                    | DeviceError::Undescribed(_) => Code::InvalidParams,
                     _ => Code::Unavailable,
                 };
                 Failure::new(code, format!("device '{}': {error}", device.name))
@@ -172,6 +179,15 @@ async fn send(
                 "cookies": reply.cookies,
             }))
         }
-        DeviceCall::Action(action) => Ok(serde_json::json!(upnp::call(client, url, action).await?)),
+        DeviceCall::Action(action) => Ok(serde_json::json!(
+            upnp::call(
+                client,
+                url,
+                &action.service,
+                &action.action,
+                &action.arguments()
+            )
+            .await?
+        )),
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use roundel_service::program::device::Action;
 use roundel_wire::control::{self, Answer, Offered};
 use roundel_wire::device::request::Request;
 use roundel_wire::device::url::Url;
@@ -25,7 +24,7 @@ fn udn(usn: &str) -> &str {
 
 const NOT_FOUND: &str = "no UPnP device with that name was found on the LAN";
 
-async fn search(
+pub(super) async fn search(
     interfaces: &[String],
     until: Until,
     is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
@@ -79,7 +78,7 @@ pub(super) async fn locate(
     usns.iter().map(only).collect()
 }
 
-fn description_url(device: &FoundDevice) -> Result<Url, String> {
+pub(super) fn description_url(device: &FoundDevice) -> Result<Url, String> {
     let (address, path) = device.description.clone().map_err(|why| why.to_string())?;
     let url = Url {
         secure: false,
@@ -98,11 +97,13 @@ fn description_url(device: &FoundDevice) -> Result<Url, String> {
 pub(super) async fn call(
     client: &Client<'_>,
     url: &Url,
-    action: &Action,
+    service: &str,
+    name: &str,
+    arguments: &[(String, String)],
 ) -> Result<BTreeMap<String, String>, DeviceError> {
-    let (service, control_url) = describe(client, url, &action.service).await?;
-    let (kind, name) = (&service.service_type, &action.action);
-    let body = control::call(kind, name, &action.arguments()).ok_or_else(|| {
+    let (service, control_url) = describe(client, url, service).await?;
+    let kind = &service.service_type;
+    let body = control::call(kind, name, arguments).ok_or_else(|| {
         DeviceError::Refused("the action name or an argument cannot be encoded".into())
     })?;
     let headers = vec![
@@ -114,7 +115,8 @@ pub(super) async fn call(
         match control::answer(reply.body.as_bytes()) {
             Ok(Answer::Done(arguments)) if reply.status == 200 => return Ok(arguments),
             Ok(Answer::Refused(Some(code), text)) => {
-                format!("it rejected {name} with error {code}: {text}")
+                let reason = format!("it rejected {name} with error {code}: {text}");
+                return Err(DeviceError::Fault(code, reason));
             }
             Ok(Answer::Refused(None, text)) if reply.status != 401 => {
                 format!("it rejected {name}: {text}")
@@ -241,8 +243,9 @@ mod tests {
             connect_time_max: Duration::from_secs(20),
         };
         let action = r#"{"device": "lamp", "service": "SwitchPower", "action": "Toggle"}"#;
-        let action = serde_json::from_str(action).unwrap();
-        let toggle = || call(&client, &url, &action);
+        let action: roundel_service::program::device::Action =
+            serde_json::from_str(action).unwrap();
+        let toggle = || call(&client, &url, &action.service, &action.action, &[]);
         let sent = toggle().await;
         assert!(matches!(sent, Err(DeviceError::Unanswered(_))), "{sent:?}");
         lamp.join().unwrap();

@@ -48,7 +48,7 @@ use roundel_service::http::streamed::is_streamed;
 use roundel_service::stream::AnswerBody;
 use roundel_telemetry as telemetry;
 
-use super::reception::{Client, Connections, Slot, canonical, stopped};
+use super::reception::{Client, Connections, Options, Slot, canonical, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE};
 use super::{decube, opening, post};
 
@@ -62,6 +62,8 @@ const UNREAD_BODY_BYTES_MIN: u64 = 16 * 1_024;
 /// The error for a web page whose feed is refused.
 const FEED_IS_FULL: &str =
     "this board has too many open pages, or is stopping; close a page or try again later";
+const HEAD_IS_LARGE: &str = "the URL and header fields exceed 16 KiB, or there are too many \
+    fields; send long values in the body of a POST";
 
 /// The header that announces how long an idle connection stays open (RFC 2068 §19.7.1.1).
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -206,26 +208,19 @@ async fn serve_http<B: Backend>(
                 };
                 response(answer, body, fully_read)
             };
+            mode.is_answered.store(true, Ordering::Relaxed);
             telemetry::count_http(false, response.status().as_u16());
             Ok::<_, Infallible>(response)
         }
     });
-    let is_title_case = !streamed::begins_with_s3(channel.buffered());
+    let server = http1_server(&channel, options);
     let mut socket = Socket::new(channel, &mode);
     let ended = {
-        let mut connection = std::pin::pin!(
-            http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(options.idle_time_max)
-                .max_headers(limit::HEADERS_MAX)
-                .max_header_size(limit::HEAD_BYTES_MAX)
-                .max_buf_size(UPLOAD_READ_BYTES_MAX)
-                .title_case_headers(is_title_case)
-                .half_close(true)
-                .serve_connection(TokioIo::new(&mut socket), exchange)
-        );
+        let connection = server.serve_connection(TokioIo::new(&mut socket), exchange);
+        let mut connection = std::pin::pin!(connection);
         tokio::select! {
             ended = connection.as_mut() => ended,
+            () = mode.preempted.notified() => return,
             () = stopped(&mut shutdown) => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
@@ -233,9 +228,26 @@ async fn serve_http<B: Backend>(
         }
     };
     match ended {
+        _ if socket.has_large_head => {
+            let answer = connections.service.refuse_with(431, HEAD_IS_LARGE);
+            Box::pin(socket.refuse_head(&answer.body, options.header_time_max)).await;
+        }
         Ok(()) => socket.linger(options.header_time_max).await,
         Err(error) => tracing::trace!(from = %info.from, %error, "connection closed early"),
     }
+}
+
+fn http1_server(channel: &Channel, options: &Options) -> http1::Builder {
+    let mut server = http1::Builder::new();
+    server
+        .timer(TokioTimer::new())
+        .header_read_timeout(options.idle_time_max)
+        .max_headers(limit::HEADERS_MAX)
+        .max_header_size(limit::HEAD_BYTES_MAX)
+        .max_buf_size(UPLOAD_READ_BYTES_MAX)
+        .title_case_headers(!streamed::begins_with_s3(channel.buffered()))
+        .half_close(true);
+    server
 }
 
 /// Handles one request for a file, a chunk, S3 or etcd's gateway.

@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use roundel_base::limit;
@@ -21,7 +22,7 @@ pub(super) const UPLOAD_READ_BYTES_MAX: usize = 64 * 1_024;
 pub(super) const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
 /// Bytes that are read at once otherwise. hyper doubles its buffer whenever a read fills it.
 const READ_BYTES_MAX: u64 = limit::HEAD_BYTES_MAX as u64 - 1;
-/// A paused media player is disconnected after this time.
+/// A paused download is disconnected after this time.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 /// The client of an open-ended response is probed after this much silence.
 const PROBE_INTERVAL: Duration = Duration::from_secs(25);
@@ -39,6 +40,12 @@ pub(super) struct Mode {
     pub(super) has_unread_body: AtomicBool,
     /// The response waits for events, and is the last one on its connection.
     pub(super) is_open_ended: AtomicBool,
+    /// The service has answered since the last read, so hyper is not writing an error of its own.
+    pub(super) is_answered: AtomicBool,
+    /// The head that is written next has DLNA's fields.
+    pub(super) is_for_player: AtomicBool,
+    /// Notified when the connection must close, to free its transfer slot.
+    pub(super) preempted: Notify,
 }
 
 /// A channel that follows a [`Mode`].
@@ -49,6 +56,8 @@ pub(super) struct Socket<'a> {
     may_pause: bool,
     /// The system probes the client while the connection is silent.
     is_probed: bool,
+    /// hyper's empty response to a head that is too large was withheld.
+    pub(super) has_large_head: bool,
 }
 
 impl<'a> Socket<'a> {
@@ -58,7 +67,33 @@ impl<'a> Socket<'a> {
             mode,
             may_pause: false,
             is_probed: false,
+            has_large_head: false,
         }
+    }
+
+    /// Sends a 431 with this JSON, and gives the client up to `time_max` to read it.
+    pub(super) async fn refuse_head(&mut self, json: &[u8], time_max: Duration) {
+        let head = format!(
+            "HTTP/1.1 431 Request Header Fields Too Large\r\nConnection: close\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+            json.len()
+        );
+        let _ = self
+            .channel
+            .write_all(&[head.as_bytes(), json].concat())
+            .await;
+        let _ = self.channel.shutdown().await;
+        self.mode.has_unread_body.store(true, Ordering::Relaxed);
+        self.linger(time_max).await;
+    }
+
+    /// Fails if hyper is writing its own 431, to which it cannot add a reason.
+    fn check_output(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !self.mode.is_answered.load(Ordering::Relaxed) && bytes.starts_with(b"HTTP/1.1 431 ") {
+            self.has_large_head = true;
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(())
     }
 
     /// Discards the rest of a refused body for up to `time_max`. Closing a socket with unread bytes
@@ -109,6 +144,23 @@ impl<'a> Socket<'a> {
     }
 }
 
+/// Gives DLNA's fields the capitals that some televisions compare, and that hyper cannot write.
+fn respell_head(bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    let is_head = bytes.starts_with(b"HTTP/1.");
+    let lines = bytes.split_mut(|it| *it == b'\n');
+    for line in lines.take_while(|it| is_head && it.len() > 1) {
+        for name in ["contentFeatures.dlna.org:", "transferMode.dlna.org:"].map(str::as_bytes) {
+            if let Some(start) = line.get_mut(..name.len())
+                && start.eq_ignore_ascii_case(name)
+            {
+                start.copy_from_slice(name);
+            }
+        }
+    }
+    bytes
+}
+
 impl AsyncRead for Socket<'_> {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -120,24 +172,40 @@ impl AsyncRead for Socket<'_> {
             true => UPLOAD_READ_BYTES_MAX as u64,
             false => READ_BYTES_MAX,
         };
-        Pin::new(&mut (&mut this.channel).take(bytes_max)).poll_read(context, buffer)
+        let read = Pin::new(&mut (&mut this.channel).take(bytes_max)).poll_read(context, buffer);
+        if !buffer.filled().is_empty() {
+            this.mode.is_answered.store(false, Ordering::Relaxed);
+        }
+        read
     }
 }
 
 impl AsyncWrite for Socket<'_> {
     fn poll_write(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.for_writing().poll_write(context, bytes)
+        self.check_output(bytes)?;
+        let is_for_player = &self.mode.is_for_player;
+        if !is_for_player.load(Ordering::Relaxed) {
+            return self.for_writing().poll_write(context, bytes);
+        }
+        let written = self.for_writing().poll_write(context, &respell_head(bytes));
+        is_for_player.store(written.is_pending(), Ordering::Relaxed);
+        written
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let first = slices.first().map_or(&[][..], |it| it);
+        if self.mode.is_for_player.load(Ordering::Relaxed) {
+            return self.poll_write(context, first);
+        }
+        self.check_output(first)?;
         self.for_writing().poll_write_vectored(context, slices)
     }
 

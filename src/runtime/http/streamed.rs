@@ -54,6 +54,8 @@ struct SharedInbound(Arc<Mutex<Inbound>>);
 pub(super) struct ConnectionCarrier {
     slot: Arc<Slot>,
     offload: Offload,
+    /// `None` over HTTP/2, which carries no files.
+    mode: Option<Arc<Mode>>,
 }
 
 /// Handles one request. Returns the response, and whether the connection can take another request.
@@ -78,12 +80,17 @@ pub(super) async fn exchange<B: Backend>(
         received: None,
         end: None,
     }));
-    let carrier = Arc::new(ConnectionCarrier::new(slot, &connections.offload));
+    let carrier = Arc::new(ConnectionCarrier {
+        mode: Some(mode.clone()),
+        ..ConnectionCarrier::new(slot, &connections.offload)
+    });
     let body = Box::new(SharedInbound(inbound.clone()));
     let request = StreamRequest::new(head, headers_of(&fields), length, body, carrier);
     drop(fields);
     let answer = connections.service.handle_stream(request).await;
     mode.may_pause.store(answer.may_pause, Ordering::Relaxed);
+    let is_for_player = answer.headers.get("transfermode.dlna.org").is_some();
+    mode.is_for_player.store(is_for_player, Ordering::Relaxed);
 
     // hyper sends no `100 Continue` for an empty body. botocore then misreads the next response on
     // the same connection, so that connection must close too.
@@ -158,6 +165,7 @@ impl ConnectionCarrier {
         ConnectionCarrier {
             slot: slot.clone(),
             offload: offload.clone(),
+            mode: None,
         }
     }
 }
@@ -173,6 +181,12 @@ impl Carrier for ConnectionCarrier {
 
     fn offload(&self, job: Box<dyn FnOnce() + Send>) {
         self.offload.run(job);
+    }
+
+    fn disconnect(&self) {
+        self.mode
+            .iter()
+            .for_each(|mode| mode.preempted.notify_one());
     }
 }
 

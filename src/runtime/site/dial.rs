@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
 
 use super::Settings;
@@ -29,6 +29,8 @@ const ADDRESS_DELAY: Duration = Duration::from_millis(250);
 const RESOLVED_MAX: usize = 4;
 /// Bytes that the kernel holds before it has sent them. A call waits behind these.
 const UNSENT_BYTES_MAX: u32 = 8 * 1_024;
+/// Segments of this size fit the smallest packet that every IPv6 path carries.
+const SEGMENT_BYTES_MAX: u32 = 1_220;
 
 /// This board's means to connect to sites.
 pub(super) struct Connector {
@@ -104,7 +106,13 @@ pub(super) async fn open(address: &Address) -> io::Result<TcpStream> {
         for (index, to) in resolved.into_iter().enumerate() {
             attempts.spawn(async move {
                 tokio::time::sleep(ADDRESS_DELAY * index as u32).await;
-                TcpStream::connect(to).await
+                let socket = if to.is_ipv4() {
+                    TcpSocket::new_v4()
+                } else {
+                    TcpSocket::new_v6()
+                }?;
+                limit_segments(&socket);
+                socket.connect(to).await
             });
         }
         let mut failure = io::Error::other("the name has no address");
@@ -142,4 +150,10 @@ async fn visit(stream: &mut TcpStream, ticket: Id) -> io::Result<()> {
         VISIT_JOINED => Ok(()),
         _ => Err(io::Error::other("the server has no link to that ring")),
     }
+}
+
+/// Limits the packets of both directions, because some routers drop large ones without notice. It
+/// must precede the TCP handshake.
+pub(super) fn limit_segments(socket: &impl std::os::fd::AsFd) {
+    let _ = SockRef::from(socket).set_tcp_mss(SEGMENT_BYTES_MAX);
 }

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-use super::dial::{Connector, tuned};
+use super::dial::{Connector, limit_segments, tuned};
 use super::greeting::{self, STEP_TIME_MAX, within};
 use super::link;
 use super::server::Server;
@@ -97,7 +97,7 @@ async fn bind<B: Backend>(
     service: &Service<B>,
     at: SocketAddr,
 ) -> (TcpListener, Option<TcpListener>) {
-    let listen = |at| TcpListener::from_std(door::listen(at, BACKLOG)?);
+    let listen = |at| TcpListener::from_std(door::listen(at, BACKLOG).inspect(limit_segments)?);
     loop {
         let bound = listen(at);
         service.report_site_port(bound.as_ref().err().map(io::Error::to_string));

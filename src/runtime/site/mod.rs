@@ -6,6 +6,7 @@
 //! | `tls` | TLS in which both ends prove their board's identity |
 //! | `dial` | connects to a site, and keeps a link to each site that has invited this ring |
 //! | `listen` | the site port, and the limits on connections that have proved nothing yet |
+//! | `mapping` | asks the router to forward that port |
 //! | `greeting` | reads and writes the first messages of a connection |
 //! | `link` | drives the state machine of a link, and runs its tasks |
 //! | `server` | joins the streams of two sites that cannot reach each other |
@@ -14,6 +15,7 @@ mod dial;
 mod greeting;
 mod link;
 mod listen;
+mod mapping;
 mod server;
 mod tls;
 
@@ -40,6 +42,7 @@ pub struct Settings {
 enum Duty {
     Monitor,
     Listen,
+    Map(u16),
     Council(roundel_base::id::Id),
     /// A changed address restarts the task, which ends its pause.
     Dial(roundel_base::id::Id, Vec<String>),
@@ -65,6 +68,7 @@ async fn supervise<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
         duties.extend(service.has_sites().then_some(Duty::Monitor));
         duties.extend(service.expects_sites().then_some(Duty::Listen));
         duties.extend(service.council_id().map(Duty::Council));
+        duties.extend(service.mapped_ports().into_iter().map(Duty::Map));
         running.retain(|duty, _| duties.contains(duty));
         for duty in duties {
             running.entry(duty).or_insert_with_key(|duty| {
@@ -73,6 +77,11 @@ async fn supervise<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
                 match *duty {
                     Duty::Monitor => set.spawn(async move { service.monitor_sites().await }),
                     Duty::Council(id) => set.spawn(async move { service.run_council(id).await }),
+                    Duty::Map(port) => set.spawn(mapping::run(
+                        service,
+                        port,
+                        connector.settings.listen.port(),
+                    )),
                     Duty::Listen => set.spawn(listen::run(service, connector)),
                     Duty::Dial(pairing, _) => set.spawn(link::keep(service, connector, pairing)),
                 };

@@ -2,6 +2,7 @@
 
 use roundel_base::access::{Caller, Refusal, Scope, granted, may};
 
+use crate::method::Run;
 use crate::program::Callee;
 use crate::{Backend, Service};
 
@@ -29,12 +30,34 @@ pub enum Denial {
          --key FILE"
     )]
     SkipsTriggers,
+    /// The call is outside the key prefix and the bucket of the caller's token.
+    #[error(
+        "this token works only for its own key prefix or bucket, without scripts, dest, cond or \
+         dry; see its limits under Access on the web page, or use another token"
+    )]
+    Limited,
 }
 
 impl<B: Backend> Service<B> {
-    /// Checks that a caller may make a call that needs the given scope.
+    /// Checks that a caller may make a call that needs the given scope, on any key or file.
     pub(crate) fn authorize(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
+        match caller {
+            Caller::Limited(..) => Err(Denial::Limited),
+            _ => self.check_scope(caller, needed),
+        }
+    }
+
+    /// Like [`Service::authorize`], where the reach of a limited token is checked separately.
+    pub(crate) fn check_scope(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
         Ok(may(caller, needed, self.keys().access)?)
+    }
+
+    /// Checks that a caller may call a method. Those for keys and files check the reach later.
+    pub(super) fn authorize_callee(&self, caller: Caller, callee: &Callee) -> Result<(), Denial> {
+        match callee.built_in().map(|it| &it.run) {
+            Some(Run::Board { .. } | Run::File(_)) => self.check_scope(caller, callee.scope()),
+            _ => self.authorize(caller, callee.scope()),
+        }
     }
 
     /// Returns the highest scope that a caller has on this board.

@@ -99,7 +99,7 @@ impl AuditedCall {
         let who = match self.caller {
             Caller::Loopback(_) => "a process on this board",
             Caller::Member => "a client with the cluster key",
-            Caller::Token(_) => "a token",
+            Caller::Token(_) | Caller::Limited(..) => "a token",
             Caller::Owner => "the owner",
             Caller::Relayed(_) => "another board",
             Caller::Script(_) => "a script",

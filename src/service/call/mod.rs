@@ -22,6 +22,7 @@ mod charge;
 mod error;
 mod etcd;
 mod method_name;
+mod reach;
 pub(crate) mod wait;
 pub(crate) mod watches;
 
@@ -160,7 +161,7 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<(), ExecuteError> {
         let callee = Callee::from(self.table().find(name).ok_or(ExecuteError::Unsupported)?);
-        let allowed = self.authorize(context.caller, callee.scope());
+        let allowed = self.authorize_callee(context.caller, &callee);
         allowed.map_err(ExecuteError::from).inspect_err(|error| {
             self.audit_refusal(&callee, context, error.error_code());
             roundel_telemetry::count_request(callee.label(), error.error_code());
@@ -180,7 +181,7 @@ impl<B: Backend> Service<B> {
         E: ErrorCode + From<Denial>,
         F: Future<Output = Result<T, E>>,
     {
-        let result = match self.authorize(context.caller, callee.scope()) {
+        let result = match self.authorize_callee(context.caller, callee) {
             Ok(()) => run().await,
             Err(denial) => {
                 let error = E::from(denial);
@@ -201,6 +202,9 @@ impl<B: Backend> Service<B> {
         options: CallOptions,
         context: &CallContext,
     ) -> Result<Reply, ExecuteError> {
+        if let Some(reach) = self.reach(context.caller) {
+            Box::pin(reach.check(&*self.board, method, &call)).await?;
+        }
         if matches!(call, Call::Overview) {
             return Ok(Reply::Overview(Box::pin(self.overview()).await?));
         }

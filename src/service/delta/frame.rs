@@ -125,8 +125,8 @@ impl<B: Backend> Service<B> {
         let is_confidential = is_confidential(&head);
         let caller = match token(message)? {
             None => self.identify_by_address(&head).caller,
-            Some(token) => match self.token_scope(&self.keys(), &token, is_confidential) {
-                Ok(scope) => Caller::Token(scope),
+            Some(token) => match self.token_caller(&self.keys(), &token, is_confidential) {
+                Ok(caller) => caller,
                 Err(refusal) => return Err(Failure::new(Code::Unauthorized, refusal.reason)),
             },
         };

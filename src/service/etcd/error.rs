@@ -187,11 +187,13 @@ impl From<Denial> for RpcError {
                  `roundel key token` as the password",
             ),
             Denial::NeedsTls => RpcError::new(Code::Unauthenticated, denial.to_string()),
-            Denial::Scope(_) | Denial::Secret(_) | Denial::SkipsTriggers => RpcError::standard(
-                Code::PermissionDenied,
-                "etcdserver: permission denied",
-                denial.to_string(),
-            ),
+            Denial::Scope(_) | Denial::Secret(_) | Denial::SkipsTriggers | Denial::Limited => {
+                RpcError::standard(
+                    Code::PermissionDenied,
+                    "etcdserver: permission denied",
+                    denial.to_string(),
+                )
+            }
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::{Backend, Service};
 #[derive(Clone)]
 pub(crate) struct Session<B> {
     pub(super) service: Service<B>,
-    client: Client,
+    pub(super) client: Client,
     /// Kept so that a stream can end when its token does.
     token: Option<Arc<str>>,
     /// The call came over TLS, possibly from this board.
@@ -75,8 +75,8 @@ impl<B: Backend> Session<B> {
         channel: Channel,
     ) -> Result<Caller, RpcError> {
         let is_confidential = channel != Channel::ClearText;
-        let scope = service.token_scope(&service.keys(), token, is_confidential);
-        scope.map(Caller::Token).map_err(|refusal| {
+        let caller = service.token_caller(&service.keys(), token, is_confidential);
+        caller.map_err(|refusal| {
             let (code, reason) = (Code::Unauthenticated, refusal.reason);
             match is_confidential {
                 true => RpcError::standard(code, "etcdserver: invalid auth token", reason),
@@ -136,7 +136,7 @@ impl<B: Backend> Session<B> {
             Self::token_caller(&self.service, token, channel)?;
         }
         (self.service).check_privacy(caller, channel != Channel::ClearText)?;
-        Ok(self.service.authorize(caller, needed)?)
+        Ok(self.service.check_scope(caller, needed)?)
     }
 
     /// Runs a call under the rules of every front end. The future is boxed because it is large.

@@ -1,7 +1,7 @@
 //! The calls that describe the ring: MemberList, Status and Alarm, and the health check.
 
 use roundel_base::access::Scope;
-use roundel_base::call::{Call, MemberView, NodeState, Reply, StrongCall, StrongReply};
+use roundel_base::call::{Call, MemberView, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_wire::etcd::{
     AlarmAction, AlarmRequest, AlarmResponse, Code, Member, MemberListRequest, MemberListResponse,
@@ -18,12 +18,15 @@ use crate::{Backend, words};
 pub(crate) const ETCD_VERSION: &str = "3.5.13";
 
 impl<B: Backend> Session<B> {
-    /// Implements MemberList. Clients use the list as their endpoints, so it has every online
-    /// board, whether it votes or not.
+    /// Implements MemberList. Clients use the list as their endpoints, so it has every board,
+    /// whether it votes or not.
     pub(crate) async fn member_list(
         &self,
-        _: MemberListRequest,
+        request: MemberListRequest,
     ) -> Result<MemberListResponse, RpcError> {
+        if request.linearizable {
+            self.check_health().await?;
+        }
         let overview = self.overview().await?;
         let members = overview.members.iter();
         let members = members.filter_map(|board| member(board, self.scheme()));
@@ -85,9 +88,7 @@ impl<B: Backend> Session<B> {
 }
 
 fn member(board: &MemberView, scheme: &str) -> Option<Member> {
-    let endpoint = board
-        .endpoint
-        .filter(|_| board.state() != NodeState::Stop)?;
+    let endpoint = board.endpoint?;
     let urls = vec![format!("{scheme}://{endpoint}")];
     let name = board.name.as_ref();
     Some(Member {

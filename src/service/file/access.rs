@@ -5,20 +5,23 @@
 //! of public buckets, and `program/change` notifies the triggers of a bucket.
 //!
 //! A share link is the URL of a file with the query `expires=SECONDS&share=TAG`. The tag is an
-//! HMAC over the expiry, the file's name and its entity tag, under a key derived from the cluster
-//! key. Nothing is stored. The link ends when it expires, when the file gets other content, and
-//! when that cluster key is dropped after a rotation.
+//! HMAC under a key derived from the cluster key, followed by the id of the revocable token that
+//! made the link, if any. It covers that id, the expiry, the file's name, entity tag and time, and
+//! the salt that `end_shares` replaces. No link is stored. Links of earlier releases cover only
+//! the expiry, name and entity tag, and are valid until there is a salt.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_base::object::{BucketName, ObjectName};
+use roundel_base::object::{BucketName, Object, ObjectName};
+use roundel_security::hex;
 use roundel_security::hmac::{self, MacKey, Tag};
 use roundel_security::key::ClusterKey;
 use roundel_wire::form;
 
 use crate::call::Denial;
+use crate::principal::TokenLifetime;
 use crate::{Backend, Service};
 
 /// The expiry of a share link that does not expire.
@@ -37,37 +40,79 @@ impl<B: Backend> Service<B> {
         caller: Caller,
         bucket: &BucketName,
     ) -> Result<(), Denial> {
-        match self.is_bucket_public(bucket) {
-            true => Ok(()),
-            false => self.authorize(caller, Scope::Write),
+        match caller {
+            _ if self.is_bucket_public(bucket) => Ok(()),
+            Caller::Limited(..) => self.check_bucket_reach(caller, bucket),
+            _ => self.authorize(caller, Scope::Write),
         }
     }
 
-    /// Returns the path and query of a share link. `etag` has no quotes, and `expires` is in
-    /// seconds since 1970. An open ring has no key to sign with, and needs none.
-    pub(crate) fn share_link(&self, name: &ObjectName, etag: &str, expires: Option<u64>) -> String {
+    /// Checks that a bucket is that of the caller's token, if the token is limited.
+    pub(crate) fn check_bucket_reach(
+        &self,
+        caller: Caller,
+        bucket: &BucketName,
+    ) -> Result<(), Denial> {
+        let is_allowed = self.reach(caller).is_none_or(|it| it.has_bucket(bucket));
+        is_allowed.then_some(()).ok_or(Denial::Limited)
+    }
+
+    /// Returns the path and query of a share link that lasts as long as such a token. An open ring
+    /// has no key to sign with, and needs none.
+    pub(crate) fn share_link(
+        &self,
+        name: &ObjectName,
+        object: &Object,
+        lifetime: TokenLifetime,
+    ) -> String {
         let (url, keys) = (object_url(name), self.keys());
         let Some(keyring) = &keys.keyring else {
             return url;
         };
-        let expires = expires.unwrap_or(NEVER);
-        let tag = URL_SAFE_NO_PAD.encode(share_tag(&keyring.current, name, etag, expires));
+        let expires = lifetime.expires.unwrap_or(NEVER);
+        let token = lifetime.id.as_ref().map_or(&[][..], |id| id);
+        let message = &self.share_messages(name, object, expires, token)[0];
+        let tag = URL_SAFE_NO_PAD.encode([&share_tag(&keyring.current, message), token].concat());
         let separator = if url.contains('?') { '&' } else { '?' };
         format!("{url}{separator}expires={expires}&share={tag}")
     }
 
-    /// Returns whether `query` is that of a valid share link for this content of the file. `etag`
-    /// has no quotes. Other parameters are ignored.
-    pub(crate) fn check_share(&self, name: &ObjectName, etag: &str, query: &str) -> bool {
+    /// Returns whether `query` is that of a valid share link for this file. Other parameters are
+    /// ignored.
+    pub(crate) fn check_share(&self, name: &ObjectName, object: &Object, query: &str) -> bool {
         let (Some((expires, presented)), keys) = (parse_share(query), self.keys()) else {
             return false;
         };
+        let (tag, token) = presented.split_at(presented.len().min(hmac::TAG_BYTES));
+        let is_listed = |id| self.listed_token(id).is_some();
         let policy = &self.env().entrance;
         let is_current = expires == NEVER
             || ((policy.is_clock_set)() && (policy.now)().wall.0 / 1_000 < expires);
+        let messages = self.share_messages(name, object, expires, token);
         let mut accepted = keys.keyring.iter().flat_map(|keyring| keyring.keys());
         is_current
-            && accepted.any(|key| hmac::equal(&share_tag(key, name, etag, expires), &presented))
+            && (token.is_empty() || token.try_into().is_ok_and(is_listed))
+            && accepted.any(|key| {
+                messages
+                    .iter()
+                    .any(|it| hmac::equal(&share_tag(key, it), tag))
+            })
+    }
+
+    /// Returns the texts that a link may sign, first that of new links.
+    fn share_messages(
+        &self,
+        name: &ObjectName,
+        object: &Object,
+        expires: u64,
+        token: &[u8],
+    ) -> Vec<String> {
+        // A name has no NUL, so the parts cannot be confused.
+        let released = format!("{expires}\0{name}\0{}", object.etag());
+        let (salt, token) = (self.share_salt().unwrap_or_default(), hex::encode(token));
+        let mut messages = vec![format!("{released}\0{}\0{token}\0{salt}", object.time_ms)];
+        messages.extend(salt.is_empty().then_some(released));
+        messages
     }
 }
 
@@ -95,9 +140,7 @@ fn parse_share(query: &str) -> Option<(u64, Vec<u8>)> {
     Some((value_of("expires=")?.parse().ok()?, tag))
 }
 
-fn share_tag(key: &ClusterKey, name: &ObjectName, etag: &str, expires: u64) -> Tag {
-    // A name has no NUL, so the parts cannot be confused.
-    let message = format!("{expires}\0{name}\0{etag}");
+fn share_tag(key: &ClusterKey, message: &str) -> Tag {
     MacKey::new(&key.derive(&[b"roundel share link"])).tag(&[message.as_bytes()])
 }
 

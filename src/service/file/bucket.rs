@@ -108,6 +108,7 @@ impl<B: Backend> Service<B> {
         fallback: Fallback,
     ) -> Result<Value, Failure> {
         let sees_none = self.granted_scope(caller) < Scope::Write
+            && self.reach(caller).is_none()
             && self.keys().access != Access::Open
             && self.public_buckets().is_empty();
         let mut buckets = match sees_none {
@@ -122,17 +123,44 @@ impl<B: Backend> Service<B> {
         Ok(json!({"buckets": rows.collect::<Value>()}))
     }
 
+    /// Implements `drop_uploads`. No client was told that these files are stored.
+    pub(super) async fn drop_uploads(&self, context: &CallContext) -> Result<Value, Failure> {
+        self.authorize(context.caller, Scope::Write)?;
+        let (objects, mut dropped) = (self.objects(), 0);
+        if context.dry.is_none() {
+            for (bucket, _) in objects.buckets().await? {
+                dropped += objects.abort_all(&bucket).await?;
+            }
+        }
+        Ok(json!({"dropped": dropped}))
+    }
+
+    /// Adds the bytes that no listing shows to the message of a full ring.
+    pub(crate) async fn explain_full(&self, message: &str) -> String {
+        match self.objects().unfinished_bytes().await.div_ceil(1_000_000) {
+            0 => message.to_owned(),
+            mb => format!(
+                "{message}. Unfinished uploads take {mb} MB; `roundel rm --unfinished` drops them"
+            ),
+        }
+    }
+
     /// Implements `get_file_state`.
     pub(super) async fn file_state(&self, caller: Caller) -> Result<Value, Failure> {
         let usage = self.objects().usage().await?;
         let mut damaged = self.damaged_buckets().await;
         damaged.retain(|bucket| self.may_read_bucket(caller, bucket).is_ok());
+        let unfinished_bytes = match usage.bytes {
+            0 => 0,
+            _ => self.objects().unfinished_bytes().await,
+        };
         let boards = usage.freeing_waits_for.iter();
         let names = boards.clone().map(|(_, name)| name.as_str());
         let awaited = boards.map(|(id, name)| json!({"id": id.to_string(), "name": name}));
         Ok(json!({
             "raised": usage.is_raised,
             "bytes": usage.bytes,
+            "unfinished_bytes": unfinished_bytes,
             "room_bytes": usage.room_bytes,
             "limited_by": usage.limited_by,
             "under_replicated_bytes": usage.under_replicated_bytes,

@@ -13,8 +13,9 @@ use roundel_wire::conditional::{Conditions, Selection, Validators, Verdict, form
 
 use super::ServiceRing;
 use super::error::FileError;
-use super::media_type::{add_player_headers, content_type};
-use super::transfer::{SMALL_BYTES_MAX, Transfer};
+use super::media_type::content_type;
+use super::slot::Transfer;
+use super::transfer::SMALL_BYTES_MAX;
 use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces, StreamAnswer, StreamRequest};
 use crate::{Backend, Service};
 
@@ -94,10 +95,12 @@ impl<B: Backend> Service<B> {
             .with("content-type", content_type)
             .with("content-length", (range.end - range.start).to_string())
             .with("accept-ranges", "bytes");
-        add_player_headers(headers, content_type, &mut answer.headers);
+        super::dlna::adapt(headers, name.key(), &mut answer.headers)?;
         if request.head.method != "HEAD" {
             answer.body = self.content(request, name, object, range).await?;
-            answer.may_pause = self.is_bucket_public(name.bucket());
+            // A paused transfer ends as soon as its slot is needed.
+            answer.may_pause = matches!(answer.body, AnswerBody::Pieces(_))
+                || self.is_bucket_public(name.bucket());
         }
         Ok(answer)
     }
@@ -138,7 +141,10 @@ impl<B: Backend> Service<B> {
 impl<B: Backend> Download<B> {
     async fn read(&mut self) -> Result<Option<Bytes>, ObjectError> {
         let window = self.transfer.as_deref().map_or(1, Transfer::window);
+        let set_idle_since = |time| self.transfer.iter().for_each(|it| it.set_idle_since(time));
+        set_idle_since(None);
         let read = self.reader.next(window).await;
+        set_idle_since(Some(self.service.now().time));
         match &read {
             Ok(bytes) => self.offset += bytes.as_ref().map_or(0, |it| it.len() as u64),
             Err(ObjectError::BlockLost) => {

@@ -32,6 +32,9 @@ pub(crate) enum FileError {
     /// If-Match or If-Unmodified-Since of a read does not hold.
     #[error("the file has changed since the version that the request names; read it again")]
     Changed,
+    /// A player asks for a time or a speed.
+    #[error("files cannot be read from a time or at another speed; request a range of bytes")]
+    TimeSeek,
     /// A write has a precondition that is not supported.
     #[error("a write takes either If-Match or 'If-None-Match: *'; leave out other conditions")]
     Condition,
@@ -57,6 +60,7 @@ impl FileError {
             FileError::TooLarge(_) => 413,
             FileError::Range(_) => 416,
             FileError::Changed => 412,
+            FileError::TimeSeek => 406,
             FileError::Condition => 501,
             FileError::ReadOnly | FileError::Copied(_) => 403,
         }

@@ -1,10 +1,12 @@
-//! The content type of a file, and the header fields without which televisions do not seek.
+//! The content type of a file.
 
-use crate::stream::Headers;
-
-/// The DLNA features of every file, for `protocolInfo` and `contentFeatures.dlna.org`: it can be
-/// read by byte ranges, and is not transcoded.
-pub(crate) const DLNA_FEATURES: &str = "DLNA.ORG_OP=01;DLNA.ORG_CI=0";
+/// Types that the tables of desktops give `.ts` and `.mts`, and that clients store for a video.
+const MISTAKEN_TYPES: [&str; 4] = [
+    "text/vnd.trolltech.linguist",
+    "text/vnd.qt.linguist",
+    "text/texmacs",
+    "model/vnd.mts",
+];
 /// The content type of unknown data.
 const OCTET_STREAM: &str = "application/octet-stream";
 /// Content types, each followed by its extensions.
@@ -24,6 +26,9 @@ pub(crate) fn content_type<'a>(key: &str, stored: Option<&'a str>) -> &'a str {
         None | Some("" | OCTET_STREAM | "binary/octet-stream") => {
             type_of_extension(key).or(stored).unwrap_or(OCTET_STREAM)
         }
+        Some(stored) if MISTAKEN_TYPES.iter().any(|it| stored.starts_with(it)) => {
+            type_of_extension(key).unwrap_or(stored)
+        }
         Some(stored) => stored,
     }
 }
@@ -42,22 +47,6 @@ pub(crate) fn type_of_extension(key: &str) -> Option<&'static str> {
 /// Returns the content types that [`type_of_extension`] knows.
 pub(crate) fn known_types() -> impl Iterator<Item = &'static str> {
     TYPES.split(',').filter_map(|entry| entry.split(' ').next())
-}
-
-/// Adds the DLNA header fields to the response if the request has one of them.
-pub(super) fn add_player_headers(request: &Headers, content_type: &str, response: &mut Headers) {
-    if !request.iter().any(|(name, _)| name.ends_with(".dlna.org")) {
-        return;
-    }
-    let mode = match request.get("transfermode.dlna.org") {
-        Some(mode @ ("Streaming" | "Interactive" | "Background")) => mode,
-        _ if content_type.starts_with("video/") || content_type.starts_with("audio/") => {
-            "Streaming"
-        }
-        _ => "Interactive",
-    };
-    response.set("contentFeatures.dlna.org", DLNA_FEATURES);
-    response.set("transferMode.dlna.org", mode);
 }
 
 #[cfg(test)]

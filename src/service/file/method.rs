@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
+use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::object::{BLOCK_BYTES, BucketName, Content, NameError, Object, ObjectName};
 use roundel_proto::object::{Attributes, Committed, Condition, ListRequest, ObjectError};
@@ -37,7 +38,12 @@ impl<B: Backend> Service<B> {
         context: &'a CallContext,
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
+            // Reads check their bucket themselves, because it may be public.
+            if method.scope == Scope::Write && op != FileMethod::DropUploads {
+                self.check_bucket_reach(context.caller, &args.bucket_required("bucket")?)?;
+            }
             let result = match op {
+                FileMethod::DropUploads => self.drop_uploads(context).await,
                 FileMethod::RaiseRing => self.raise_ring(context).await,
                 FileMethod::GetFileState => self.file_state(context.caller).await,
                 FileMethod::SetBucket => self.run_set_bucket(method, args, context).await,
@@ -47,7 +53,7 @@ impl<B: Backend> Service<B> {
                 FileMethod::PutObject => self.run_put_object(args, context).await,
                 FileMethod::RemoveObject => self.run_remove_object(args, context).await,
                 FileMethod::CopyObject => self.run_copy_object(args, context).await,
-                FileMethod::ShareObject => self.run_share_object(args).await,
+                FileMethod::ShareObject => self.run_share_object(args, context).await,
             };
             to_raw_value(&result?)
                 .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
@@ -220,6 +226,7 @@ impl<B: Backend> Service<B> {
         let from = object_name(args)?;
         let to = ObjectName::parse(&args.text_of("to")?.unwrap_or_default());
         let to = self.writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
+        self.check_bucket_reach(context.caller, to.bucket())?;
         let objects = self.objects();
         let mut source = objects.source(&from).await?;
         let time_ms = self.write_time_ms().await;
@@ -254,7 +261,11 @@ impl<B: Backend> Service<B> {
         Ok(json!({"bucket": name.bucket().as_str(), "key": name.key(), "removed": removed}))
     }
 
-    async fn run_share_object(&self, args: &Args<'_>) -> Result<Value, Failure> {
+    async fn run_share_object(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
         let name = object_name(args)?;
         let lifetime_s = args.number("expires_s", 0, SHARE_S_MAX)?;
         // In an open ring, the link is the file's plain URL.
@@ -267,9 +278,12 @@ impl<B: Backend> Service<B> {
                  'expires_s' 0",
             ));
         }
-        let etag = self.objects().get(&name).await?.etag();
+        let object = self.objects().get(&name).await?;
         let expires = lifetime_s.map(|seconds| (policy.now)().wall.0 / 1_000 + seconds);
-        Ok(json!({"url": self.share_link(&name, &etag, expires), "expires": expires}))
+        let mut lifetime = context.token;
+        lifetime.expires = expires.into_iter().chain(lifetime.expires).min();
+        let url = self.share_link(&name, &object, lifetime);
+        Ok(json!({"url": url, "expires": lifetime.expires}))
     }
 
     fn writable(&self, name: ObjectName) -> Result<ObjectName, Failure> {

@@ -7,11 +7,11 @@
 //! |---|---|
 //! | `access` | public buckets and share links |
 //! | `method`, `bucket` | the JSON-RPC methods for files and for buckets |
-//! | `transfer` | work permits, transfer slots, and the window of blocks |
+//! | `transfer`, `slot` | work permits, transfer slots, and the window of blocks |
 //! | `upload` | stores content as it arrives |
 //! | `checksum` | computes checksums, on another thread for large content |
 //! | `download` | answers GET and HEAD |
-//! | `media_type` | the content type of a file, and the header fields that televisions need |
+//! | `media_type`, `dlna` | the content type of a file; what televisions need |
 //! | `damage` | remembers files whose blocks are lost |
 //! | `survivor` | reads from the only board that is left |
 //! | `error` | the reasons why a transfer fails |
@@ -20,16 +20,18 @@ mod access;
 mod bucket;
 pub(crate) mod checksum;
 mod damage;
+pub(crate) mod dlna;
 mod download;
 mod error;
 pub(crate) mod media_type;
 mod method;
+mod slot;
 mod survivor;
 mod transfer;
 mod upload;
 
 use std::future::Future;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Reply};
@@ -52,7 +54,7 @@ pub(crate) const CHUNK_BUCKET: &str = "cas";
 /// The state of files on one board. It allocates nothing until files are used.
 #[derive(Default)]
 pub(crate) struct FileState {
-    slots: transfer::Slots,
+    slots: Arc<Mutex<slot::Slots>>,
     damaged: damage::Damaged,
     /// The S3 key that accepts [`Fallback::Degraded`], with its access key.
     pub(crate) restore_key: Mutex<Option<(String, S3Key)>>,

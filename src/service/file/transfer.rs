@@ -6,72 +6,22 @@
 //! | keeps a small body or response in memory | a charge for those bytes |
 //! | moves larger content | a transfer slot, which stands for its buffers and its blocks |
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roundel_base::sync::lock;
 
 use super::error::FileError;
-use crate::quota::{Class, FairQueue, Overload, Permit, Ticket};
+use super::slot::Transfer;
+use crate::quota::{Class, Overload, Ticket};
 use crate::stream::StreamRequest;
 use crate::{Backend, Service, race};
 
 /// Content of up to this many bytes needs no transfer slot, and is hashed in place.
 pub(super) const SMALL_BYTES_MAX: u64 = 64 * 1_024;
-/// Concurrent transfers of a board.
-const TRANSFERS_MAX: usize = 24;
-/// Concurrent transfers of one source address.
-const TRANSFERS_PER_SOURCE_MAX: usize = 18;
-/// The transfers, among [`TRANSFERS_MAX`], that unauthenticated clients may have.
-const UNAUTHENTICATED_TRANSFERS_MAX: usize = 8;
-/// The same limit for one source address.
-const UNAUTHENTICATED_TRANSFERS_PER_SOURCE_MAX: usize = 6;
 /// A request waits this long for a transfer slot or a work permit.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(30);
-/// Blocks in flight that the transfers share. Each has at least one.
-const BLOCKS_MAX: usize = 8;
-/// Blocks in flight of one transfer: enough to overlap the network with the replicas' disks.
-const WINDOW_MAX: usize = 4;
-
-/// The transfer slots of a board.
-pub(super) struct Slots {
-    all: FairQueue,
-    unauthenticated: FairQueue,
-    running: Arc<AtomicUsize>,
-}
-
-impl Default for Slots {
-    fn default() -> Self {
-        Slots {
-            all: FairQueue::new(TRANSFERS_MAX, TRANSFERS_PER_SOURCE_MAX),
-            unauthenticated: FairQueue::new(
-                UNAUTHENTICATED_TRANSFERS_MAX,
-                UNAUTHENTICATED_TRANSFERS_PER_SOURCE_MAX,
-            ),
-            running: Arc::default(),
-        }
-    }
-}
-
-/// A transfer slot, released on drop.
-pub(crate) struct Transfer {
-    running: Arc<AtomicUsize>,
-    _permits: (Option<Permit>, Permit),
-}
-
-impl Transfer {
-    /// Returns the number of blocks that this transfer may have in flight now.
-    pub(crate) fn window(&self) -> usize {
-        (BLOCKS_MAX / self.running.load(Ordering::Relaxed)).clamp(1, WINDOW_MAX)
-    }
-}
-
-impl Drop for Transfer {
-    fn drop(&mut self) {
-        self.running.fetch_sub(1, Ordering::Relaxed);
-    }
-}
+/// The period in which a waiting request looks for a transfer that must make room.
+const PREEMPT_PERIOD: Duration = Duration::from_secs(3);
 
 impl<B: Backend> Service<B> {
     /// Records whether the client has valid credentials, and waits for a work permit. A front end
@@ -106,21 +56,19 @@ impl<B: Backend> Service<B> {
         request: &StreamRequest,
     ) -> Result<Transfer, FileError> {
         request.account.release_permit();
-        let (slots, source) = (&self.shared.files.slots, request.account.source());
-        let acquire = async {
-            let share = match source.class {
-                Class::Unauthenticated => Some(slots.unauthenticated.acquire(source.address).await),
-                Class::Authenticated | Class::Exempt => None,
-            };
-            (share, slots.all.acquire(source.address).await)
+        let (source, carrier) = (request.account.source(), request.account.carrier.clone());
+        let transfer = Transfer::new(&self.shared.files.slots, source, carrier);
+        let preempt = async {
+            for _ in 1..WAIT_TIME_MAX.as_secs() / PREEMPT_PERIOD.as_secs() {
+                self.sleep(PREEMPT_PERIOD).await;
+                transfer.preempt(self.now().time);
+            }
+            self.sleep(PREEMPT_PERIOD).await;
         };
-        let permits = race(acquire, self.sleep(WAIT_TIME_MAX)).await;
-        let permits = permits.ok_or(FileError::Busy)?;
-        slots.running.fetch_add(1, Ordering::Relaxed);
-        Ok(Transfer {
-            running: slots.running.clone(),
-            _permits: permits,
-        })
+        race(transfer.granted.notified(), preempt)
+            .await
+            .ok_or(FileError::Busy)?;
+        Ok(transfer)
     }
 
     /// Records that a request keeps `bytes` bytes of its body in memory.

@@ -10,7 +10,8 @@ use roundel_wire::conditional::strong_tags;
 use super::ServiceRing;
 use super::checksum::{Hasher, Sums};
 use super::error::FileError;
-use super::transfer::{SMALL_BYTES_MAX, Transfer};
+use super::slot::Transfer;
+use super::transfer::SMALL_BYTES_MAX;
 use crate::stream::{Headers, StreamRequest};
 use crate::{Backend, Service};
 

@@ -27,9 +27,10 @@ use roundel_wire::jsonrpc::Code;
 
 use super::guard::check_head;
 use super::notation::Notation;
-use super::path::{answer_notation, takes_documents};
+use super::path::{answer_notation, checks_reach, takes_documents};
+use crate::call::Denial;
 use crate::exchange::{Answer, Fields, Request, Seal, Transport};
-use crate::principal::{Principal, Refusal, is_confidential, is_local, refuse};
+use crate::principal::{Principal, Refusal, TokenLifetime, is_confidential, is_local, refuse};
 use crate::{Backend, Environment, Failure, Service};
 
 /// The reason given for any invalid RND1 credentials, whatever is wrong with them.
@@ -196,6 +197,7 @@ impl<B: Backend> Service<B> {
                 seal: None,
                 waits: true,
                 from: request.from.ip(),
+                token: TokenLifetime::default(),
             }),
             (None, None) => Ok(self.identify_by_address(request)),
             (Some(_), Some(_)) => refuse(
@@ -236,6 +238,7 @@ impl<B: Backend> Service<B> {
             seal: None,
             waits: true,
             from: request.from.ip(),
+            token: TokenLifetime::default(),
         }
     }
 
@@ -272,6 +275,7 @@ impl<B: Backend> Service<B> {
                 })),
                 waits: true,
                 from: request.from.ip(),
+                token: TokenLifetime::default(),
             }),
             Err(_) => refuse(401, INVALID_CREDENTIALS),
         }
@@ -283,22 +287,27 @@ impl<B: Backend> Service<B> {
         keys: &Keys,
         token: &str,
     ) -> Result<Principal, Refusal> {
-        let scope = self.token_scope(keys, token, is_confidential(request))?;
+        let caller = self.token_caller(keys, token, is_confidential(request))?;
+        if matches!(caller, Caller::Limited(..)) && !checks_reach(request) {
+            return refuse(401, Denial::Limited.to_string());
+        }
+        let (id, expires) = Token::lifetime(token);
         Ok(Principal {
-            caller: Caller::Token(scope),
+            caller,
             seal: None,
             waits: true,
             from: request.from.ip(),
+            token: TokenLifetime { id, expires },
         })
     }
 
-    /// Verifies a token and returns its scope. `is_confidential`: no other host could read it.
-    pub(crate) fn token_scope(
+    /// Verifies a token. `is_confidential`: no other host could read it.
+    pub(crate) fn token_caller(
         &self,
         keys: &Keys,
         token: &str,
         is_confidential: bool,
-    ) -> Result<Scope, Refusal> {
+    ) -> Result<Caller, Refusal> {
         if !is_confidential {
             return refuse(
                 401,
@@ -315,9 +324,15 @@ impl<B: Backend> Service<B> {
         };
         let policy = &self.env().entrance;
         let wall = (policy.now)().wall;
-        let is_listed = |id: &str| self.is_token_listed(id);
+        let listed = Token::lifetime(token)
+            .0
+            .and_then(|id| Some((id, self.listed_token(id)?)));
+        let is_listed = |_: &str| listed.is_some();
         match Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed) {
-            Ok(scope) => Ok(scope),
+            Ok(scope) => Ok(match listed {
+                Some((id, Some(_))) => Caller::Limited(scope, id),
+                _ => Caller::Token(scope),
+            }),
             Err(error) => refuse(401, error.to_string()),
         }
     }

@@ -44,11 +44,11 @@ impl<B: Backend> Service<B> {
                 Ok(self.restrict_reuse(answer.with(HASH_FIELD, name.key()), name.bucket()))
             }
             "PUT" => {
-                self.admit_writer(request, caller).await?;
+                self.admit_writer(request, name.bucket(), caller).await?;
                 self.put_chunk(request, &name).await
             }
             "DELETE" => {
-                self.admit_writer(request, caller).await?;
+                self.admit_writer(request, name.bucket(), caller).await?;
                 match self.delete_file(request, &name).await {
                     Err(Rejection::Failed(FileError::Object(
                         ObjectError::NoSuchKey | ObjectError::NoSuchBucket,

@@ -25,8 +25,10 @@ use crate::{Backend, Failure, Service};
 pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
 /// The largest file, as in S3. The record of a file does not grow with its size.
 const FILE_BYTES_MAX: u64 = 5 << 40;
-const INVALID_SHARE: &str = "this link has expired, or its file has changed or is not available; \
-    ask for a new link";
+/// A longer list of part sizes would exceed the header limit of common proxies.
+const PART_RUNS_MAX: usize = 200;
+const INVALID_SHARE: &str = "this link has expired or was ended, or its file has changed or is not \
+    available; ask for a new link";
 
 /// The reason why a request for a file or a chunk fails.
 pub(super) enum Rejection {
@@ -119,7 +121,8 @@ impl<B: Backend> Service<B> {
             "DELETE" => false,
             _ => return Ok(self.not_allowed(METHODS).into()),
         };
-        self.admit_writer(request, caller).await?;
+        self.admit_writer(request, target.name.bucket(), caller)
+            .await?;
         self.check_writable(target.name.bucket())?;
         if let Some(other) = target.other {
             return Err(Rejection::bad(format!(
@@ -139,14 +142,16 @@ impl<B: Backend> Service<B> {
         Ok(written(201, &put.await?))
     }
 
-    /// Checks that the caller may write files, and admits the request.
+    /// Checks that the caller may write to a bucket, and admits the request.
     pub(super) async fn admit_writer(
         &self,
         request: &StreamRequest,
+        bucket: &BucketName,
         caller: Caller,
     ) -> Result<(), Rejection> {
         self.check_privacy(caller, request.is_confidential())?;
-        self.authorize(caller, Scope::Write)?;
+        self.check_scope(caller, Scope::Write)?;
+        self.check_bucket_reach(caller, bucket)?;
         Ok(self.admit(request, has_credentials(caller)).await?)
     }
 
@@ -184,12 +189,15 @@ impl<B: Backend> Service<B> {
             .objects_with(crate::file::Fallback::Found)
             .get(name)
             .await;
-        let is_shared =
-            |it: &Object| self.check_share(name, &it.etag(), request.path_and_query().1);
+        let is_shared = |it: &Object| self.check_share(name, it, request.path_and_query().1);
         if needs_share && !object.as_ref().is_ok_and(is_shared) {
             return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
         }
-        let mut answer = self.answer_object(request, name, &object?, None).await?;
+        let object = object?;
+        let mut answer = self.answer_object(request, name, &object, None).await?;
+        if let Some(sizes) = part_sizes(&object) {
+            answer.headers.set("x-roundel-parts", sizes);
+        }
         if target.is_download {
             let file = name.key().trim_end_matches('/').rsplit('/').next();
             let file = form::encode(file.unwrap_or_default());
@@ -311,6 +319,14 @@ impl<B: Backend> Service<B> {
             _ => answer,
         }
     }
+}
+
+/// Lists the parts of a multipart upload as `SIZE*COUNT,…`, from which a client computes the ETag.
+fn part_sizes(object: &Object) -> Option<String> {
+    object.upload?;
+    let runs = object.content.parts().chunk_by(|a, b| a.size == b.size);
+    let runs = Vec::from_iter(runs.map(|run| format!("{}*{}", run[0].size, run.len())));
+    (runs.len() <= PART_RUNS_MAX).then(|| runs.join(","))
 }
 
 /// Returns the response to a write.

@@ -24,11 +24,12 @@ pub(crate) fn check_head<'r>(
     check_head_for(request, &|host| is_own_host(env, request.local.ip(), host))
 }
 
-/// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket.
+/// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket,
+/// and the reason to refuse a foreign Host or Origin, which applies only without a secret key.
 pub(super) fn check_s3_head(
     env: &Environment,
     request: &Request,
-) -> Result<Option<BucketName>, Refusal> {
+) -> Result<(Option<BucketName>, Option<String>), Refusal> {
     let is_own = |host: &str| is_own_host(env, request.local.ip(), host);
     let bucket_of = |host: &str| {
         let host = without_port(host).to_ascii_lowercase();
@@ -43,9 +44,19 @@ pub(super) fn check_s3_head(
         })?;
         BucketName::new(bucket).ok()
     };
-    let fields = check_head_for(request, &|host| is_own(host) || bucket_of(host).is_some())?;
-    let host = fields.host.as_deref().filter(|host| !is_own(host));
-    Ok(host.and_then(bucket_of))
+    let foreign = match check_head_for(request, &|host| is_own(host) || bucket_of(host).is_some()) {
+        Err(malformed) if malformed.status == 400 => return Err(malformed),
+        checked => checked.err().map(|refusal| refusal.reason),
+    };
+    let host = request
+        .fields
+        .as_ref()
+        .ok()
+        .and_then(|it| it.host.as_deref());
+    Ok((
+        host.filter(|host| !is_own(host)).and_then(bucket_of),
+        foreign,
+    ))
 }
 
 fn check_head_for<'r>(

@@ -62,3 +62,11 @@ pub(super) fn is_page(path: &str) -> bool {
     let below = path.strip_prefix(PRESENTATION_PATH);
     path == "/" || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
+
+/// Returns whether a request's handler keeps a limited token to its keys and its bucket.
+pub(super) fn checks_reach(request: &Request) -> bool {
+    let path = path(&request.target);
+    matches!(path, RPC | JSON_RPC | DELTAS | CHALLENGE | "/healthz")
+        || kv_key(path).is_some()
+        || is_file_path(path)
+}

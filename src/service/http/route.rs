@@ -72,7 +72,7 @@ impl<B: Backend> Service<B> {
     pub(super) fn refuse(&self, refusal: &Refusal) -> Answer {
         let code = match refusal.status {
             401 => Code::Unauthorized,
-            413 => Code::TooLarge,
+            413 | 507 => Code::TooLarge,
             503 => Code::Unavailable,
             _ => Code::InvalidRequest,
         };

@@ -1,11 +1,14 @@
 //! Authenticates and routes the requests whose bodies are streamed: files, chunks, S3 and
 //! etcd's gateway.
 
+use roundel_proto::object::ObjectError;
 use roundel_security::rnd1::SCHEME;
 
+use super::file::Rejection;
 use super::guard::{check_head, check_s3_head};
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
 use crate::etcd::transport::is_gateway_path;
+use crate::file::FileError;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Service, s3};
@@ -59,8 +62,9 @@ impl<B: Backend> Service<B> {
 
     async fn route_stream(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
         if s3::is_s3(request.header("authorization"), &request.head.target) {
-            request.host_bucket = check_s3_head(self.env(), &request.head)?;
-            return Ok(Box::pin(self.handle_s3(request)).await);
+            let foreign;
+            (request.host_bucket, foreign) = check_s3_head(self.env(), &request.head)?;
+            return Ok(Box::pin(self.handle_s3(request, foreign)).await);
         }
         let fields = check_head(self.env(), &request.head)?;
         if let Some(redirect) = self.redirect_port_80(&request.head, fields) {
@@ -78,6 +82,11 @@ impl<B: Backend> Service<B> {
                 self.handle_file(&mut request, name, caller).await
             }
         };
-        Ok(handled.unwrap_or_else(|rejection| self.reject(rejection)))
+        match handled {
+            Err(Rejection::Failed(FileError::Object(error @ ObjectError::Full(_)))) => {
+                refuse(507, Box::pin(self.explain_full(&error.to_string())).await)
+            }
+            handled => Ok(handled.unwrap_or_else(|rejection| self.reject(rejection))),
+        }
     }
 }

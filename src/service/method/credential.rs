@@ -16,6 +16,8 @@ pub(super) const METHODS: &[Method] = &[
             NAME,
             Param::required("scope", "\"read\", \"write\" or \"admin\""),
             Param::optional("ttl_s", "seconds until it expires; never by default"),
+            Param::optional("prefix", "limits it to the keys that begin with this text"),
+            Param::optional("bucket", "limits it to this bucket"),
         ],
         "{name, token}",
         "Creates a token that can be revoked. Only over TLS or on the board itself.",
@@ -24,6 +26,14 @@ pub(super) const METHODS: &[Method] = &[
         Kind::Token,
         "revoke_token",
         "Revokes a token from create_token.",
+    ),
+    method(
+        "end_shares",
+        Scope::Admin,
+        ProgramMethod::EndShares,
+        &[],
+        "{ended}",
+        "Ends all share links that exist now.",
     ),
     method(
         "create_hook",
@@ -49,8 +59,8 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Admin,
         ProgramMethod::GetCredentials,
         &[],
-        "{tokens: [{name, scope, expires, valid}], hooks: [{name, key?, prefix?, method?, count?, \
-         uses, last_used_ago_s}]}",
+        "{tokens: [{name, scope, expires, valid, prefix?, bucket?}], hooks: [{name, key?, \
+         prefix?, method?, count?, uses, last_used_ago_s}]}",
         "Lists tokens and webhooks without their secrets, and each webhook's use on this board.",
     ),
     method(

@@ -25,6 +25,8 @@ pub enum FileMethod {
     CopyObject,
     /// Creates a share link.
     ShareObject,
+    /// Aborts all multipart uploads.
+    DropUploads,
 }
 
 const BUCKET: Param = Param::required("bucket", "a bucket's name");
@@ -155,12 +157,20 @@ pub(super) const METHODS: &[Method] = &[
         "Removes an empty bucket.",
     ),
     method(
+        "drop_uploads",
+        Scope::Write,
+        FileMethod::DropUploads,
+        &[],
+        "{dropped}",
+        "Aborts all unfinished multipart uploads, including those that are running.",
+    ),
+    method(
         "get_file_state",
         Scope::Read,
         FileMethod::GetFileState,
         &[],
         "{raised, bytes, room_bytes, limited_by, under_replicated_bytes, freeing_waits_for, \
-         awaited, damaged_buckets}",
+         awaited, damaged_buckets, unfinished_bytes}",
         "Reports the space that files take, the room that is left, and missing replicas.",
     ),
     method(

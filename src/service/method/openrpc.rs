@@ -25,8 +25,8 @@ const TYPES: [(&str, &str); 8] = [
     ),
     (
         "boolean",
-        "accept_removals degraded downgrade dry each exact expired force last local loop now old \
-         on parallel paused public replace restore resume retry serve stop sweep triggers",
+        "accept_removals degraded downgrade dry each exact expired force last local loop map_port \
+         now old on parallel paused public replace restore resume retry serve stop sweep triggers",
     ),
     (
         "array",

@@ -44,6 +44,8 @@ pub enum ProgramMethod {
     GetCredentials,
     /// Returns the cluster key.
     ExportKey,
+    /// Ends all share links.
+    EndShares,
     /// Sets or removes the label of a board.
     SetLabel,
     /// Creates an S3 key.

@@ -69,6 +69,10 @@ pub(super) const METHODS: &[Method] = &[
             ),
             Param::optional("through", "a site that acts as a server, instead of reach"),
             Param::optional("as", "the name that this ring suggests for itself"),
+            Param::optional(
+                "map_port",
+                "true: ask the router by UPnP to forward the port",
+            ),
         ],
         "{name, invitation, expires_s}",
         "Creates an invitation for one use. Only over TLS or on the board itself.",
@@ -95,6 +99,10 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("reach", "the site's address, or a list of up to 4"),
             Param::optional("serve", "true to act as the site's server"),
             Param::optional("carry", "a list of ZRE groups whose shouts cross the link"),
+            Param::optional(
+                "map_port",
+                "true: ask the router by UPnP to forward the port",
+            ),
         ],
         "{name}",
         "Changes a site's rights and settings.",

@@ -17,7 +17,10 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::program::{Kind, Namespace, On, Program, Split};
 use roundel_proto::schedule::zone;
 use roundel_script::Realm;
+use roundel_security::hex;
 
+/// Precedes the listed id of a limited token.
+pub(super) const LIMITED: &str = "limited ";
 /// The name of the definition that holds the ring's time zone.
 pub(super) const ZONE: &str = "zone";
 
@@ -150,7 +153,7 @@ pub(super) struct Alias {
 }
 
 /// A device that scripts may access.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Device {
     /// The device's name.
     pub name: Arc<str>,
@@ -207,11 +210,28 @@ pub(crate) enum HookTarget {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ListedToken {
     pub(super) name: Arc<str>,
-    /// The token's id, in hex.
+    /// The token's id, in hex. That of a limited token follows [`LIMITED`], so that a release that
+    /// would ignore the limits refuses the token.
     pub(super) id: String,
     pub(super) scope: Scope,
     /// Seconds since 1970.
     pub(super) expires: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) reach: Option<Reach>,
+}
+
+/// The keys and files of a limited token. The default reaches nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reach {
+    pub(crate) prefix: Option<String>,
+    pub(crate) bucket: Option<String>,
+}
+
+/// The definition that ends all earlier share links. It is stored as a token that older releases
+/// cannot read.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ShareSalt {
+    pub(super) share_salt: String,
 }
 
 /// The definition of an S3 key. A signature can only be verified with the secret itself, so that is
@@ -286,8 +306,9 @@ pub(super) struct Catalog {
     /// The routes of each source, in the order in which they were set.
     pub(super) routes: BTreeMap<String, Vec<Arc<Route>>>,
     pub(super) devices: BTreeMap<Arc<str>, Arc<Device>>,
-    /// The ids of the revocable tokens that are valid.
-    pub(super) tokens: BTreeSet<String>,
+    /// The revocable tokens that are valid, by their id, with the reach of those that are limited.
+    pub(super) tokens: BTreeMap<[u8; 8], Option<Arc<Reach>>>,
+    pub(super) share_salt: Option<String>,
     /// The webhooks, by the hash of their secret.
     pub(super) hooks: BTreeMap<Id, Arc<Hook>>,
     /// The S3 keys, by their access key.
@@ -344,9 +365,7 @@ impl Catalog {
                     }
                 }
                 Kind::Zone => catalog.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
-                Kind::Token => catalog
-                    .tokens
-                    .extend(read(text).map(|it: ListedToken| it.id)),
+                Kind::Token => catalog.add_token(text),
                 Kind::Hook => {
                     let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
                     catalog.hooks.extend(hook);
@@ -367,6 +386,15 @@ impl Catalog {
             }
         }
         catalog
+    }
+
+    fn add_token(&mut self, text: &str) {
+        if let Some(ListedToken { id, reach, .. }) = read(text) {
+            let id = hex::decode(id.trim_start_matches(LIMITED));
+            self.tokens.extend(id.map(|id| (id, reach.map(Arc::new))));
+        } else if let Some(ShareSalt { share_salt }) = read(text) {
+            self.share_salt = Some(share_salt);
+        }
     }
 
     fn add_rule(&mut self, rule: Rule) {

@@ -3,19 +3,21 @@
 //! A revocable token is signed like any other, but is valid only while a definition lists its id.
 //! Removing that definition revokes it on every board. The token itself is not stored.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use roundel_base::access::{Access, Scope};
+use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::program::{Definition, Kind};
-use roundel_security::hkdf;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_security::token::Token;
+use roundel_security::{hex, hkdf};
 use roundel_wire::jsonrpc::Code;
 
-use super::catalog::{ListedToken, read};
+use super::Reach;
+use super::catalog::{LIMITED, ListedToken, ShareSalt, read};
 use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
@@ -26,10 +28,38 @@ use crate::{Backend, Failure, Service};
 const TTL_S_MAX: u64 = 10 * 366 * 86_400;
 
 impl<B: Backend> Service<B> {
-    /// Returns whether the revocable token with this id has not been revoked.
-    pub(crate) fn is_token_listed(&self, id: &str) -> bool {
-        let catalog = self.catalog();
-        catalog.is_some_and(|catalog| catalog.tokens.contains(id))
+    /// Returns the limits of the revocable token with this id, unless it has been revoked.
+    pub(crate) fn listed_token(&self, id: [u8; 8]) -> Option<Option<Arc<Reach>>> {
+        self.catalog()?.tokens.get(&id).cloned()
+    }
+
+    /// Returns what a caller may reach, if its token is limited.
+    pub(crate) fn reach(&self, caller: Caller) -> Option<Arc<Reach>> {
+        match caller {
+            Caller::Limited(_, id) => Some(self.listed_token(id).flatten().unwrap_or_default()),
+            _ => None,
+        }
+    }
+
+    /// Returns the text that share links are signed with since the owner last ended them all.
+    pub(crate) fn share_salt(&self) -> Option<String> {
+        self.catalog()?.share_salt.clone()
+    }
+
+    /// Implements `end_shares`.
+    pub(super) async fn end_shares(&self, context: &CallContext) -> Outcome {
+        self.confirmed_key()?;
+        let share_salt = hex::encode(&self.random_secret()[..8]);
+        let definition = Definition {
+            kind: Kind::Token,
+            author: self.author(context)?,
+            text: to_json(&ShareSalt { share_salt })?.get().to_owned(),
+            duty: None,
+        };
+        // No token can have this name.
+        let slot = define::slot(Kind::Token, "/shares");
+        self.define(vec![(slot, Some(definition))], context).await?;
+        to_json(&json!({"ended": true}))
     }
 
     /// Implements `create_token`.
@@ -39,6 +69,16 @@ impl<B: Backend> Service<B> {
         let scope = scope.ok_or_else(|| {
             Failure::params("parameter 'scope' must be \"read\", \"write\" or \"admin\"")
         })?;
+        let reach = Reach {
+            prefix: args.text_of("prefix")?.map(|_| args.prefix()).transpose()?,
+            bucket: args.bucket("bucket")?.map(|it| it.to_string()),
+        };
+        let reach = Some(reach).filter(|it| *it != Reach::default());
+        if reach.is_some() && scope == Scope::Admin {
+            return Err(Failure::params(
+                "an admin token cannot be limited; give the 'scope' \"read\" or \"write\"",
+            ));
+        }
         let ttl_s = args.number("ttl_s", 1, TTL_S_MAX)?;
         if ttl_s.is_some() && !(self.env().entrance.is_clock_set)() {
             let reason = "the board's clock is not set; create a token that does not expire";
@@ -49,7 +89,8 @@ impl<B: Backend> Service<B> {
         let token = Token::revocable(&self.confirmed_key()?, id, scope, expires);
         let listed = ListedToken {
             name: name.clone(),
-            id: token.id(),
+            id: [reach.as_ref().map_or("", |_| LIMITED), &token.id()].concat(),
+            reach,
             scope,
             expires,
         };
@@ -67,10 +108,12 @@ impl<B: Backend> Service<B> {
             let token: ListedToken = read(token)?;
             let key = keys.keyring.as_ref()?.find(&Kid(definition.author.key));
             let is_valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
-            Some(
-                json!({"name": token.name, "scope": token.scope, "expires": token.expires,
-                "valid": is_valid}),
-            )
+            let mut row = json!({"name": token.name, "scope": token.scope,
+                "expires": token.expires, "valid": is_valid});
+            if let Some(Reach { prefix, bucket }) = token.reach {
+                (row["prefix"], row["bucket"]) = (prefix.into(), bucket.into());
+            }
+            Some(row)
         });
         let tokens: Vec<Value> = tokens.collect();
         to_json(&json!({"tokens": tokens, "hooks": self.list_hooks()}))

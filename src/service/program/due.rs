@@ -124,6 +124,9 @@ impl<B: Backend> Service<B> {
         let ended = self.run_firing(&firing).await;
         // A board that is stopping does not need the outcome.
         let _ = self.board.call(Call::Ran { number, ended }).await;
+        if matches!(ended, RunOutcome::Done | RunOutcome::Failed) {
+            self.scripts().unsettled.settle(&*self.board, firing).await;
+        }
     }
 
     async fn run_firing(&self, firing: &Firing) -> RunOutcome {
@@ -209,6 +212,8 @@ impl<B: Backend> Service<B> {
         let is_recorded = is_script && outcome.as_ref().err().is_none_or(is_script_error);
         if !is_recorded {
             let log = &self.scripts().log;
+            // Logs are sorted by time, and a failed route must follow the run of its script.
+            let began = if is_script { self.now() } else { began };
             let number = log.begin(began, &rule.name, RunCause::from(&firing.cause), None);
             log.end(
                 self.now(),

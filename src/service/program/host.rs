@@ -144,6 +144,7 @@ impl<B: Backend> Service<B> {
         let context = CallContext {
             caller: Caller::Script(running.rights),
             from: running.context.from,
+            token: running.context.token,
             hops: running.hops,
             within: Some(run),
             waiting,

@@ -114,6 +114,7 @@ impl<B: Backend> Service<B> {
                 ProgramMethod::CreateToken => self.create_token(args, context).await,
                 ProgramMethod::CreateHook => self.create_hook(args, context).await,
                 ProgramMethod::GetCredentials => self.get_credentials(),
+                ProgramMethod::EndShares => self.end_shares(context).await,
                 ProgramMethod::ExportKey => self.export_key(),
                 ProgramMethod::SetLabel => self.set_label(args, context).await,
                 ProgramMethod::MakeS3Key => self.make_s3_key(args, context).await,
@@ -242,7 +243,7 @@ impl<B: Backend> Service<B> {
         let by = match context.caller {
             Caller::Owner => Authority::Owner,
             Caller::Member => Authority::Key,
-            Caller::Token(_) => Authority::Token,
+            Caller::Token(_) | Caller::Limited(..) => Authority::Token,
             Caller::Loopback(_) => Authority::Loopback,
             Caller::Relayed(_) | Caller::Site(_) | Caller::Script(_) | Caller::Stranger { .. } => {
                 Authority::Relayed

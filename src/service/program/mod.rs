@@ -37,6 +37,7 @@ mod route;
 mod run;
 mod running;
 mod schedule;
+mod settle;
 mod show;
 mod turn;
 mod unresolved;
@@ -52,7 +53,7 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, S3Key};
+pub(crate) use catalog::{HookTarget, Reach, S3Key};
 pub(crate) use define::{flag, slot};
 pub(crate) use method::to_json;
 pub(crate) use route::params_of;
@@ -75,6 +76,7 @@ pub(super) struct ScriptState {
     log: log::Log,
     registry: Mutex<Registry>,
     turns: turn::Turns,
+    unsettled: settle::Unsettled,
     /// For each timer or trigger, the revision of the claim that this board found at its last
     /// attempt.
     claims: Mutex<BTreeMap<String, Revision>>,

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
+use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Json, Params, Request};
 
 use super::catalog::Route;
@@ -95,6 +96,11 @@ impl<B: Backend> Service<B> {
             json: serde_json::json!({"cause": RunCause::Route, "name": &*route.name}).to_string(),
         };
         let context = CallContext {
+            // The owner chose the route's call, so the token's limits do not apply to it.
+            caller: match context.caller {
+                Caller::Limited(scope, _) => Caller::Token(scope),
+                caller => caller,
+            },
             hops: context.next_hop()?,
             event: Some(context.event.clone().unwrap_or_else(|| event().into())),
             ..context.clone()

@@ -100,7 +100,10 @@ impl Source {
 
 /// Returns whether a caller belongs to [`Class::Authenticated`].
 pub(crate) fn has_credentials(caller: Caller) -> bool {
-    matches!(caller, Caller::Member | Caller::Token(_) | Caller::Owner)
+    matches!(
+        caller,
+        Caller::Member | Caller::Token(_) | Caller::Limited(..) | Caller::Owner
+    )
 }
 
 /// The class of a source, which selects the limits that apply to it.
@@ -266,8 +269,13 @@ impl Quota {
         if body.len() <= FREE_ANSWER_BYTES_MAX {
             return Ok(body);
         }
-        let mut charge = self.share(source).answers.open(source.limited());
-        charge.resize(body.len()).map_err(|_| Overload::Answers)?;
+        let pool = &self.share(source).answers;
+        let mut charge = pool.open(source.limited());
+        // A read of all strong keys can exceed a source's share. It takes all of it, so the pool
+        // has one such response at a time.
+        charge
+            .resize(body.len().min(pool.per_source_max))
+            .map_err(|_| Overload::Answers)?;
         Ok(charge.attach(body))
     }
 

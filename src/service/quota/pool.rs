@@ -12,7 +12,7 @@ use roundel_base::sync::lock;
 #[derive(Debug)]
 pub(super) struct Pool {
     total_max: usize,
-    per_source_max: usize,
+    pub(super) per_source_max: usize,
     used: Mutex<Used>,
 }
 

@@ -386,7 +386,8 @@ impl<B: Backend> Service<B> {
             ));
         }
         // Older boards reject unknown JSON members.
-        let names_origin = self.has_program() && self.outdated_members().await? == 0;
+        let names_origin =
+            (self.has_program() || context.has_token()) && self.outdated_members().await? == 0;
         let text = Request {
             origin: names_origin.then(|| context.origin().into()),
             method: request.method.clone(),

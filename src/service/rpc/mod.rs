@@ -14,6 +14,7 @@
 //! Source: JSON-RPC 2.0 §4 to §6.
 
 mod destination;
+mod response;
 pub(crate) mod retry;
 
 use std::borrow::Cow;
@@ -29,100 +30,17 @@ use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::rnd1::{Party, body_digest};
-use roundel_wire::jsonrpc::{
-    Code, Dest, Invalid, Json, Message, Params, Request, Response, Stamps,
-};
+use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
 
 pub(crate) use destination::join_all;
+use response::{Completed, emit};
+pub(crate) use response::{Dialect, RpcResponse};
 
-use super::call::{CallOptions, check_secret};
+use super::call::{CallOptions, Denial, check_secret};
 use super::context::CallContext;
 use super::method::{ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, watches_one_key};
 use super::principal::Principal;
 use super::{Backend, Failure, Service};
-
-/// The JSON-RPC dialect of a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
-    /// Every response has a `ts`, and an error sets the HTTP status.
-    Extended,
-    /// No member that was not requested, and status 200 for every call that gets a response.
-    Strict,
-}
-
-impl Dialect {
-    /// Returns the Lamport time to include in a response, given whether the request carried one.
-    fn ts(self, ts: u64, is_requested: bool) -> Option<u64> {
-        (self == Dialect::Extended || is_requested).then_some(ts)
-    }
-
-    fn status(self, failure: &Failure) -> u16 {
-        match self {
-            Dialect::Extended => failure.status(),
-            Dialect::Strict => 200,
-        }
-    }
-}
-
-/// The response to a document.
-#[derive(Clone, Debug)]
-pub(super) struct RpcResponse {
-    /// The HTTP status.
-    pub(super) status: u16,
-    /// The response text; `None` if the document held only notifications.
-    pub(super) text: Option<String>,
-    /// The redirect target, if the request belongs to another board.
-    pub(super) location: Option<String>,
-}
-
-impl RpcResponse {
-    /// Creates a response with a null id that fails the whole document.
-    pub(super) fn from_failure(failure: &Failure, ts: u64, dialect: Dialect) -> Self {
-        RpcResponse {
-            status: dialect.status(failure),
-            text: Some(emit(Json::NULL, dialect.ts(ts, false), None, Err(failure))),
-            location: None,
-        }
-    }
-}
-
-/// The result of one request.
-struct Completed<'a> {
-    id: Option<Json<'a>>,
-    ts: u64,
-    /// Whether the request carried a `ts`.
-    has_ts: bool,
-    vts: Option<Stamps>,
-    outcome: Outcome,
-}
-
-impl Completed<'_> {
-    /// Returns the response text; `None` for a notification.
-    fn text(&self, dialect: Dialect) -> Option<String> {
-        let ts = dialect.ts(self.ts, self.has_ts);
-        let vts = self.vts.clone().filter(|_| ts.is_some());
-        Some(emit(self.id?, ts, vts, self.outcome.as_ref().map(|r| &**r)))
-    }
-}
-
-fn emit(
-    id: Json<'_>,
-    ts: Option<u64>,
-    vts: Option<Stamps>,
-    outcome: Result<&RawValue, &Failure>,
-) -> String {
-    let outcome = match outcome {
-        Ok(result) => Ok(Json::from_raw(result)),
-        Err(failure) => Err(failure.error_object()),
-    };
-    Response {
-        id,
-        ts,
-        vts,
-        outcome,
-    }
-    .emit()
-}
 
 impl<B: Backend> Service<B> {
     /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
@@ -191,9 +109,8 @@ impl<B: Backend> Service<B> {
             return false;
         };
         let callee = self.resolve(&request.method);
-        let is_plain = request.cond.is_none() && !request.is_for_several();
         let is_read = callee.is_some_and(|callee| callee.reads() && callee.scope() == Scope::Read);
-        request.id.is_some() && request.dest == Dest::Here && is_plain && is_read
+        request.id.is_some() && is_plain(&request) && is_read
     }
 
     /// Returns the response that fails a whole document.
@@ -394,6 +311,10 @@ impl<B: Backend> Service<B> {
                 "vector clocks are off on this board; leave vts out, or set clock = \"vector\"";
             return self.finish(&request, Err(Failure::params(reason)));
         }
+        // Other boards, conditions and dry runs know only the scope.
+        if matches!(client.caller, Caller::Limited(..)) && (request.dry || !is_plain(&request)) {
+            return self.finish(&request, Err(Denial::Limited.into()));
+        }
         self.merge_clocks(&request);
         let context = CallContext {
             dry: request.dry.then(Arc::default),
@@ -575,6 +496,11 @@ fn is_dry(method: &Method, args: &Args<'_>, context: &CallContext) -> bool {
     let has_parameter = matches!(method.run, Run::Program(ProgramMethod::SetProgram));
     context.dry.is_some()
         || (has_parameter && args.raw("dry").and_then(|it| it.as_bool()) == Some(true))
+}
+
+/// Returns whether a request has no condition, and is for this board alone.
+fn is_plain(request: &Request<'_>) -> bool {
+    request.dest == Dest::Here && request.cond.is_none() && !request.is_for_several()
 }
 
 fn requests<'m, 'a>(message: &'m Message<'a>) -> &'m [Result<Request<'a>, Invalid<'a>>] {

@@ -29,6 +29,11 @@ const RESTORE_KEY: &str = "roundel-restore";
 /// The largest difference between a request's date and the ring's time, as in S3: 15 minutes.
 const SKEW_MS_MAX: u64 = 15 * 60 * 1_000;
 
+/// Returns whether everybody knows the secret of an access key.
+pub(super) fn is_fixed(access_key: &str) -> bool {
+    [DEFAULT_KEY, RESTORE_KEY].contains(&access_key)
+}
+
 /// Verifies the signature of a request's head.
 pub(super) fn verify_signature<B: Backend>(
     service: &Service<B>,
@@ -54,8 +59,7 @@ pub(super) fn is_authenticated<B: Backend>(
     access_key: &str,
 ) -> bool {
     let caller = || service.identify_by_address(&request.head).caller;
-    ![DEFAULT_KEY, RESTORE_KEY].contains(&access_key)
-        || !matches!(caller(), Caller::Stranger { .. })
+    !is_fixed(access_key) || !matches!(caller(), Caller::Stranger { .. })
 }
 
 impl<B: Backend> S3Call<B> {
@@ -108,7 +112,7 @@ impl<B: Backend> S3Call<B> {
                 "a restore key may only read; restic needs --no-lock".into(),
             ));
         }
-        if [DEFAULT_KEY, RESTORE_KEY].contains(&self.access_key.as_str()) {
+        if is_fixed(&self.access_key) {
             let caller = service.identify_by_address(&self.request.head).caller;
             // Unauthenticated clients have the scope `read`, which does not extend to files.
             let checked = service.check_privacy(caller, is_confidential);

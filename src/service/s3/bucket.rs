@@ -57,6 +57,18 @@ impl<B: Backend> S3Call<B> {
         Ok(StreamAnswer::empty(200).with("location", format!("/{bucket}")))
     }
 
+    /// Refuses to publish a file that its client wants to be private.
+    pub(super) fn check_acl(&self, bucket: &BucketName) -> Result<(), Error> {
+        // These send the ACL with every file, without being told to.
+        let agent = self.request.header("user-agent").unwrap_or_default();
+        let is_chosen = self.head.field("x-amz-acl") == Some("private")
+            && !["rclone/", "s3fs/"].iter().any(|it| agent.starts_with(it));
+        match is_chosen && self.service.is_bucket_marked(bucket) {
+            true => Err(stays_public(bucket)),
+            false => Ok(()),
+        }
+    }
+
     pub(super) async fn delete_bucket(&self, bucket: &BucketName) -> Outcome {
         self.service.remove_bucket(bucket).await.map_err(failed)?;
         Ok(StreamAnswer::empty(204))
@@ -125,12 +137,15 @@ impl<B: Backend> S3Call<B> {
                 return Ok(StreamAnswer::empty(200).with("x-amz-bucket-region", REGION));
             }
             Setting::PrivateAcl if self.service.is_bucket_marked(bucket) => {
-                let message = format!(
-                    "the whole bucket is public, which an ACL cannot change; use `roundel share \
-                     ring:{bucket} --private`"
-                );
-                return Err(Error::new(Code::NotImplemented, message));
+                return Err(stays_public(bucket));
             }
+            Setting::Missing(code) => {
+                return Err(Error::new(
+                    code,
+                    "buckets of a ring have no such configuration",
+                ));
+            }
+            Setting::Empty(element) => Writer::new(element),
             Setting::PrivateAcl => return Ok(StreamAnswer::empty(200)),
             Setting::Location => {
                 let mut xml = Writer::new("LocationConstraint");
@@ -147,6 +162,14 @@ impl<B: Backend> S3Call<B> {
         };
         Ok(response::document(xml))
     }
+}
+
+fn stays_public(bucket: &BucketName) -> Error {
+    let message = format!(
+        "the whole bucket is public, which an ACL cannot change; leave out the client's setting \
+         ACL or --acl, or use `roundel share ring:{bucket} --private`"
+    );
+    Error::new(Code::NotImplemented, message)
 }
 
 fn acl(is_public: bool) -> Writer {

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `call` | the state of one request |
 //! | `access` | signatures, dates, and the rights of a key |
+//! | `cors` | presigned URLs in pages of other sites |
 //! | `body` | decodes and verifies bodies |
 //! | `bucket`, `list`, `object`, `multipart` | the operations |
 //! | `response` | the parts that responses share, and the response of a slow operation |
@@ -17,6 +18,7 @@ mod access;
 mod body;
 mod bucket;
 mod call;
+mod cors;
 mod error;
 mod list;
 mod multipart;
@@ -29,7 +31,7 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::rng::RngExt;
 use roundel_wire::conditional::format_date;
 use roundel_wire::s3::{
-    self, Authorization, BucketOperation, Error, Head, ObjectOperation, Operation, Payload,
+    self, Authorization, BucketOperation, Code, Error, Head, ObjectOperation, Operation, Payload,
 };
 
 use crate::stream::{StreamAnswer, StreamRequest};
@@ -42,18 +44,30 @@ pub(crate) fn is_s3(authorization: Option<&str>, target: &str) -> bool {
 }
 
 impl<B: Backend> Service<B> {
-    /// Handles an S3 request whose Host and Origin have been checked.
-    pub(crate) async fn handle_s3(&self, request: StreamRequest) -> StreamAnswer {
+    /// Handles an S3 request. `foreign` says what is wrong with its Host or Origin.
+    pub(crate) async fn handle_s3(
+        &self,
+        request: StreamRequest,
+        foreign: Option<String>,
+    ) -> StreamAnswer {
+        if let Some(answer) = cors::preflight(&request) {
+            return answer;
+        }
+        let mut is_presigned = false;
         let id = format!("{:016X}", self.rng().random::<u64>());
         let mut time_ms = self.ring_time_ms().await;
-        let answer = match self.admit_s3(request, &mut time_ms).await {
+        let admitted = self.admit_s3(request, foreign, &mut time_ms, &mut is_presigned);
+        let answer = match admitted.await {
             Ok((call, operation)) => call.answer(operation, &id).await,
             Err(error) => {
                 error::count("s3_refused", Some(&error));
                 error::answer(&error, &id)
             }
         };
-        let answer = answer.with("x-amz-request-id", id);
+        let mut answer = answer.with("x-amz-request-id", id);
+        if is_presigned {
+            answer = cors::allow(answer);
+        }
         match time_ms {
             Some(time_ms) => answer.with("date", format_date(time_ms)),
             None => answer,
@@ -61,16 +75,26 @@ impl<B: Backend> Service<B> {
     }
 
     /// Authenticates and parses a request. If no board has a clock, `time_ms` becomes the date of
-    /// the request, because clients adjust their clocks to the date of the response.
+    /// the request, because clients adjust their clocks to the date of the response. `is_presigned`
+    /// is set if the URL has a valid signature by a secret key.
     async fn admit_s3(
         &self,
         request: StreamRequest,
+        foreign: Option<String>,
         time_ms: &mut Option<u64>,
+        is_presigned: &mut bool,
     ) -> Result<(Box<S3Call<B>>, Operation), Error> {
         let (method, target) = (&request.head.method, &request.head.target);
         let head = Head::parse(method, target, &request.headers.0)?;
         let authorization = Authorization::parse(&head)?;
         let chain = access::verify_signature(self, &head, &authorization)?;
+        // Any page can sign with a fixed pair, so only Host and Origin keep other sites out.
+        let is_secret = !access::is_fixed(&authorization.access_key);
+        if let Some(reason) = foreign.filter(|_| !is_secret) {
+            let message = format!("{reason}. An S3 key of a confirmed ring has no such limit");
+            return Err(Error::new(Code::AccessDenied, message));
+        }
+        *is_presigned = is_secret && authorization.expires_s.is_some();
         let time_ms = *time_ms.get_or_insert(authorization.time_ms);
         access::check_date(&authorization, time_ms)?;
         let is_authenticated = access::is_authenticated(self, &request, &authorization.access_key);
@@ -100,10 +124,15 @@ impl<B: Backend> S3Call<B> {
         let document = self.prepare(&operation).await;
         let (service, id) = (self.service.clone(), id.to_owned());
         let work = Box::pin(async move {
-            let outcome = match document {
+            let mut outcome = match document {
                 Ok(document) => self.run(operation, &document).await,
                 Err(error) => Err(error),
             };
+            if let Err(error) = &mut outcome
+                && error.code == Code::InsufficientStorage
+            {
+                error.message = Box::pin(self.service.explain_full(&error.message)).await;
+            }
             error::count(label, outcome.as_ref().err());
             outcome.unwrap_or_else(|error| error::answer(&error, &id))
         });
@@ -117,6 +146,9 @@ impl<B: Backend> S3Call<B> {
     async fn prepare(&mut self, operation: &Operation) -> Result<Bytes, Error> {
         use ObjectOperation::{Complete, Put, PutPart};
         self.authorize(operation)?;
+        if let Operation::Object(name, _) = operation {
+            self.check_acl(name.bucket())?;
+        }
         let takes_document = match operation {
             _ if self.is_read() => return Ok(Bytes::new()),
             Operation::Object(_, Put(..) | PutPart(..)) => return Ok(Bytes::new()),

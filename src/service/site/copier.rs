@@ -4,7 +4,11 @@
 //! every hour. A changed definition also interrupts a running pass.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::member::ClusterId;
@@ -12,13 +16,13 @@ use roundel_base::rate::Backoff;
 use roundel_base::site::CopyStatus;
 use roundel_base::time::{Now, Time};
 use roundel_proto::site::copy::{self, Host, Outcome, Plan, Response, Rules};
-use roundel_wire::site::{Hello, Request};
+use roundel_wire::site::{Comparison, Hello, Request};
 
 use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
 use super::session::wait;
-use crate::{Backend, race};
+use crate::{Backend, Failure, race};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -77,11 +81,18 @@ struct PassHost<'a, B: Backend> {
     sites: &'a Sites<'a, B>,
     link: &'a SiteLink,
     copy: u64,
+    /// The last list was that of a public bucket.
+    is_public: Arc<AtomicBool>,
 }
 
 impl<B: Backend> Host for PassHost<'_, B> {
     fn request(&self, request: Request) -> Response {
-        self.link.request(request)
+        let Request::Compare { .. } = request else {
+            return self.link.request(request);
+        };
+        let (response, is_public) = (self.link.request(request), self.is_public.clone());
+        let note = move |it: &Bytes| is_public.store(Comparison::is_public(it), Ordering::Relaxed);
+        Box::pin(async move { response.await.inspect(note) })
     }
 
     fn now(&self) -> Now {
@@ -175,6 +186,7 @@ impl<B: Backend> Sites<'_, B> {
             sites: self,
             link,
             copy: id,
+            is_public: Arc::default(),
         };
         let outcome = copy::run(
             &self.host.objects(),
@@ -185,16 +197,39 @@ impl<B: Backend> Sites<'_, B> {
         )
         .await;
         self.tables().memories.insert(id, memory);
-        if outcome != Outcome::Whole || !copy.is_restore() {
+        if outcome != Outcome::Whole {
             return outcome;
         }
-        let done = SiteCopy {
-            done: true,
+        let is_public = host.is_public.load(Ordering::Relaxed);
+        let stored = self.record_whole(copy, is_public).await;
+        stored.map_or(Outcome::Failed, |()| Outcome::Whole)
+    }
+
+    /// Stores whether a complete copy's source is public, or ends a restore.
+    async fn record_whole(&self, copy: &SiteCopy, public: bool) -> Result<(), Failure> {
+        let context = &Caller::Site(Scope::Read).into();
+        let mut new = SiteCopy {
+            public,
             ..copy.clone()
         };
-        let stored = self
-            .store_copy(&done, &Caller::Site(Scope::Read).into())
-            .await;
-        stored.map_or(Outcome::Failed, |()| Outcome::Whole)
+        if copy.is_restore() {
+            let files = self
+                .tables()
+                .statuses
+                .get(&copy.id)
+                .map_or(0, |it| it.objects);
+            (new.done, new.missing) = (true, copy.missing.saturating_sub(files));
+            // The owner has never published a bucket of another name.
+            if let Some(bucket) = copy.bucket()
+                && public
+                && copy.target == *copy.origin.share()
+            {
+                self.host.mark_bucket(bucket, true, context).await?;
+            }
+        }
+        match new == *copy {
+            true => Ok(()),
+            false => self.store_copy(&new, context).await,
+        }
     }
 }

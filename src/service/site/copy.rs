@@ -150,6 +150,8 @@ impl<B: Backend> Sites<'_, B> {
             time_ms,
             settings: None,
             done: false,
+            public: false,
+            missing: 0,
         })
     }
 
@@ -257,18 +259,7 @@ impl<B: Backend> Sites<'_, B> {
             }
             None => self.refresh().await,
         }
-        let kept = self
-            .current_hello(&site)
-            .map(|it| it.copies.into_iter().map(|it| it.0));
-        if let Some(kept) = kept
-            .map(Vec::from_iter)
-            .filter(|kept| !kept.contains(&share))
-        {
-            return Err(not_offered(
-                &format!("site {} keeps no copy of {share}", site.name),
-                &kept,
-            ));
-        }
+        let files = self.files_of_copy(&site, &share)?;
         if let Share::Bucket(bucket) = &target {
             let writable = self.host.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
@@ -279,7 +270,8 @@ impl<B: Backend> Sites<'_, B> {
                  a new bucket with --to"
             )));
         }
-        let restore = self.new_definition(&site, origin, target).await?;
+        let mut restore = self.new_definition(&site, origin, target).await?;
+        restore.missing = if is_old { 0 } else { files };
         if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
             self.host
                 .objects()
@@ -288,6 +280,25 @@ impl<B: Backend> Sites<'_, B> {
         }
         self.store_copy(&restore, context).await?;
         Ok(describe(&restore))
+    }
+
+    /// Returns the number of files that a site's copy should have; 0 while there is no link.
+    fn files_of_copy(&self, site: &Site, share: &Share) -> Result<u64, Failure> {
+        let Some(Hello { copies, .. }) = self.current_hello(site) else {
+            return Ok(0);
+        };
+        let Some((_, status)) = copies.iter().find(|it| it.0 == *share) else {
+            let kept = Vec::from_iter(copies.into_iter().map(|it| it.0));
+            return Err(not_offered(
+                &format!("site {} keeps no copy of {share}", site.name),
+                &kept,
+            ));
+        };
+        Ok(match status.problem {
+            // It lacks the versions that the owner wants to undo.
+            Some(CopyProblem::Held(_)) => status.objects,
+            _ => status.objects.saturating_add(status.lacking),
+        })
     }
 
     pub(super) async fn store_copy(

@@ -15,6 +15,8 @@ use roundel_base::program::{Kind, Program, Slot};
 use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_wire::site::{Address, Origin};
 
+use crate::Failure;
+use crate::method::Args;
 use crate::program::slot;
 
 /// The owner's settings of a site.
@@ -33,6 +35,9 @@ pub struct Site {
     pub(super) rate_kib: u32,
     /// This ring acts as the site's server.
     pub(super) serve: bool,
+    /// The boards ask the router to forward the ports of the invitation.
+    #[serde(default)]
+    pub(super) map_port: bool,
     /// The ZRE groups whose shouts cross the link.
     pub(super) carry: Vec<String>,
     /// Set once this ring uses the site as its server: the secret behind the ticket.
@@ -63,6 +68,28 @@ pub(super) enum Route {
 }
 
 impl Site {
+    /// Returns the outside ports that the router is asked to forward for this site.
+    pub(super) fn mapped_ports(&self) -> impl Iterator<Item = u16> {
+        let is_asked = self.map_port && matches!(self.route, Route::Invited { through: None, .. });
+        self.addresses()
+            .iter()
+            .filter(move |_| is_asked)
+            .map(|it| it.port)
+    }
+
+    /// Applies the parameter `map_port`, if it is given.
+    pub(super) fn set_map_port(&mut self, args: &Args<'_>) -> Result<(), Failure> {
+        if args.raw("map_port").is_some_and(|it| !it.is_null()) {
+            self.map_port = crate::program::flag(args, "map_port")?;
+            if self.map_port && self.mapped_ports().next().is_none() {
+                return Err(Failure::params(
+                    "only a site that was invited with 'reach' needs a port; leave 'map_port' out",
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the settings of a new pairing. One that replaces another keeps its rights.
     pub(super) fn paired(name: SiteName, pairing: Id, route: Route, old: Option<&Site>) -> Self {
         let default = Site {
@@ -73,6 +100,7 @@ impl Site {
             shares: Vec::new(),
             rate_kib: RATE_KIB_DEFAULT,
             serve: false,
+            map_port: false,
             carry: Vec::new(),
             ticket_key: None,
             boards: Vec::new(),
@@ -116,6 +144,13 @@ pub(super) struct SiteCopy {
     pub(super) settings: Option<CopySettings>,
     /// The restore is complete.
     pub(super) done: bool,
+    /// The source's bucket was public at the last complete pass. The copy's never is.
+    #[serde(default)]
+    pub(super) public: bool,
+    /// The files that a restore has yet to bring: at first all that the site knew of, and once it
+    /// is done those that did not come.
+    #[serde(default)]
+    pub(super) missing: u64,
 }
 
 /// The owner's settings of a copy. The last three are random numbers, which the owner's requests
@@ -130,6 +165,17 @@ pub(super) struct CopySettings {
 }
 
 impl SiteCopy {
+    /// Returns whether a site must not copy a share now: this restore is filling it, or is reading
+    /// that site's copy of it.
+    pub(super) fn suspends(&self, site: &SiteName, share: &Share) -> bool {
+        let fills = match (&self.target, share) {
+            (Share::Keys(a), Share::Keys(b)) => a.starts_with(b) || b.starts_with(a),
+            (target, _) => target == share,
+        };
+        let reads = self.site == *site && self.origin == Origin::Copy(share.clone());
+        self.is_restore() && !self.done && (fills || reads)
+    }
+
     pub(super) fn is_restore(&self) -> bool {
         self.settings.is_none()
     }

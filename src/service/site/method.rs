@@ -102,6 +102,7 @@ impl<B: Backend> Sites<'_, B> {
             }
             (None, _) => {}
         }
+        site.set_map_port(args)?;
         check_settings(&site)?;
         self.host
             .define(vec![self.site_change(&site, context)?], context)

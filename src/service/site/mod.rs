@@ -14,6 +14,7 @@
 //! | `copier` | runs the passes of a link's copies when they are due |
 //! | `state` | the links and the status of copies on this board |
 //! | `view` | what this board knows of all links of its ring; which board dials |
+//! | `progress` | notices copies that have stalled |
 //! | `report` | the result of `get_sites`, and the problems for `status` |
 
 mod copier;
@@ -22,6 +23,7 @@ pub(crate) mod definition;
 mod link;
 pub(crate) mod method;
 mod pairing;
+mod progress;
 mod report;
 mod request;
 pub(crate) mod session;
@@ -96,6 +98,15 @@ impl<B: Backend> Service<B> {
         fn reach_sites_with(dialer: Arc<dyn Dialer>);
         /// Keeps this board's knowledge current, and raises the event `site` for each new problem.
         async fn monitor_sites();
+        /// Returns the outside ports that the owner wants the router to forward.
+        #[doc(hidden)]
+        fn mapped_ports() -> BTreeSet<u16>;
+        /// Records why the router does not forward a port.
+        #[doc(hidden)]
+        fn report_port_mapping(port: u16, error: Option<String>);
+        /// Returns the ring's id and its online boards, unless this board cannot take links.
+        #[doc(hidden)]
+        async fn online_ring() -> Option<(String, BTreeSet<Id>)>;
         /// Returns the pairings that this ring dials, each with its addresses as text.
         fn dialled_sites() -> BTreeSet<(Id, Vec<String>)>;
         /// Returns where to dial a site, if it is this board's turn and no other board has a link.

@@ -75,12 +75,9 @@ impl<B: Backend> Sites<'_, B> {
                       ring to the internet, and try again";
         let time_ms = self.host.ring_time_ms().await;
         let time_ms = time_ms.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
+        let random = self.host.random_secret();
         let invitation = Invitation {
-            secret: *self
-                .host
-                .random_secret()
-                .first_chunk()
-                .expect("it has 32 bytes"),
+            secret: *random.first_chunk().expect("it has 32 bytes"),
             name: own_name,
             boards: self.own_ring().await?.1,
             addresses: addresses.clone(),
@@ -92,7 +89,8 @@ impl<B: Backend> Sites<'_, B> {
             through,
         };
         let old = self.definitions().sites.get(&name).cloned();
-        let site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
+        let mut site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
+        site.set_map_port(args)?;
         changes.push(self.site_change(&site, context)?);
         self.host.define(changes, context).await?;
         if ticket.is_some() {

@@ -96,6 +96,7 @@ impl SiteView<'_> {
             "allow": site.allow.map_or("none", Scope::as_str),
             "rate_kib": site.rate_kib,
             "serve": site.serve,
+            "map_port": site.map_port,
             "carry": site.carry,
             "shares": site.shares,
             "offered": pairing.hello.as_ref().map_or(&[][..], |hello| &hello.shares),
@@ -113,9 +114,15 @@ impl SiteView<'_> {
             .problem
             .as_ref()
             .map(|it| own_problem(it, copy, true));
+        let missing = if copy.done { copy.missing } else { 0 };
+        let problem = problem.or((missing > 0).then(|| format!(
+            "{} did not come back: the copy was incomplete, or lost them meanwhile. Those that it \
+             lost are among its old files (`roundel site restore --old`).",
+            counted(missing, "file"))));
         let mut row = status_row(copy.origin.share(), &status, problem);
         let more = json!({"bucket": copy.bucket().map(ToString::to_string),
-            "restore": copy.is_restore(), "done": copy.done,
+            "restore": copy.is_restore(), "done": copy.done, "missing": missing,
+            "public": copy.public,
             "max_bytes": settings.map(|it| it.max_bytes),
             "keep_days": settings.map(|it| it.keep_days)});
         extend(&mut row, more);
@@ -160,18 +167,7 @@ impl SiteView<'_> {
             } => {
                 format!("Check that its boards are on, and that the server {server} has a link.")
             }
-            Route::Invited { .. } => match &self.tables.listen_error {
-                Some(error) => format!(
-                    "This board cannot listen on TCP port {}: {error}. Free the port, or set \
-                     `site_port`.",
-                    self.port
-                ),
-                None => format!(
-                    "Check that its boards are on, and that your router forwards TCP port {port} \
-                     to port {} of a board that is online.",
-                    self.port
-                ),
-            },
+            Route::Invited { .. } => self.port_remedy(port),
             Route::Dialled {
                 ticket: Some(_), ..
             } => "Check that its boards and its server are on.".to_owned(),
@@ -190,6 +186,32 @@ impl SiteView<'_> {
         ))
     }
 
+    fn port_remedy(&self, port: u16) -> String {
+        let (own, tables) = (self.port, self.tables);
+        let unmapped = tables
+            .mapping_errors
+            .get(&port)
+            .filter(|_| self.site.map_port);
+        match (&tables.listen_error, unmapped) {
+            (Some(error), _) => format!(
+                "This board cannot listen on TCP port {own}: {error}. Free the port, or set \
+                 `site_port`."
+            ),
+            (None, Some(Some(error))) => format!(
+                "Your router does not forward TCP port {port}: {error}. Allow UPnP in its \
+                 settings, or forward that port to port {own} of a board by hand."
+            ),
+            (None, Some(None)) => format!(
+                "Your router forwards TCP port {port}. Check that the site's boards are on, and \
+                 that your home has a public IPv4 address."
+            ),
+            (None, None) => format!(
+                "Check that its boards are on, and that your router forwards TCP port {port} to \
+                 port {own} of a board that is online."
+            ),
+        }
+    }
+
     fn is_older(&self, time_ms: u64, age: Duration) -> bool {
         Duration::from_millis(self.now.wall.0.saturating_sub(time_ms)) > age
     }
@@ -201,6 +223,15 @@ impl SiteView<'_> {
             .link_problem(false)
             .filter(|_| is_unlinked && self.site.is_paired());
         let mut problems = Vec::from_iter(link.map(|text| (name.to_string(), text)));
+        for (progress, direction) in pairing.progress.iter().zip(["from", "to"]) {
+            if !is_unlinked && progress.is_stalled(self.now.time) {
+                let text = format!(
+                    "Copying {direction} site {name} has made no progress for half an hour. See \
+                     `roundel site list`, and check the internet connection of both homes."
+                );
+                problems.push((format!("{name} {direction}"), text));
+            }
+        }
         for copy in self.sites.copies_of(name).filter(|copy| !copy.done) {
             let status = self.status(copy);
             let subject = match copy.is_restore() {
@@ -230,9 +261,7 @@ impl SiteView<'_> {
 
 /// Returns the problem of a copy, unless the next pass may well solve it.
 fn lasting(status: &CopyStatus) -> Option<&CopyProblem> {
-    let is_passing =
-        |it: &&CopyProblem| matches!(it, CopyProblem::Remote(_) | CopyProblem::Local(_));
-    status.problem.as_ref().filter(|it| !is_passing(it))
+    status.problem.as_ref().filter(|it| !it.is_passing())
 }
 
 fn incomplete(
@@ -273,10 +302,16 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
     let is_shown = is_detailed && share.chars().all(is_plain);
     let share = if is_shown { &share } else { "SHARE" };
     let keep = format!("roundel site keep {site} {share}");
+    if let Some(file) = large_file(problem, is_detailed) {
+        return match copy.is_restore() {
+            true => format!("{file} Add a larger disk."),
+            false => format!("{file} Raise the limit with `{keep} --max SIZE`, or add a disk."),
+        };
+    }
     match problem {
         CopyProblem::Held(count) => format!(
-            "Site {site} has removed or replaced {}, over half of the copy. If its owner meant \
-             that, run `{keep} --accept-removals`.",
+            "Site {site} has removed or replaced {}, over half of the copy with earlier changes. \
+             If its owner meant that, run `{keep} --accept-removals`.",
             counted(count, "file")
         ),
         CopyProblem::LimitReached => {
@@ -305,10 +340,13 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
 /// Describes the problem of a copy that a site makes of this ring's share.
 fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> String {
     let ask = |what: &str| format!("Ask the owner of site {site} to {what}.");
+    if let Some(file) = large_file(problem, is_detailed) {
+        return format!("{file} {}", ask("raise its size limit, or make room"));
+    }
     match problem {
         CopyProblem::Held(count) => format!(
-            "This ring has removed or replaced {}, over half of the copy. If you did not mean \
-             that, restore the copy. {}",
+            "This ring has removed or replaced {}, over half of the copy with earlier changes. \
+             If you did not mean that, restore the copy. {}",
             counted(count, "file"),
             ask("accept the removals otherwise")
         ),
@@ -343,4 +381,11 @@ fn common_problem(problem: &CopyProblem, is_detailed: bool) -> String {
         }
         _ => "The list of files is invalid. Update both rings.".to_owned(),
     }
+}
+
+fn large_file(problem: &CopyProblem, is_detailed: bool) -> Option<String> {
+    problem.large_key().map(|key| match is_detailed {
+        true => format!("{key:?} is too large for the room that is left."),
+        false => "A file is too large; `roundel site list` names it.".to_owned(),
+    })
 }

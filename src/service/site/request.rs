@@ -12,7 +12,7 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::site::{CALL_TIME_MAX, Share, SiteName};
 use roundel_proto::site::collection::Collection;
 use roundel_wire::jsonrpc::{Code, Dest, Json, Message, Request as RpcRequest, Response};
-use roundel_wire::site::{Origin, Refusal, Request, reason};
+use roundel_wire::site::{Comparison, Origin, Refusal, Request, reason};
 
 use super::Sites;
 use super::definition::Site;
@@ -188,6 +188,23 @@ impl<B: Backend> Sites<'_, B> {
             Origin::Copy(_) => buckets().map(|[copy, _]| Share::Bucket(copy)),
             Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
         };
+        let is_public = match origin {
+            Origin::Share(it)
+                if share.is_some()
+                    && sites
+                        .copies
+                        .iter()
+                        .any(|copy| copy.suspends(&site.name, it)) =>
+            {
+                let reason = "the share is being restored, and is copied again afterwards";
+                return Err(Refusal::Unavailable(reason.into()));
+            }
+            Origin::Share(Share::Bucket(bucket)) => self.host.is_bucket_marked(bucket),
+            Origin::Copy(it) => sites
+                .copy(&site.name, it, false)
+                .is_some_and(|it| it.public),
+            _ => false,
+        };
         let collection = Collection {
             objects: &self.host.objects(),
             share: &share.ok_or(Refusal::NotShared)?,
@@ -202,7 +219,10 @@ impl<B: Backend> Sites<'_, B> {
         {
             self.host.sleep(self.host.now().time.since(began)).await;
         }
-        response
+        match is_public && matches!(request, Request::Compare { .. }) {
+            true => response.map(|it| Comparison::mark_public(&it)),
+            false => response,
+        }
     }
 
     async fn run_site_call(

@@ -16,6 +16,7 @@ use roundel_wire::site::{Address, Greeting, Hello, Verdict};
 use super::Sites;
 use super::definition::Definitions;
 use super::link::SiteLink;
+use super::progress::Progress;
 use crate::Backend;
 
 /// The place at which a site is dialled.
@@ -61,6 +62,8 @@ pub(super) struct Tables {
     pub(super) memories: BTreeMap<u64, Memory>,
     /// The reason why this board cannot listen for sites.
     pub(super) listen_error: Option<String>,
+    /// Why the router does not forward each port that it was asked to.
+    pub(super) mapping_errors: BTreeMap<u16, Option<String>>,
 }
 
 /// This board's knowledge of the link to one site.
@@ -81,6 +84,8 @@ pub(super) struct Pairing {
     pub(super) error_elsewhere: Option<String>,
     /// The last time at which this board stored the site's boards.
     pub(super) learnt: Option<Time>,
+    /// Of this ring's copies, and of the site's.
+    pub(super) progress: [Progress; 2],
 }
 
 impl Tables {
@@ -94,6 +99,7 @@ impl Tables {
             error: None,
             error_elsewhere: None,
             learnt: None,
+            progress: Default::default(),
         })
     }
 }

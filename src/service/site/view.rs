@@ -121,7 +121,28 @@ impl<B: Backend> Sites<'_, B> {
         tables.memories.retain(|id, _| exists(id));
         for site in sites.sites.values() {
             tables.merge(&sites, site, &reports, now);
+            tables.observe_progress(&sites, site, now);
         }
+    }
+
+    pub(super) fn mapped_ports(&self) -> BTreeSet<u16> {
+        self.definitions()
+            .sites
+            .values()
+            .flat_map(Site::mapped_ports)
+            .collect()
+    }
+
+    pub(super) fn report_port_mapping(&self, port: u16, error: Option<String>) {
+        self.tables().mapping_errors.insert(port, error);
+    }
+
+    pub(super) async fn online_ring(&self) -> Option<(String, BTreeSet<Id>)> {
+        let ring = (
+            self.own_ring().await.ok()?.0.to_string(),
+            self.online_boards().await,
+        );
+        self.tables().listen_error.is_none().then_some(ring)
     }
 
     /// Keeps this board's knowledge current, and raises the event `site` for each new problem.
@@ -185,6 +206,26 @@ impl<B: Backend> Sites<'_, B> {
 }
 
 impl Tables {
+    fn observe_progress(&mut self, sites: &Definitions, site: &Site, now: Time) {
+        let Some(pairing) = self
+            .pairings
+            .get_mut(&site.pairing)
+            .filter(|it| it.is_linked())
+        else {
+            return;
+        };
+        let own = sites
+            .copies_of(&site.name)
+            .filter_map(|it| self.statuses.get(&it.id));
+        let remote = pairing
+            .hello
+            .iter()
+            .flat_map(|it| &it.copies)
+            .map(|it| &it.1);
+        pairing.progress[0].observe(&Vec::from_iter(own), now);
+        pairing.progress[1].observe(&Vec::from_iter(remote), now);
+    }
+
     /// Merges what the other boards have reported about a site. Of two links, the newer one counts:
     /// the older one may be half-open.
     fn merge(&mut self, sites: &Definitions, site: &Site, reports: &[BoardReport], now: Time) {

@@ -14,6 +14,7 @@ mod cluster;
 mod code;
 mod error;
 mod frame;
+mod health;
 mod json;
 mod kv;
 mod lease;
@@ -34,6 +35,8 @@ pub use cluster::{
 pub use code::Code;
 pub use error::{DEPTH_MAX, DecodeError, JSON_BYTES_MAX, MESSAGE_BYTES_MAX, PARTS_MAX};
 pub use frame::{FrameDecoder, Framed};
+#[doc(hidden)]
+pub use health::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 pub use json::frames_from_json;
 pub use kv::{
     CompactionRequest, CompactionResponse, Compare, CompareResult, CompareTarget,

@@ -38,7 +38,11 @@ codes! {
         | InvalidURI | KeyTooLongError | MalformedTrailerError | MalformedXML | MetadataTooLarge
         | RequestTimeout | XAmzContentSHA256Mismatch,
     403 => AccessDenied | InvalidAccessKeyId | RequestTimeTooSkewed | SignatureDoesNotMatch,
-    404 => NoSuchBucket | NoSuchKey | NoSuchTagSet | NoSuchUpload | NoSuchVersion,
+    404 => NoSuchBucket | NoSuchKey | NoSuchTagSet | NoSuchUpload | NoSuchVersion
+        | NoSuchBucketPolicy | NoSuchCORSConfiguration | NoSuchLifecycleConfiguration
+        | NoSuchPublicAccessBlockConfiguration | NoSuchWebsiteConfiguration
+        | ObjectLockConfigurationNotFoundError | ReplicationConfigurationNotFoundError
+        | ServerSideEncryptionConfigurationNotFoundError,
     405 => MethodNotAllowed,
     409 => BucketNotEmpty | ConditionalRequestConflict,
     411 => MissingContentLength,

@@ -140,10 +140,29 @@ pub(super) fn check_supported(head: &Head, allowed: &str) -> Result<(), Error> {
             _ => is_listed(short) || checksum::algorithm("checksum-", short).is_some(),
         };
         if !is_supported {
-            return Err(Error::not_implemented(&format!("header {}", quoted(name))));
+            return Err(unsupported(name));
         }
     }
     Ok(())
+}
+
+fn unsupported(field: &str) -> Error {
+    let mut error = Error::not_implemented(&format!("header {}", quoted(field)));
+    let settings = [
+        (
+            "server-side-encryption",
+            " (--sse, rclone's server_side_encryption, s3fs's use_sse)",
+        ),
+        ("tagging", " (--tagging, Tagging)"),
+        (
+            "object-lock",
+            " (object lock, retention or immutable backups)",
+        ),
+        ("grant-", " (--grants, --acl-grant)"),
+    ];
+    let setting = settings.iter().find(|(part, _)| field.contains(part));
+    error.message += setting.map_or("", |(_, setting)| setting);
+    error
 }
 
 /// Checks that a canned ACL grants nothing to others. All objects have one owner.

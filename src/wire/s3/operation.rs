@@ -20,6 +20,21 @@ const SOURCE: &str = "copy-source copy-source-if-match copy-source-if-none-match
                       copy-source-if-modified-since copy-source-if-unmodified-since";
 /// The fields of a conditional write.
 const CONDITION: &str = "if-match if-none-match";
+/// The features that no bucket has, with S3's answer for a bucket without them.
+#[rustfmt::skip]
+const UNSET: &[(&str, Setting)] = &[
+    ("cors", Setting::Missing(Code::NoSuchCORSConfiguration)),
+    ("encryption", Setting::Missing(Code::ServerSideEncryptionConfigurationNotFoundError)),
+    ("lifecycle", Setting::Missing(Code::NoSuchLifecycleConfiguration)),
+    ("object-lock", Setting::Missing(Code::ObjectLockConfigurationNotFoundError)),
+    ("policy", Setting::Missing(Code::NoSuchBucketPolicy)),
+    ("publicAccessBlock", Setting::Missing(Code::NoSuchPublicAccessBlockConfiguration)),
+    ("replication", Setting::Missing(Code::ReplicationConfigurationNotFoundError)),
+    ("website", Setting::Missing(Code::NoSuchWebsiteConfiguration)),
+    ("accelerate", Setting::Empty("AccelerateConfiguration")),
+    ("logging", Setting::Empty("BucketLoggingStatus")),
+    ("notification", Setting::Empty("NotificationConfiguration")),
+];
 
 /// A request that roundel supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,6 +132,10 @@ pub enum Setting {
     PrivateAcl,
     /// GetBucketTagging or GetObjectTagging.
     Tagging,
+    /// A feature whose absence S3 reports with this error.
+    Missing(Code),
+    /// A feature whose absence S3 reports with this empty element.
+    Empty(&'static str),
 }
 
 /// The head of a CompleteMultipartUpload request.
@@ -208,7 +227,11 @@ fn list_buckets(head: &Head) -> Result<Operation, Error> {
     if !matches!(head.method(), "GET" | "HEAD") {
         return Err(unsupported(head));
     }
-    allow(head, "prefix continuation-token max-buckets", &[])?;
+    allow(
+        head,
+        "prefix continuation-token max-buckets bucket-region",
+        &[],
+    )?;
     Ok(Operation::ListBuckets {
         prefix: head.parameter("prefix").unwrap_or_default().to_owned(),
         after: key_of_token(head.parameter("continuation-token"))?.unwrap_or_default(),
@@ -224,7 +247,10 @@ fn bucket_operation(head: &Head) -> Result<BucketOperation, Error> {
         "GET" if has("versioning") => (fixed(Setting::Versioning), "versioning", ""),
         "GET" if has("acl") => (fixed(Setting::Acl), "acl", ""),
         "GET" if has("tagging") => (fixed(Setting::Tagging), "tagging", ""),
-        "GET" => return list(head).map(BucketOperation::List),
+        "GET" => match UNSET.iter().find(|(name, _)| has(name)) {
+            Some(&(name, setting)) => (fixed(setting), name, ""),
+            None => return list(head).map(BucketOperation::List),
+        },
         "HEAD" => (fixed(Setting::Region), "", ""),
         "PUT" if is_canned_acl(head) => (fixed(Setting::PrivateAcl), "acl", "acl"),
         "PUT" => (
@@ -416,7 +442,7 @@ mod tests {
     #[test]
     fn unsupported_features_are_never_ignored() {
         for request in [
-            "GET /abc?policy",
+            "PUT /abc?policy",
             "GET /abc?list-type=3",
             "PUT /abc?versioning",
             "PUT /abc?acl",

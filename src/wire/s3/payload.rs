@@ -59,7 +59,9 @@ impl Payload {
             let message = "Content-MD5 is not valid; send the 16 bytes of the MD5 in base64";
             digest.ok_or_else(|| Error::new(Code::InvalidDigest, message))
         });
-        let checksum = checksum::of_head(head)?;
+        // AWS's JavaScript SDK presigns the checksum of an empty body, for lack of the content.
+        let is_placeholder = head.parameter("x-amz-checksum-crc32") == Some("AAAAAA==");
+        let checksum = checksum::of_head(head)?.filter(|_| !is_placeholder);
         if checksum.is_some() && trailer.is_some() {
             return Err(checksum::several());
         }

@@ -69,6 +69,14 @@ impl Head {
         })
     }
 
+    /// Like [`Head::digest`], with all members. An older site never finds it equal, and lists.
+    #[doc(hidden)]
+    pub fn dated_digest<'a>(heads: impl IntoIterator<Item = &'a Head>) -> Id {
+        heads.into_iter().fold(Id::of(&[]), |digest, head| {
+            Id::of(&postcard::to_allocvec(&(digest, head)).expect("postcard can encode a head"))
+        })
+    }
+
     /// Returns an upper bound of the bytes that the head takes in a list.
     pub fn encoded_bytes(&self) -> usize {
         self.key.len() + self.etag.len() + 32
@@ -97,6 +105,21 @@ impl Comparison {
     pub fn encode(&self) -> Bytes {
         let bytes = postcard::to_allocvec(self);
         bytes.expect("postcard can encode a comparison").into()
+    }
+
+    /// Appends to an encoded response that its bucket is public. Older sites ignore that.
+    #[doc(hidden)]
+    pub fn mark_public(encoded: &[u8]) -> Bytes {
+        [encoded, &[1]].concat().into()
+    }
+
+    /// Returns whether an encoded response has that mark.
+    #[doc(hidden)]
+    pub fn is_public(encoded: &[u8]) -> bool {
+        matches!(
+            postcard::take_from_bytes::<Comparison>(encoded),
+            Ok((_, [1, ..]))
+        )
     }
 
     /// Decodes a response. Returns `None` if it is malformed, its keys are not ascending, or it is

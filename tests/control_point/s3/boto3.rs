@@ -82,3 +82,31 @@ fn listing_of_2500_keys_across_kills_is_whole_or_503() {
     site.run(": >stop");
     site.finish(lister);
 }
+
+#[test]
+fn cp_rclone_pages_and_televisions_agree_about_the_same_files() {
+    let lab = Site::lab("s3-everyday");
+    Site::start(&lab, "").run(
+        r#"export ROUNDEL_KEY_FILE=cluster.key TZ=UTC
+        rclone config create nas s3 provider=Other env_auth=true endpoint="$AWS_ENDPOINT_URL"
+        mkdir in; head -c 11000000 /dev/urandom >in/a.ts; echo 1 >in/._a.ts; : >in/empty
+        touch -d '2019-05-06 07:08:09.25' in/* in/._a.ts
+        rclone mkdir nas:films; roundel share ring:films --public
+        rclone copy --s3-upload-cutoff 5M --header-upload 'Content-Type: text/vnd.qt.linguist' \
+            in nas:films
+        roundel cp -r in ring:films | grep 'copied 0 files, 3 already equal'
+        roundel cp -r ring:films out
+        roundel cp -r ring:films out | grep 'copied 0 files, 3 already equal'
+        test "$(rclone lsl out | sort)" = "$(rclone lsl in | sort)"
+        echo changed | dd of=out/a.ts bs=1 seek=6000000 conv=notrunc
+        roundel cp -r ring:films out | grep '1 replaced, 2 already equal'
+        check everyday
+        roundel cp -r in ring:second
+        test "$(rclone lsl nas:second | sort)" = "$(rclone lsl in | sort)"
+
+        roundel status | grep 'unfinished uploads take 5'
+        roundel ls ring:films 2>&1 | grep 'unfinished uploads take 5'
+        roundel rm --unfinished | grep 'dropped 1 unfinished upload'
+        test -z "$(roundel status | grep unfinished)""#,
+    );
+}

@@ -90,32 +90,31 @@ fn unauthenticated_clients_share_eight_slots_and_block_nobody_else() {
         let small = Connection::remote(board, 1).request("GET /files/box/small", &[], b"");
         assert_eq!(small.text(), "hello");
         expect(board, 201, "PUT /files/box/b", &[], &content(BLOCK));
-        players.pop();
+        // The address without a slot gets the newest one of the address that has most.
         assert_eq!(ninth.read_head().status, 200);
-        if is_long() {
-            let mut late = request_film(board, 4);
-            assert_waits(&mut late);
-            assert_eq!(late.read().status, 503);
-            drop((players, ninth));
-            assert_only_public_file_may_pause(board);
-        }
+        let mut received = Vec::new();
+        let _reset = players[5].0.read_to_end(&mut received);
+        assert!(received.len() < FILM_BYTES);
+        players[6].0.read_exact(&mut vec![0; FILM_BYTES]).unwrap();
     });
 }
 
-/// Waits until a stalled upload times out, which is longer than a private file may be paused.
-fn assert_only_public_file_may_pause(board: &Daemon) {
-    expect(board, 201, "PUT /files/own/film", &[], &content(FILM_BYTES));
-    let (mut public, mut private) = (request_film(board, 1), Connection::local(board));
-    private.send_head("GET /files/own/film", &[]);
-    let mut stalled = Connection::local(board);
-    stalled.send_head("PUT /files/own/a", &["Content-Length: 1000000"]);
-    let timeout = Some(limit::IDLE_TIME_MAX + DEADLINE);
-    stalled.0.get_ref().set_read_timeout(timeout).unwrap();
-    assert_eq!(stalled.read().status, 408);
-    assert!(public.read().body == content(FILM_BYTES));
-    let mut received = Vec::new();
-    let _reset = private.0.read_to_end(&mut received);
-    assert!(received.len() < FILM_BYTES);
+#[test]
+fn private_download_may_pause_while_slots_are_free() {
+    with_board(|board| {
+        expect(board, 201, "PUT /files/own/film", &[], &content(FILM_BYTES));
+        let mut paused = Connection::local(board);
+        paused.send_head("GET /files/own/film", &[]);
+        std::thread::sleep(2 * limit::UNREAD_TIME_MAX);
+        if is_long() {
+            let mut stalled = Connection::local(board);
+            stalled.send_head("PUT /files/own/a", &["Content-Length: 1000000"]);
+            let timeout = Some(limit::IDLE_TIME_MAX + DEADLINE);
+            stalled.0.get_ref().set_read_timeout(timeout).unwrap();
+            assert_eq!(stalled.read().status, 408);
+        }
+        assert!(paused.read().body == content(FILM_BYTES));
+    });
 }
 
 #[test]

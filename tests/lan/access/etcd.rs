@@ -159,8 +159,10 @@ impl Cell {
             let request = head.uri(path).header("host", host).body(body);
             return call_gateway(socket, request.expect("a valid request")).await;
         }
-        let path = grpc_path_of(&path).expect("a path of the gateway");
-        let schema = Method::at(path).expect("it is served").request_schema();
+        // The health service has no gateway, and takes an empty message like Status.
+        let path = grpc_path_of(&path).unwrap_or(&path["/v3".len()..]);
+        let method = Method::at(path).or(Method::at("/etcdserverpb.Maintenance/Status"));
+        let schema = method.expect("it is served").request_schema();
         let frames = frames_from_json(schema, body.as_bytes()).expect("a valid message");
         let head = head.uri(format!("http://{host}{path}"));
         let request = head.header("content-type", "application/grpc").body(());
@@ -175,7 +177,11 @@ impl Cell {
             _ => Some(Code::PermissionDenied),
         };
         let mut expected = Vec::new();
-        for (path, body, needed, status) in CALLS {
+        let health = ["grpc.health.v1.Health/Check", "grpc.health.v1.Health/Watch"];
+        let health = health
+            .map(|path| (path, "{}", Scope::Read, Code::Ok))
+            .into_iter();
+        for (path, body, needed, status) in health.filter(|_| self.is_grpc).chain(CALLS) {
             let may = Scope::from_word(granted) >= Some(needed);
             expected.push((path, body.to_owned(), may.then_some(status).or(refusal)));
         }

@@ -136,8 +136,12 @@ impl Files {
                 wrong.extend(self.compare_s3(caller, cell, needs_tls));
             }
             "foreign-host" | "foreign-origin" => {
-                let status = self.s3(caller, "write", "GET", "/closed/a.jpg");
-                wrong.extend((!matches(status, None)).then(|| format!("{status} for S3")));
+                for (key, expected) in [("write", 200), ("roundel", 403)] {
+                    let status = self.s3(caller, key, "GET", "/shown/a.jpg");
+                    wrong.extend(
+                        (status != expected).then(|| format!("{status} for S3 with {key}")),
+                    );
+                }
             }
             _ => {}
         }

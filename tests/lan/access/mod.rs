@@ -8,6 +8,7 @@
 mod delta;
 mod etcd;
 mod file;
+mod limited;
 mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +79,7 @@ const NEEDS: [(Scope, &str); 3] = [
          post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry \
          put_object copy_object remove_object share_object set_bucket remove_bucket \
          add_count add_elements remove_elements set_fields remove_fields \
-         put_entry remove_entry",
+         put_entry remove_entry drop_uploads",
     ),
     (
         Scope::Admin,
@@ -92,7 +93,7 @@ const NEEDS: [(Scope, &str); 3] = [
          export_key set_label raise_ring check_data make_s3_key list_s3_keys remove_s3_key \
          invite_site add_site set_site set_copy restore_copy remove_site \
          found_council join_council leave_council move_council blink_machine restart_machine \
-         shut_down_machine erase_disk use_old_store delete_old_store",
+         shut_down_machine erase_disk use_old_store delete_old_store end_shares",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.

@@ -161,3 +161,54 @@ fn etcd_clients_use_a_private_ring_with_tls_and_a_token() {
     let credentials = [("TOKEN", &*token), ("CERTIFICATES", &*certificates)];
     run_clients_across_kill(&lab, nodes, "https", &credentials);
 }
+
+#[test]
+fn bursts_large_ranges_and_many_streams_work_within_a_boards_memory() {
+    let lab = Lab::new(ROUNDEL, "etcd-load", CLIENT_HOST + 1);
+    let mut nodes = form_voters(&lab);
+    let state = nodes[0].call("get_strong_state", json!({})).unwrap();
+    nodes.sort_by_key(|node| state["leader"] != node.id.as_str());
+    let urls = Vec::from_iter(nodes.iter().map(|it| format!("http://{}", it.endpoint())));
+    let run = |checks: &[&str]| {
+        let mut command = command("python3");
+        command
+            .arg(format!("{ROOT}/tests/lan/etcd_client/python_load.py"))
+            .args(checks);
+        command
+            .env("LEADER", &urls[0])
+            .env("FOLLOWERS", urls[1..].join(","));
+        let mut client = lab
+            .board(CLIENT_HOST)
+            .agent()
+            .run(move || Process::spawn(&mut command));
+        assert!(
+            client.wait_exit(SCRIPT_TIMEOUT).success(),
+            "{}",
+            client.log()
+        );
+    };
+    run(&[
+        "burst",
+        "other_keys",
+        "many_streams",
+        "large_range",
+        "full_store",
+    ]);
+    let locked = etcdctl(
+        &lab,
+        &["--endpoints", &urls[1], "lock", "job", "echo", "locked"],
+    );
+    assert_eq!(locked, "locked\n");
+    for node in &nodes {
+        assert!(
+            node.anonymous_bytes() < 100_000_000,
+            "{}",
+            node.anonymous_bytes()
+        );
+    }
+    [0, 2].into_iter().for_each(|board| nodes[board].kill());
+    wait::until_true("both are offline", SCRIPT_TIMEOUT, || {
+        nodes[1].members().unwrap().iter().filter(|it| it.1).count() == 1
+    });
+    run(&["cut_off"]);
+}

@@ -198,3 +198,32 @@ fn scan(home: &Home) -> Vec<Value> {
     }
     items
 }
+
+#[test]
+#[ignore = "runs restic 60 times: ./tests/run --long"]
+fn thirty_restic_backups_with_pruning_cause_no_hold() {
+    let internet = Internet::new(ROUNDEL, "site-prune");
+    let (lab, aunt_lab) = (
+        Home::lab("site-prune-home", 1),
+        Home::lab("site-prune-aunt", 1),
+    );
+    let home = Home::start(&internet, &lab, "home", 1);
+    let aunt = Home::start(&internet, &aunt_lab, "aunt", 2);
+    home.forward_site_port();
+    home.pair(&aunt);
+    home.set_rate(&aunt, 100_000);
+    home.shell(
+        "mkdir files; for n in $(seq 0 9); do head -c 200000 /dev/urandom >files/$n; done
+        restic -r s3:$S3/backup init",
+    );
+    for night in 0..30 {
+        home.shell(&format!(
+            "head -c 200000 /dev/urandom >files/$(({night} % 10))
+            restic -r s3:$S3/backup backup files
+            restic -r s3:$S3/backup forget --keep-last 3 --prune"
+        ));
+        aunt.keep(&home, "backup");
+        aunt.wait_for_equal_copy(&home, "backup");
+    }
+    aunt.shell("restic -r s3:$S3/home.backup check --read-data --no-lock");
+}

@@ -7,5 +7,6 @@ pub mod home;
 pub mod lying;
 mod pairing;
 mod resume;
+mod router;
 mod server;
 mod unpaired;

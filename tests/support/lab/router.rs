@@ -126,7 +126,8 @@ impl Router<'_> {
         bytes.unwrap_or_else(|| panic!("nft lists no counter: {text}"))
     }
 
-    fn nft(&self, text: String) {
+    /// Loads rules of nftables.
+    pub fn nft(&self, text: String) {
         let load = move || netns::run_with_input("nft", &["-f", "-"], &text);
         self.host.agent.run(load);
     }

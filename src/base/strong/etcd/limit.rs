@@ -21,7 +21,7 @@ pub(super) const KEYS_BYTES_MAX: usize = 3 * STEPS_MAX * limit::KEY_BYTES_MAX;
 /// The maximum bytes of the values and keys in the reply to a write, beyond one key. Every voter
 /// stores that reply until it is delivered.
 pub const WRITE_REPLY_BYTES_MAX: usize = limit::VALUE_BYTES_MAX;
-/// The maximum bytes of the values and keys in the reply to a read.
-pub const READ_REPLY_BYTES_MAX: usize = 4 * 1_024 * 1_024;
+/// The maximum bytes of the values and keys in the reply to a read: enough for all strong keys.
+pub const READ_REPLY_BYTES_MAX: usize = 9 * 1_024 * 1_024;
 /// The range of a lease's time to live in seconds: up to thirty days.
 pub const LEASE_TTL_S: RangeInclusive<i64> = 2..=30 * 86_400;

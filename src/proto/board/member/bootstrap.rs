@@ -24,6 +24,11 @@ const HINT_TTL: Duration = Duration::from_secs(10);
 /// hints.
 const CONNECTS_MAX: usize = 32;
 
+/// Returns whether the ring `own` has given up its id, so that `other` survives their merge.
+pub(super) fn yields_to(own: ClusterId, other: Option<ClusterId>) -> bool {
+    own.0.starts_with(&YIELDING_ID_PREFIX) && other.is_some_and(|it| it < own)
+}
+
 impl Member {
     pub(in crate::board) fn note_hint(&mut self, now: Now, id: Id, endpoint: SocketAddr) {
         let discovered = &mut self.membership.discovered;

@@ -60,10 +60,8 @@ impl Member {
             return RingReply::Refused("this board has not joined a ring yet; try again".into());
         };
         if roster.members().count() >= limit::ROSTER_MAX && !roster.has(&from) {
-            let reason = format!(
-                "the ring is full: it has the maximum of {} boards",
-                limit::ROSTER_MAX
-            );
+            let max = limit::ROSTER_MAX;
+            let reason = format!("the ring is full: it has the maximum of {max} boards");
             return RingReply::Refused(reason);
         }
         if let Some(reason) = self.diskless_refusal(cx, diskless) {
@@ -79,7 +77,9 @@ impl Member {
             // to join.
             return RingReply::Same;
         }
-        if self.is_position_busy(cx, &from) {
+        // The joiner saw the id that this ring had before it yielded.
+        let has_yielded = !diskless && bootstrap::yields_to(roster.cluster().id, cluster);
+        if has_yielded || self.is_position_busy(cx, &from) {
             return RingReply::Same;
         }
         let standing = match diskless {
@@ -96,14 +96,12 @@ impl Member {
                 self.note_merged_boards(cx, &[from]);
             }
             let generation = last.max(generation) + 1;
-            self.change_entry(
-                cx,
-                Entry {
-                    id: from,
-                    generation,
-                    standing,
-                },
-            );
+            let entry = Entry {
+                id: from,
+                generation,
+                standing,
+            };
+            self.change_entry(cx, entry);
         }
         let contact = cx.linked_contact(&from);
         if let (Some(roster), Some(contact)) = (cx.roster.as_mut(), contact) {

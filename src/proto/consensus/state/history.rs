@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::dropped::Dropped;
 use roundel_base::item::Key;
+use roundel_base::strong::etcd::KeyRange;
 use roundel_base::strong::request::Revision;
 
 use super::Item;
@@ -13,8 +15,9 @@ use super::Item;
 const CHANGES_MAX: usize = 4_096;
 /// The bytes of the keys of the retained changes.
 const KEY_BYTES_MAX: usize = 1_024 * 1_024;
-/// The bytes of the retained values that were replaced or removed.
-const VALUE_BYTES_MAX: usize = 2 * 1_024 * 1_024;
+/// The bytes of the retained values that were replaced or removed. One burst of writes can replace
+/// all 8 MiB of values before a watcher has had its turn.
+const VALUE_BYTES_MAX: usize = 10 * 1_024 * 1_024;
 
 /// One change of a key. Its items are dropped when the history has too many bytes of values.
 #[derive(Clone, Debug)]
@@ -42,6 +45,9 @@ pub(super) struct Changes {
     /// The history has the items of every change after this revision.
     items_since: Revision,
     list: VecDeque<Change>,
+    /// All changes after this revision are in `list` or in `dropped`.
+    began: Revision,
+    dropped: Dropped,
     /// The number of changes at the front of `list` whose items were dropped.
     without_items: usize,
     key_bytes: usize,
@@ -54,6 +60,7 @@ impl Changes {
         Changes {
             since,
             items_since: since,
+            began: since,
             ..Changes::default()
         }
     }
@@ -63,7 +70,7 @@ impl Changes {
     pub(super) fn of_new_keys(since: Revision) -> Self {
         let mut changes = Changes::new(since);
         if since.epoch() == 1 {
-            changes.items_since = Revision::default();
+            (changes.items_since, changes.began) = Default::default();
         }
         changes
     }
@@ -124,6 +131,23 @@ impl Changes {
         }
     }
 
+    /// Like [`Changes::with_items_after`], for some keys. The others may have left the history.
+    pub(super) fn of_keys_after<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        revision: Revision,
+    ) -> Result<impl Iterator<Item = &'a Change>, Revision> {
+        let changes = self
+            .list_after(revision)
+            .filter(|it| keys.contains(&it.key));
+        let has_items = |it: &Change| it.before.is_some() || it.after.is_some();
+        let is_complete = revision >= self.items_since
+            || revision >= self.began
+                && !self.dropped.may_have(keys, revision)
+                && changes.clone().next().is_none_or(has_items);
+        is_complete.then_some(changes).ok_or(self.first_complete())
+    }
+
     /// Returns the first revision of which all changes are known with their items.
     pub(super) fn first_complete(&self) -> Revision {
         Revision(self.items_since.0 + 1)
@@ -147,6 +171,7 @@ impl Changes {
         self.without_items -= 1;
         self.key_bytes -= oldest.key.as_str().len();
         self.since = oldest.revision;
+        self.dropped.add(oldest.key, oldest.revision);
     }
 
     fn drop_oldest_items(&mut self) {

@@ -3,6 +3,7 @@
 //! Every voter applies the same entries in the same order, and so has the same keys, leases and
 //! results. No clock is read: a lease ends through an entry that the leader proposes.
 
+mod dropped;
 mod dry_run;
 mod etcd;
 mod history;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::hold::{Baselines, Departure, Restic};
 use super::{Pass, Stop};
 use crate::object::Ring;
 use crate::site::collection::Collection;
@@ -12,7 +13,7 @@ use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
 use roundel_wire::site::{Comparison, Head, Origin, Request};
 
 /// Objects that one pass fetches, and objects that it removes.
-const BATCH_MAX: usize = 4_096;
+pub(super) const BATCH_MAX: usize = 4_096;
 /// Bytes that each object counts besides its key, metadata and content: the rest of its record.
 const RECORD_BYTES: u64 = 128;
 
@@ -41,8 +42,8 @@ impl Total {
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub(super) head: Head,
-    /// The size of the other version that the copy has.
-    pub(super) replaces: Option<u64>,
+    /// The other version that the copy has.
+    pub(super) replaces: Option<Head>,
 }
 
 /// The result of a comparison.
@@ -58,8 +59,20 @@ pub(super) struct Difference {
     pub(super) removed: Total,
     /// The oldest of the lacking objects, by time and key.
     pub(super) wanted: BTreeMap<(u64, String), Wanted>,
-    /// The keys of the first removed objects.
-    pub(super) removals: Vec<String>,
+    /// The first removed objects. They go from the last one, so that none outlasts what it needs.
+    pub(super) removals: BTreeMap<(Option<Restic>, u64, String), (Head, Departure)>,
+    /// The first objects of which only the date or the metadata differs.
+    pub(super) touched: Vec<Head>,
+    /// The stored baselines, with the losses of this comparison.
+    pub(super) baselines: Baselines,
+    /// The cost of the removed objects that belonged to a restic repository.
+    pub(super) pruned_cost: u64,
+    /// The source still has one of the copy's restic snapshots.
+    pub(super) keeps_snapshot: bool,
+    /// A pack or index of restic was written during the comparison, and is left for the next.
+    pub(super) is_repacking: bool,
+    /// The date of the copy's newest object, apart from any in the future.
+    pub(super) newest_ms: u64,
     /// The number of objects that the source has listed.
     listed: u64,
     /// The source's clock at its first response.
@@ -67,17 +80,41 @@ pub(super) struct Difference {
 }
 
 impl Difference {
-    fn add_removed(&mut self, mine: Head) {
+    /// Returns the cost of the source's objects.
+    pub(super) fn source_cost(&self) -> u64 {
+        let gone = self.removed.cost + self.replaced.cost;
+        self.present
+            .cost
+            .saturating_sub(gone)
+            .saturating_add(self.lacking.cost)
+    }
+
+    /// Adds an object that the source no longer has. `next` is the source's key that follows it.
+    fn add_removed(&mut self, mine: Head, next: &str) {
+        let role = Restic::of(&mine.key);
+        let departure = match next.strip_prefix(&mine.key) {
+            Some(added) if added.starts_with('.') => Departure::Rewritten,
+            _ if role.is_some() => Departure::Pruned,
+            _ => Departure::Removed,
+        };
         self.removed.add(&mine);
-        if self.removals.len() < BATCH_MAX {
-            self.removals.push(mine.key);
+        self.pruned_cost += u64::from(departure == Departure::Pruned) * cost(&mine);
+        self.baselines.add(departure, mine.time_ms, cost(&mine));
+        self.removals
+            .insert((role, mine.time_ms, mine.key.clone()), (mine, departure));
+        if self.removals.len() > BATCH_MAX {
+            self.removals.pop_first();
         }
     }
 
     fn add_lacking(&mut self, head: Head, mine: Option<&Head>) {
         self.lacking.add(&head);
-        mine.inspect(|mine| self.replaced.add(mine));
-        let replaces = mine.map(|mine| mine.size);
+        if let Some(mine) = mine {
+            self.replaced.add(mine);
+            self.baselines
+                .add(Departure::Rewritten, mine.time_ms, cost(mine));
+        }
+        let replaces = mine.cloned();
         let order = (head.time_ms, head.key.clone());
         self.wanted.insert(order, Wanted { head, replaces });
         if self.wanted.len() > BATCH_MAX {
@@ -88,11 +125,15 @@ impl Difference {
     /// Compares the source's objects with the first of `mine`, which it removes.
     fn merge(&mut self, theirs: Vec<Head>, mine: &mut VecDeque<Head>, now_ms: u64, is_copy: bool) {
         let began_ms = *self.began_ms.get_or_insert(now_ms);
+        let dates = mine.iter().map(|it| it.time_ms).filter(|it| *it <= now_ms);
+        self.newest_ms = dates.fold(self.newest_ms, u64::max);
         for head in theirs {
             self.listed += 1;
             while mine.front().is_some_and(|it| it.key < head.key) {
                 let removed = mine.pop_front().filter(|_| is_copy);
-                removed.into_iter().for_each(|it| self.add_removed(it));
+                removed
+                    .into_iter()
+                    .for_each(|it| self.add_removed(it, &head.key));
             }
             let is_known = mine.front().is_some_and(|it| it.key == head.key);
             let known = is_known.then(|| mine.pop_front()).flatten();
@@ -100,8 +141,16 @@ impl Difference {
             // written. One from the future has a wrong date, and would wait forever.
             let is_new = head.time_ms > began_ms && head.time_ms <= now_ms;
             match &known {
-                Some(it) if !is_copy || (it.size, &it.etag) == (head.size, &head.etag) => {}
-                _ if is_new && is_copy => {}
+                Some(it) if !is_copy || (it.size, &it.etag) == (head.size, &head.etag) => {
+                    self.keeps_snapshot |= Restic::of(&it.key) == Some(Restic::Snapshot);
+                    if *it != head && self.touched.len() < BATCH_MAX {
+                        self.touched.push(head);
+                    }
+                }
+                _ if is_new && is_copy => {
+                    self.is_repacking |=
+                        Restic::of(&head.key).is_some_and(|it| it <= Restic::Index);
+                }
                 _ => self.add_lacking(head, known.as_ref()),
             }
         }
@@ -116,6 +165,8 @@ impl<R: Ring> Pass<'_, R> {
             share: &self.plan.target,
         };
         let (mut difference, mut after) = (Difference::default(), None::<String>);
+        difference.baselines = self.baselines.clone().unwrap_or_default();
+        difference.baselines.open();
         if let Share::Keys(_) = self.plan.origin.share() {
             // No key counts as new, or a busy one would never be copied.
             difference.began_ms = Some(u64::MAX);
@@ -150,7 +201,10 @@ impl<R: Ring> Pass<'_, R> {
                 origin: self.plan.origin.clone(),
                 after: after.clone(),
                 until: until.clone(),
-                digest: Head::digest(&mine),
+                digest: match self.copies_bucket() {
+                    true => Head::dated_digest(&mine),
+                    false => Head::digest(&mine),
+                },
             };
             let response = self.host.request(request).await?;
             let comparison = Comparison::decode(&response).ok_or(CopyProblem::InvalidList)?;
@@ -169,7 +223,7 @@ impl<R: Ring> Pass<'_, R> {
             }
             if !comparison.has_more {
                 let removed = mine.into_iter().filter(|_| is_copy);
-                removed.for_each(|head| difference.add_removed(head));
+                removed.for_each(|head| difference.add_removed(head, ""));
                 return Ok(());
             }
         }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use super::compare::{Wanted, cost};
 use super::download::Download;
+use super::hold::{Departure, Restic};
 use super::{Host, Pass, Response, Stop};
 use crate::object::{Condition, ObjectError, Ring};
 use crate::site::collection::restoring_call;
@@ -150,15 +151,76 @@ impl<'a, R: Ring> Pass<'a, R> {
             unreadable: None,
         };
         let lacking = self.status.lacking;
+        let stored = resumed.as_ref().map_or(0, Download::received);
+        let no_room = self
+            .leave_out_large(&mut wanted, budget.limit_left, stored)
+            .await?;
+        let is_left_out = |it: &mut Download<'a, R>| {
+            wanted
+                .first()
+                .is_none_or(|first| first.head.key != it.name().key())
+        };
+        if let Some(download) = resumed.take_if(is_left_out) {
+            download.discard().await?;
+            self.status.bytes -= stored;
+            self.status.lacking_bytes = self.status.lacking_bytes.saturating_add(stored);
+        }
         for _ in 0..TRIES_MAX {
             wanted = self.fetch_once(wanted, resumed.take(), &mut budget).await?;
         }
         let has_progress = self.status.lacking < lacking && self.has_written;
         let invalid = wanted.into_iter().next().map(|it| it.head.key);
-        match invalid.or(budget.unreadable) {
-            Some(key) if !has_progress => Err(CopyProblem::Object(key).into()),
+        match invalid
+            .or(budget.unreadable)
+            .map(CopyProblem::Object)
+            .or(no_room)
+        {
+            Some(problem) if !has_progress => Err(problem.into()),
             _ => Ok(has_progress),
         }
+    }
+
+    /// Removes the objects for which there is no room, and returns the problem of the first one.
+    /// `stored` bytes of the first wanted object are on the disks already.
+    async fn leave_out_large(
+        &self,
+        wanted: &mut Vec<Wanted>,
+        mut limit_left: u64,
+        stored: u64,
+    ) -> Result<Option<CopyProblem>, Stop> {
+        if wanted.is_empty() {
+            return Ok(None);
+        }
+        let max_bytes = self.plan.rules.as_ref().map_or(0, |it| it.max_bytes);
+        let mut room = self.room().await?.saturating_add(stored);
+        let (mut problem, mut lacks_pack) = (None, false);
+        wanted.retain(|Wanted { head, .. }| {
+            let (cost, is_restic) = (cost(head), Restic::of(&head.key).is_some());
+            // An index or a snapshot without its packs would damage the repository.
+            if cost <= limit_left.min(room) && !(is_restic && lacks_pack) {
+                (limit_left, room) = (limit_left - cost, room - cost);
+                return true;
+            }
+            lacks_pack |= is_restic;
+            problem.get_or_insert_with(|| match cost > limit_left {
+                true if cost <= max_bytes && limit_left < max_bytes / 2 => {
+                    CopyProblem::LimitReached
+                }
+                false if room < ROOM_CHECK_BYTES => CopyProblem::DiskFull,
+                _ => CopyProblem::too_large(&head.key),
+            });
+            false
+        });
+        Ok(problem)
+    }
+
+    /// Returns the bytes that the ring's disks have for this pass.
+    async fn room(&self) -> Result<u64, Stop> {
+        let usage = self.objects.usage().await?;
+        // A restore brings the ring's own data back, and may use all the room.
+        let tenth = usage.bytes.saturating_add(usage.room_bytes) / 10;
+        let reserve = self.plan.rules.as_ref().map_or(0, |_| tenth);
+        Ok(usage.room_bytes.saturating_sub(reserve))
     }
 
     /// Tries each object once. Returns those that are worth another try.
@@ -200,9 +262,13 @@ impl<'a, R: Ring> Pass<'a, R> {
                 Ok(size) => {
                     self.memory.failed_reads = 0;
                     self.status.objects += u64::from(one.replaces.is_none());
-                    self.status.bytes = (self.status.bytes + size) - one.replaces.unwrap_or(0);
+                    self.status.bytes =
+                        (self.status.bytes + size) - one.replaces.as_ref().map_or(0, |it| it.size);
                     let more = size.saturating_sub(one.head.size);
                     budget.limit_left = budget.limit_left.saturating_sub(more);
+                    if let Some(old) = &one.replaces {
+                        self.count_loss(old, Departure::Rewritten).await?;
+                    }
                 }
                 Err(Miss::Stop(stop)) => return Err(stop),
                 // The source may lack a board for a moment. Going on would lose the blocks so far.
@@ -232,12 +298,7 @@ impl<'a, R: Ring> Pass<'a, R> {
         budget.limit_left =
             (budget.limit_left.checked_sub(cost)).ok_or(CopyProblem::LimitReached)?;
         if budget.room_left < needed {
-            let usage = self.objects.usage().await?;
-            // A restore brings the ring's own data back, and may use all the room.
-            let tenth = usage.bytes.saturating_add(usage.room_bytes) / 10;
-            let reserve = self.plan.rules.as_ref().map_or(0, |_| tenth);
-            let room = usage.room_bytes.saturating_sub(reserve);
-            budget.room_left = room.min(needed.max(ROOM_CHECK_BYTES));
+            budget.room_left = self.room().await?.min(needed.max(ROOM_CHECK_BYTES));
         }
         budget.room_left = (budget.room_left.checked_sub(needed)).ok_or(CopyProblem::DiskFull)?;
         budget.spent += needed;

@@ -6,13 +6,14 @@
 //! | Step | Module | Work |
 //! |---|---|---|
 //! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
+//! | judge | `hold` | holds the copy if the source has lost over half of it |
 //! | expire | `old` | deletes the old objects whose days have passed |
 //! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
-//! | remove | `old` | only after a whole list, and when nothing is lacking |
+//! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
+//! | update | `metadata` | the dates and metadata of objects whose content is the same |
 //!
 //! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
-//! A pass that would remove or replace over half of the bytes does neither until the owner accepts
-//! it. A restore only adds objects.
+//! A held copy does neither until the owner accepts it. A restore only adds objects.
 //!
 //! Two boards may run passes at once while a link moves. Each write to a copy is therefore
 //! conditional: the name must be free, or have the version that this pass has kept.
@@ -20,6 +21,8 @@
 mod compare;
 mod download;
 mod fetch;
+mod hold;
+mod metadata;
 mod old;
 mod state;
 
@@ -32,6 +35,7 @@ pub use state::CopyState;
 
 use crate::object::{ObjectError, Objects, Ring};
 use compare::Difference;
+use hold::Baselines;
 use old::Folder;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
@@ -149,6 +153,10 @@ struct Pass<'a, R> {
     folder: Option<Folder>,
     /// An object was written or removed.
     has_written: bool,
+    /// `None` unless this is the copy of a bucket whose losses count.
+    baselines: Option<Baselines>,
+    /// The copy was held when the pass began.
+    was_held: bool,
 }
 
 /// Runs one pass. `status` is the last one that was reported, and `memory` belongs to this copy
@@ -168,6 +176,8 @@ pub async fn run<R: Ring>(
         status,
         folder: None,
         has_written: false,
+        baselines: None,
+        was_held: false,
     };
     pass.status.running = true;
     host.report(&pass.status);
@@ -180,7 +190,7 @@ pub async fn run<R: Ring>(
         }
         Err(Stop::Closed) => Outcome::Failed,
         Err(Stop::Problem(problem)) => {
-            let is_passing = matches!(problem, CopyProblem::Remote(_) | CopyProblem::Local(_));
+            let is_passing = problem.is_passing();
             pass.status.problem = Some(problem);
             if is_passing {
                 Outcome::Failed
@@ -199,6 +209,9 @@ impl<R: Ring> Pass<'_, R> {
     async fn run(&mut self) -> Result<Outcome, Stop> {
         let began_ms = self.host.now().wall.0;
         let is_accepted = self.check_rules().await?;
+        if self.copies_bucket() {
+            self.load_baselines(is_accepted).await?;
+        }
         let mut difference = self.compare().await?;
         self.status = CopyStatus {
             objects: difference.present.objects,
@@ -208,8 +221,8 @@ impl<R: Ring> Pass<'_, R> {
             problem: None,
             ..self.status.clone()
         };
-        let old_cost = self.expire_old().await?;
-        let held = self.check_hold(&difference, is_accepted).await?;
+        let held = self.check_hold(&mut difference, is_accepted).await?;
+        let old_cost = self.expire_old(held.is_some()).await?;
         self.status.problem = held.map(CopyProblem::Held);
         self.host.report(&self.status);
         if held.is_some() {
@@ -221,21 +234,55 @@ impl<R: Ring> Pass<'_, R> {
         match (fetched, held) {
             // The owner's decision comes before any other remedy.
             (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
+            // Removed objects must begin to age, or there would never be room again.
+            (Err(Stop::Problem(problem)), None) if lacks_room(&problem) => {
+                match self.remove_all(&difference).await? {
+                    true => Err(problem.into()),
+                    false => Ok(Outcome::More),
+                }
+            }
             (Err(stop), _) => Err(stop),
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
             (_, Some(count)) => Err(CopyProblem::Held(count).into()),
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
-            (Ok(_), None) => self.finish(difference, began_ms).await,
+            (Ok(_), None) => self.finish(difference, began_ms, used).await,
         }
     }
 
-    /// Removes what the source has removed, and records that the copy is complete.
-    async fn finish(&mut self, difference: Difference, began_ms: u64) -> Result<Outcome, Stop> {
-        let count = difference.removals.len() as u64;
-        for key in difference.removals {
-            self.remove(&key).await?;
+    /// Returns whether this is a copy, and of a bucket.
+    fn copies_bucket(&self) -> bool {
+        self.plan.rules.is_some() && matches!(self.plan.origin.share(), Share::Bucket(_))
+    }
+
+    /// Removes what the source has removed. Returns false if more is left for the next pass.
+    async fn remove_all(&mut self, difference: &Difference) -> Result<bool, Stop> {
+        if difference.is_repacking && difference.pruned_cost > 0 {
+            return Ok(false);
         }
-        if count < difference.removed.objects {
+        for (head, departure) in difference.removals.values().rev() {
+            self.remove(head, *departure).await?;
+        }
+        Ok(difference.removals.len() as u64 == difference.removed.objects)
+    }
+
+    /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
+    async fn finish(
+        &mut self,
+        difference: Difference,
+        began_ms: u64,
+        used: u64,
+    ) -> Result<Outcome, Stop> {
+        let mut is_whole = self.remove_all(&difference).await?;
+        if let Some(rules) = self.plan.rules.as_ref().filter(|_| self.copies_bucket()) {
+            let mut room = rules
+                .max_bytes
+                .saturating_sub(used.saturating_add(difference.lacking.cost));
+            for head in &difference.touched {
+                let is_changed = self.update_metadata(head, &mut room).await?;
+                is_whole &= !is_changed || difference.touched.len() < compare::BATCH_MAX;
+            }
+        }
+        if !is_whole {
             return Ok(Outcome::More);
         }
         if let Some(rules) = &self.plan.rules {
@@ -259,6 +306,7 @@ impl<R: Ring> Pass<'_, R> {
         };
         let state = self.update_state(bind).await?;
         self.status.whole_at = self.status.whole_at.max(state.status.whole_at);
+        self.was_held = state.held_cost.is_some();
         match state.ring == Some(rules.ring) {
             true => Ok(state.acceptance != rules.acceptance),
             false => Err(CopyProblem::OtherRing.into()),
@@ -266,25 +314,43 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Returns the number of objects that the pass would remove or replace, if they are over half
-    /// of the copy. Values of keys and a single file, such as a nightly dump, are replaced in the
-    /// normal course of things, so that does not count.
+    /// of the copy, alone or with earlier losses. Values of keys and a single file, such as a
+    /// nightly dump, are replaced in the normal course of things, so that does not count.
     async fn check_hold(
-        &self,
-        difference: &Difference,
+        &mut self,
+        difference: &mut Difference,
         is_accepted: bool,
     ) -> Result<Option<u64>, Stop> {
         let (removed, replaced) = (difference.removed, difference.replaced);
-        let is_bucket = matches!(self.plan.origin.share(), Share::Bucket(_));
-        let counts = u64::from(is_bucket && replaced.objects > 1);
-        let cost = removed.cost + counts * replaced.cost;
+        let (present, source_cost) = (difference.present, difference.source_cost());
+        let counts = u64::from(self.copies_bucket() && replaced.objects > 1);
+        // restic's prune moves what is still needed into new packs.
+        let moved = difference
+            .pruned_cost
+            .saturating_sub(present.cost.saturating_sub(source_cost));
+        let cost =
+            removed.cost + counts * replaced.cost - u64::from(difference.keeps_snapshot) * moved;
+        let judged_at = self.baselines.as_ref().map(|it| self.judged_at(it));
+        let mut is_half_lost = false;
+        if let Some((baselines, now_ms)) = self.baselines.as_mut().zip(judged_at)
+            && removed.objects + replaced.objects > 0
+        {
+            baselines.begin(now_ms, difference.newest_ms, present.objects, present.cost);
+            difference
+                .baselines
+                .close(now_ms, present.objects, present.cost);
+            is_half_lost = difference.baselines.is_half_lost(now_ms, source_cost);
+        }
         let update = |state: &mut CopyState| {
-            let whole = difference
-                .present
-                .cost
-                .min(state.held_cost.unwrap_or(u64::MAX));
-            state.held_cost = (!is_accepted && cost > whole / 2).then_some(whole);
+            let whole = present.cost.min(state.held_cost.unwrap_or(u64::MAX));
+            state.held_cost = (!is_accepted && (is_half_lost || cost > whole / 2)).then_some(whole);
         };
         let state = self.update_state(update).await?;
         Ok(state.held_cost.map(|_| removed.objects + replaced.objects))
     }
+}
+
+fn lacks_room(problem: &CopyProblem) -> bool {
+    matches!(problem, CopyProblem::LimitReached | CopyProblem::DiskFull)
+        || problem.large_key().is_some()
 }

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::compare::Total;
+use super::hold::Departure;
 use super::{Pass, Stop};
 use crate::object::{Condition, ObjectError, Ring};
 use crate::site::collection::Collection;
@@ -15,6 +16,7 @@ use roundel_base::id::Id;
 use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName};
 use roundel_base::site::Share;
 use roundel_base::time::Time;
+use roundel_wire::site::Head;
 
 const HOUR_MS: u64 = 3_600_000;
 /// The running time is stored at most this often. Passes are an hour apart.
@@ -34,8 +36,9 @@ pub(super) struct Folder {
 }
 
 impl<R: Ring> Pass<'_, R> {
-    /// Deletes the old objects whose days have passed. Returns the cost of the others.
-    pub(super) async fn expire_old(&mut self) -> Result<u64, Stop> {
+    /// Deletes the old objects whose days have passed, unless the copy is held: they may then be
+    /// the last good versions. Returns the cost of the others.
+    pub(super) async fn expire_old(&mut self, is_held: bool) -> Result<u64, Stop> {
         let Some(rules) = &self.plan.rules else {
             return Ok(0);
         };
@@ -44,7 +47,7 @@ impl<R: Ring> Pass<'_, R> {
             share: &Share::Bucket(rules.old.clone()),
         };
         let (mut heads, mut has_more) = old.heads(None, None).await?;
-        let hours = match heads.is_empty() {
+        let hours = match heads.is_empty() || is_held {
             true => 0,
             false => self.count_running_time().await? / HOUR_MS,
         };
@@ -110,16 +113,17 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Moves an object to the old objects.
-    pub(super) async fn remove(&mut self, key: &str) -> Result<(), Stop> {
+    pub(super) async fn remove(&mut self, head: &Head, departure: Departure) -> Result<(), Stop> {
         let Share::Bucket(bucket) = &self.plan.target else {
             return Ok(());
         };
-        let name = name_in(bucket, key)?;
+        let name = name_in(bucket, &head.key)?;
         if let Some((size, is_kept)) = self.keep_old(&name).await? {
             self.objects.delete(&name, &is_kept).await?;
             self.status.objects = self.status.objects.saturating_sub(1);
             self.status.bytes = self.status.bytes.saturating_sub(size);
             self.host.report(&self.status);
+            self.count_loss(head, departure).await?;
         }
         Ok(())
     }
@@ -153,6 +157,6 @@ impl<R: Ring> Pass<'_, R> {
 }
 
 /// Returns the name of an object that was listed in a bucket.
-fn name_in(bucket: &BucketName, key: &str) -> Result<ObjectName, ObjectError> {
+pub(super) fn name_in(bucket: &BucketName, key: &str) -> Result<ObjectName, ObjectError> {
     ObjectName::new(bucket.clone(), key).map_err(|_| ObjectError::Unreadable)
 }

@@ -3,10 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::Pass;
+use super::compare::cost;
+use super::hold::{Baselines, Departure};
 use crate::object::{ObjectError, Objects, Ring, decode, unexpected_reply};
+use roundel_base::item::Key;
 use roundel_base::member::ClusterId;
 use roundel_base::object::{BucketName, FileCall, FileReply, Stored, key};
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_wire::site::Head;
 
 /// The stored time of the last complete copy may lag by this much while nothing changes: a week.
 const WHOLE_AT_LAG_MS_MAX: u64 = 7 * 86_400_000;
@@ -42,12 +46,7 @@ impl CopyState {
         objects: &Objects<R>,
         bucket: &BucketName,
     ) -> Result<CopyState, ObjectError> {
-        let read = FileCall::ReadStrictly(key::copy_state(bucket));
-        let FileReply::Record(record) = objects.file_call(read).await? else {
-            return Err(unexpected_reply());
-        };
-        let value = record.and_then(|record| record.value);
-        Ok(value.as_ref().map(decode).transpose()?.unwrap_or_default())
+        read(objects, key::copy_state(bucket)).await
     }
 
     /// Stores the state of the copy in a bucket.
@@ -64,7 +63,57 @@ impl CopyState {
     }
 }
 
+async fn read<T: Stored + Default, R: Ring>(
+    objects: &Objects<R>,
+    key: Key,
+) -> Result<T, ObjectError> {
+    let FileReply::Record(record) = objects.file_call(FileCall::ReadStrictly(key)).await? else {
+        return Err(unexpected_reply());
+    };
+    let value = record.and_then(|record| record.value);
+    Ok(value.as_ref().map(decode).transpose()?.unwrap_or_default())
+}
+
 impl<R: Ring> Pass<'_, R> {
+    /// Returns the key of the baselines, beside that of the state. Older releases ignore it.
+    fn baselines_key(&self) -> Key {
+        Key::own(&format!("rs{}/baselines", self.plan.target)).expect("a bucket's name is short")
+    }
+
+    /// Reads the baselines, or clears them if the owner has accepted the losses.
+    pub(super) async fn load_baselines(&mut self, is_accepted: bool) -> Result<(), ObjectError> {
+        let (key, none) = (self.baselines_key(), Baselines::default());
+        let mut stored: Baselines = read(self.objects, key.clone()).await?;
+        if !is_accepted {
+            stored.expire(self.judged_at(&stored));
+            self.baselines = Some(stored);
+        } else if stored != none {
+            self.objects.write(key, none.to_value()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time at which the losses are judged. It stands still during a hold.
+    pub(super) fn judged_at(&self, baselines: &Baselines) -> u64 {
+        let began_ms = baselines.newest_at().filter(|_| self.was_held);
+        began_ms.unwrap_or(self.host.now().wall.0)
+    }
+
+    /// Records that an object has left the copy.
+    pub(super) async fn count_loss(
+        &mut self,
+        head: &Head,
+        departure: Departure,
+    ) -> Result<(), ObjectError> {
+        if let Some(baselines) = &mut self.baselines
+            && baselines.add(departure, head.time_ms, cost(head))
+        {
+            let value = baselines.to_value();
+            self.objects.write(self.baselines_key(), value).await?;
+        }
+        Ok(())
+    }
+
     /// Reads the state, changes it, and stores it if it differs. A restore has no state.
     pub(super) async fn update_state(
         &self,

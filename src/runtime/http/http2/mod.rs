@@ -49,10 +49,11 @@ use crate::tls::Channel;
 use inbox::Inbox;
 pub use meter::Meter;
 use socket::{SharedSocket, Socket};
-use stream::{Shared, Stream, head_of};
+use stream::{OPEN_STREAMS_MAX, Shared, Stream, head_of};
 
-/// Concurrent streams of a connection.
-const STREAMS_MAX: u32 = 128;
+/// Concurrent streams of a connection. Some are kept for calls, which a client would otherwise
+/// queue behind its watches for ever.
+const STREAMS_MAX: u32 = OPEN_STREAMS_MAX + 32;
 /// Bytes that a client may send on a stream before the service reads them.
 const STREAM_WINDOW_BYTES: u32 = 128 * 1_024;
 /// The same limit for all streams of a connection.

@@ -17,7 +17,7 @@ use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 use roundel_base::endpoint::SocketAddr;
@@ -41,6 +41,8 @@ const WAITING_CONNECTION_BYTES: usize = 54 * 1_024;
 const CREDIT_PER_SEND: usize = 5;
 /// Bytes of a piece that entitle the client to one more frame.
 const BYTES_PER_CREDIT: usize = 2 * 1_024;
+/// Open streams of a connection.
+pub(super) const OPEN_STREAMS_MAX: u32 = 128;
 
 /// The state that all streams of a connection share.
 pub(super) struct Shared {
@@ -51,6 +53,7 @@ pub(super) struct Shared {
     pub(super) credit: AtomicUsize,
     /// A call has the connection's free share of memory.
     has_first_call: AtomicBool,
+    open_streams: Arc<Semaphore>,
     /// The charge for the connection, from its first open stream on.
     memory: Mutex<Option<StreamMemory>>,
 }
@@ -66,6 +69,7 @@ pub(super) struct Stream {
     /// The last attempt to charge the buffers failed.
     is_overdrawn: bool,
     _busy: OwnedBusy,
+    _open: Option<OwnedSemaphorePermit>,
 }
 
 impl Shared {
@@ -76,6 +80,7 @@ impl Shared {
             shutdown,
             credit: AtomicUsize::new(0),
             has_first_call: AtomicBool::new(false),
+            open_streams: Arc::new(Semaphore::new(OPEN_STREAMS_MAX as usize)),
             memory: Mutex::default(),
         }
     }
@@ -104,6 +109,7 @@ impl Stream {
             is_first_call,
             is_overdrawn: false,
             _busy: shared.slot.busy_owned(),
+            _open: None,
         };
         stream.memory.resize(head_bytes)?;
         Ok(stream)
@@ -152,6 +158,8 @@ impl Stream {
     fn open(&mut self, quota: &Quota) -> Result<(), StreamRefusal> {
         let Shared { slot, from, .. } = &*self.shared;
         let source = slot.source(*from);
+        let permit = self.shared.open_streams.clone().try_acquire_owned();
+        self._open = Some(permit.map_err(|_| StreamRefusal::OpenStreams)?);
         let memory = quota.open_stream(source, self.head_bytes)?;
         let mut connection = lock(&self.shared.memory);
         if source.class == Class::Unauthenticated && connection.is_none() {
@@ -250,7 +258,7 @@ impl Stream {
             Poll::Ready(_) => Poll::Ready(Err(Reason::CANCEL)),
             Poll::Pending => {
                 let polled = self.poll_work(context, work.as_mut());
-                polled.map_err(|_| Reason::ENHANCE_YOUR_CALM)
+                polled.map_err(|_| Reason::INTERNAL_ERROR)
             }
         })
         .await

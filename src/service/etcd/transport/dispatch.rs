@@ -32,7 +32,7 @@ pub(super) struct MetadataNames {
 pub(super) struct AdmittedCall<B> {
     pub method: Method,
     service: Service<B>,
-    session: Session<B>,
+    pub session: Session<B>,
     /// Completes when the client's `grpc-timeout` has elapsed.
     deadline: Option<Timer>,
 }
@@ -142,7 +142,7 @@ impl<B: Backend> Responses<B> {
         let (session, inbox, watch) = (&self.call.session, &mut self.inbox, &mut self.watch);
         let work = pin!(async move {
             if let Some(watch) = watch {
-                return next_of_watch(watch, inbox).await.map(Some);
+                return next_of_watch(watch, inbox).await;
             }
             let Some(request) = inbox.next().await?.map(parse).transpose()? else {
                 return Ok(None);
@@ -190,10 +190,13 @@ async fn run_unary<B: Backend>(
 }
 
 /// Passes the client's requests to `watch` until it has a response. Watches go on after the client
-/// has ended its half of the stream.
-async fn next_of_watch(watch: &mut WatchStream, inbox: &mut Inbox) -> Result<Framed, RpcError> {
+/// has ended its half of the stream, which then ends with the last of them.
+async fn next_of_watch(
+    watch: &mut WatchStream,
+    inbox: &mut Inbox,
+) -> Result<Option<Framed>, RpcError> {
     let mut has_ended = false;
-    loop {
+    while !(has_ended && watch.is_empty()) {
         let mut request = pin!(inbox.next());
         let response = poll_fn(|context| {
             // Requests come first, so that a busy watch can still be cancelled.
@@ -215,9 +218,10 @@ async fn next_of_watch(watch: &mut WatchStream, inbox: &mut Inbox) -> Result<Fra
             response.map_ok(Some)
         });
         if let Some(response) = response.await? {
-            return Ok(Framed::new(&response));
+            return Ok(Some(Framed::new(&response)));
         }
     }
+    Ok(None)
 }
 
 /// Decodes a message, and frees its bytes before the call waits.

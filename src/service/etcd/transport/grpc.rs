@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use roundel_wire::etcd::{Code, Method, encode_status_message, is_grpc_content_type};
 
 use super::dispatch::{MetadataNames, Responses};
+use super::health::Health;
 use super::inbox::Inbox;
 use crate::duplex::{DuplexAnswer, DuplexBody, FieldList, Frame, FrameFuture, Frames};
 use crate::etcd::error::RpcError;
@@ -24,6 +25,7 @@ const METADATA: MetadataNames = MetadataNames {
     has_leader: "hasleader",
 };
 
+const HEALTH: &str = "/grpc.health.v1.Health/";
 const NOT_GRPC: &str = "a board serves only etcd's gRPC calls over HTTP/2; use HTTP/1.1 for \
     everything else\n";
 
@@ -54,6 +56,10 @@ impl<B: Backend> Service<B> {
 
     async fn run_grpc(&self, request: StreamRequest) -> Result<DuplexBody, RpcError> {
         self.check_etcd_enabled()?;
+        if let Some(name @ ("Check" | "Watch")) = request.head.target.strip_prefix(HEALTH) {
+            let is_watch = name == "Watch";
+            return Box::pin(self.run_health(request, is_watch)).await;
+        }
         let mut call = self.admit_etcd_call(&request, &request.head.target, &METADATA)?;
         let inbox = Inbox::arriving(request.into_body(), call.body_memory());
         let Method::Unary(method) = call.method else {
@@ -61,6 +67,29 @@ impl<B: Backend> Service<B> {
         };
         let response = call.answer(method, inbox).await?.into_bytes();
         Ok(DuplexBody::Whole(call.hold(response)?, vec![STATUS_OK]))
+    }
+
+    async fn run_health(
+        &self,
+        request: StreamRequest,
+        is_watch: bool,
+    ) -> Result<DuplexBody, RpcError> {
+        let call = self.admit_etcd_call(&request, "/etcdserverpb.Maintenance/Status", &METADATA)?;
+        let inbox = Inbox::arriving(request.into_body(), call.body_memory());
+        let mut health = Health::new(call.session, &inbox.into_only_message().await?, is_watch)?;
+        Ok(match is_watch {
+            true => DuplexBody::Frames(Box::new(health)),
+            false => DuplexBody::Whole(health.changed().await?, vec![STATUS_OK]),
+        })
+    }
+}
+
+impl<B: Backend> Frames for Health<B> {
+    fn next(&mut self) -> FrameFuture<'_> {
+        Box::pin(async {
+            let changed = self.changed().await;
+            changed.map_or_else(|error| Frame::Trailers(trailers_of(&error)), Frame::Data)
+        })
     }
 }
 

@@ -6,6 +6,7 @@
 mod dispatch;
 mod gateway;
 mod grpc;
+mod health;
 mod inbox;
 
 pub(crate) use gateway::is_gateway_path;

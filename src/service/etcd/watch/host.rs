@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_base::strong::etcd::{EtcdCall, EtcdReply, EventQuery};
+use roundel_base::strong::etcd::{EtcdCall, EtcdReply, EventQuery, KeyRange};
 use roundel_script::BoxFuture;
 use roundel_wire::etcd::Code;
 
@@ -28,6 +28,9 @@ pub(super) trait Host: Send + Sync {
 
     /// Checks that the client may still read.
     fn check_access(&self) -> Result<(), RpcError>;
+
+    /// Returns whether the client's token covers these keys.
+    fn may_watch(&self, keys: &KeyRange) -> bool;
 
     /// Charges the client for one watch. `None` if a limit is reached.
     fn admit_watch(&self) -> Option<Charge>;

@@ -35,7 +35,7 @@ use std::time::Duration;
 use roundel_base::access::Scope;
 use roundel_base::call::{Call, CallError, Reply, StrongCall, Unavailability};
 use roundel_base::limit;
-use roundel_base::strong::etcd::{EtcdCall, EtcdReply, EventQuery};
+use roundel_base::strong::etcd::{EtcdCall, EtcdReply, EventQuery, KeyRange};
 use roundel_script::BoxFuture;
 
 pub(crate) use hub::Hub;
@@ -95,6 +95,11 @@ impl<B: Backend> Host for Session<B> {
 
     fn check_access(&self) -> Result<(), RpcError> {
         Session::check_access(self, Scope::Read)
+    }
+
+    fn may_watch(&self, keys: &KeyRange) -> bool {
+        let reach = self.service.reach(self.client.caller);
+        reach.is_none_or(|it| it.has_range(keys))
     }
 
     fn admit_watch(&self) -> Option<Charge> {

@@ -75,6 +75,13 @@ impl WatchStream {
         self.request.is_none()
     }
 
+    /// Returns whether the stream has no watch.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.hub
+            .lock()
+            .serve(self.id, &*self.host, |it, _| it.len() == 0)
+    }
+
     /// Takes a request, if [`WatchStream::accepts_requests`]. An empty one is ignored, as in etcd.
     pub(crate) fn handle(&mut self, request: WatchRequest) {
         debug_assert!(self.accepts_requests());
@@ -210,6 +217,9 @@ impl WatchStream {
         hub.serve(self.id, &*self.host, |subscriber, outlet| {
             let refusal = match (cursor, self.host.admit_watch()) {
                 (Err(reason), _) => reason.into(),
+                (Ok(cursor), _) if !self.host.may_watch(&cursor.keys) => {
+                    "etcdserver: permission denied".into()
+                }
                 _ if id == NO_WATCH => "the watch id -1 is reserved; choose another one".into(),
                 _ if id != 0 && subscriber.has(id) => {
                     "mvcc: duplicate watch ID provided on the WatchStream".into()

@@ -140,7 +140,7 @@ impl<B: Backend> Service<B> {
             (Some(name), _) => {
                 let object = self.objects().get(&name).await?;
                 if !lists_children {
-                    document.push_file(&path, object.size(), object.time_ms);
+                    document.push_file(&path, object.size(), super::didl::date_of(&object));
                 }
                 usize::from(!lists_children)
             }
@@ -239,7 +239,10 @@ impl<B: Backend> Service<B> {
             limit: usize::MAX,
         };
         loop {
-            let mut listing = self.objects().list(bucket, &request).await?;
+            let mut listing = self
+                .objects()
+                .list_with(bucket, &request, Entry::file)
+                .await?;
             request.after = listing.next.take();
             let wants_more = Entry::of_listing(listing, prefix)
                 .into_iter()

@@ -9,12 +9,14 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use roundel_base::object::{BucketName, ObjectName};
+use roundel_base::mtime;
+use roundel_base::object::{BucketName, Object, ObjectName};
 use roundel_base::time::WallTime;
-use roundel_proto::object::{self, Listing};
+use roundel_proto::object::Listing;
 use roundel_wire::xml::push_text;
 
-use crate::file::media_type::{DLNA_FEATURES, known_types, type_of_extension};
+use crate::file::dlna::{features, player_type};
+use crate::file::media_type::{known_types, type_of_extension};
 use crate::file::object_url;
 
 /// A document takes no further entry once it has this size. Only very long names reach it.
@@ -90,7 +92,21 @@ pub(super) struct Entry {
     time_ms: u64,
 }
 
+/// Returns a file's own date in milliseconds since 1970, or else that of its upload.
+pub(super) fn date_of(object: &Object) -> u64 {
+    let nanos = object.header(mtime::FIELD).and_then(mtime::parse);
+    nanos.map_or(object.time_ms, |it| (it.max(0) / 1_000_000) as u64)
+}
+
 impl Entry {
+    pub(super) fn file(key: &str, object: Object) -> Self {
+        Entry {
+            name: key.to_owned(),
+            size: object.size(),
+            time_ms: date_of(&object),
+        }
+    }
+
     pub(super) fn folder(name: String) -> Self {
         Entry {
             name,
@@ -100,16 +116,16 @@ impl Entry {
     }
 
     /// Returns the subfolders and media files in a listing of `prefix`, in the order of their keys.
-    pub(super) fn of_listing(listing: Listing<object::Entry>, prefix: &str) -> Vec<Entry> {
+    pub(super) fn of_listing(listing: Listing<Entry>, prefix: &str) -> Vec<Entry> {
         let name = |key: &str| key.strip_prefix(prefix).unwrap_or_default().to_owned();
         let mut folders = listing.folders.iter().peekable();
         let mut entries = Vec::new();
-        for file in listing.entries.iter().filter(|it| is_media(&it.key)) {
-            while let Some(folder) = folders.next_if(|it| **it < file.key) {
+        for file in listing.entries.iter().filter(|it| is_media(&it.name)) {
+            while let Some(folder) = folders.next_if(|it| **it < file.name) {
                 entries.push(Entry::folder(name(folder)));
             }
             entries.push(Entry {
-                name: name(&file.key),
+                name: name(&file.name),
                 size: file.size,
                 time_ms: file.time_ms,
             });
@@ -170,12 +186,13 @@ impl Document {
         let (Some(name), Some((content_type, class))) = (path.file_name(), kind_of(&path.0)) else {
             return;
         };
+        let features = features(content_type);
         let date = WallTime(time_ms).to_string().replace(' ', "T");
         self.open("item", path, "");
         write!(
             self.text,
             "<upnp:class>object.item.{class}</upnp:class><dc:date>{date}</dc:date>\
-             <res protocolInfo=\"http-get:*:{content_type}:{DLNA_FEATURES}\" size=\"{size}\">\
+             <res protocolInfo=\"http-get:*:{content_type}:{features}\" size=\"{size}\">\
              http://{}{}</res></item>",
             self.address,
             object_url(&name)
@@ -217,7 +234,9 @@ fn is_media(key: &str) -> bool {
 
 /// Returns the content type and the UPnP class of a media file.
 fn kind_of(key: &str) -> Option<(&'static str, &'static str)> {
-    let content_type = type_of_extension(key)?;
+    // macOS keeps the attributes of `NAME` in `._NAME`.
+    let name = key.rsplit('/').next().filter(|it| !it.starts_with("._"))?;
+    let content_type = player_type(type_of_extension(name)?);
     Some((content_type, class_of(content_type)?))
 }
 
@@ -320,16 +339,15 @@ mod tests {
 
     #[test]
     fn listing_merges_folders_with_media_files_and_drops_the_rest() {
-        let file = |key: &str| object::Entry {
-            metadata_bytes: 0,
-            key: format!("d.mp4/{key}"),
-            size: 1,
-            etag: String::new(),
+        let file = |key: &str| Entry {
+            name: format!("d.mp4/{key}"),
+            size: 0,
             time_ms: 0,
-            checksum: None,
         };
         let listing = Listing {
-            entries: ["", "b.mkv", "c.txt", "d.png", "mp4"].map(file).to_vec(),
+            entries: ["", "._b.mkv", "b.mkv", "c.txt", "d.png", "mp4"]
+                .map(file)
+                .to_vec(),
             folders: ["/", "c/", "z/"].map(|it| format!("d.mp4/{it}")).to_vec(),
             next: None,
         };

@@ -12,6 +12,7 @@ const REFRESH_MS = 3000;
 /** @type {import('./dialog.js').Field} */
 const NAME = { name: 'name', label: 'Name', hint: 'Who or what will use it. Letters, digits, - and _.' };
 const SCOPES = [['write', 'Read and write'], ['read', 'Read only'], ['admin', 'Everything, like the owner']];
+const REACHES = [['prefix', 'Keys with a prefix, and no files'], ['bucket', 'One bucket'], ['all', 'All keys, files and scripts']];
 /** This board's address and id. A name such as roundel.local may lead to another board next time. */
 let address = location.host;
 let id = '';
@@ -19,6 +20,8 @@ let id = '';
 export function start() {
   byId('token-new').onclick = newToken;
   byId('s3-new').onclick = () => newS3Key('');
+  byId('share-end').onclick = () => ask('End all share links?', ['Every link that exists now stops working. You can make new ones.'],
+    'End all', () => call('_end_shares', {}));
   byId('hook-new').onclick = newHook;
   byId('key-download').onclick = () => ask('Download the cluster key?', [
     'Whoever has this file can administer the ring and add boards to it. Keep it with your backups.',
@@ -47,6 +50,7 @@ export async function load() {
     /** @type {any[]} Each board knows only the requests that it has received. */
     const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
     list('token', tokens.map((/** @type {any} */ it) => [it.name, SCOPES.find(([scope]) => scope === it.scope)?.[1],
+      ...(typeof it.prefix === 'string' ? [`keys ${keyText(it.prefix, 60)}…`] : []), ...(it.bucket ? [`bucket ${it.bucket}`] : []),
       !it.valid ? 'no longer valid' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
     list('hook', hooks.map((/** @type {any} */ it) => {
       const seconds = Math.min(...uses.filter((use) => use.name === it.name).map((use) => use.last_used_ago_s));
@@ -128,17 +132,27 @@ function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead) 
 }
 
 export function newToken() {
+  /** @type {(reach: string) => (values: any) => boolean} */
+  const only = (reach) => (values) => values.scope !== 'admin' && values.reach === reach;
   edit({
     title: 'New token',
     word: 'Create',
     fields: [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES },
+      { name: 'reach', label: 'Works for', options: REACHES, when: (values) => values.scope !== 'admin' },
+      { name: 'prefix', label: 'Prefix', isOptional: true, hint: 'For example `attic/`. Leave this empty to allow all keys.', when: only('prefix') },
+      { name: 'bucket', label: 'Bucket', when: only('bucket') },
       { name: 'days', label: 'Expires', options: [['0', 'Never'], ['1', 'After a day'], ['30', 'After 30 days'], ['365', 'After a year']] }],
-    async submit({ name, scope, days }) {
-      const { token } = await call('_create_token', { name: name.trim(), scope, ttl_s: days * 86400 || undefined });
-      const isRead = scope === 'read';
+    async submit(values) {
+      const { name, scope, days } = values;
+      const [prefix, bucket] = ['prefix', 'bucket'].map((it) => (only(it)(values) ? values[it].trim() : undefined));
+      const { token } = await call('_create_token', { name: name.trim(), scope, prefix, bucket, ttl_s: days * 86400 || undefined });
+      const [isRead, key] = [scope === 'read', `${prefix ?? ''}lamp`];
+      const quoted = /^\w[\w/.-]*$/.test(key) ? key : `'${key.replaceAll("'", "'\\''")}'`;
+      const command = bucket ? `ls ring:${bucket}` : isRead ? `get ${quoted}` : `put ${quoted} on`;
+      const path = bucket ? `files/${bucket}/lamp` : `kv/${encodeURIComponent(key).replaceAll('%2F', '/').replace(/[!'()*]/g, '\\$&')}`;
       reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
-        'With the command line:', copyable(`roundel ${isRead ? 'get lamp' : 'put lamp on'} --node ${address} --tls ${id} --token ${token}`),
-        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/kv/lamp`)]);
+        'With the command line:', copyable(`roundel ${command} --node ${address} --tls ${id} --token ${token}`),
+        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/${path}`)]);
       load();
     },
   });

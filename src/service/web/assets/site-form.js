@@ -20,6 +20,7 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {number} lacking
  * @property {number} lacking_bytes
  * @property {boolean} held
+ * @property {number} [missing]
  * @property {?number} whole_at
  * @property {?string} problem
  * @typedef {object} Site
@@ -33,6 +34,7 @@ import { ask, edit, reveal } from './dialog.js';
  * @property {string} allow
  * @property {number} rate_kib
  * @property {boolean} serve
+ * @property {boolean} map_port
  * @property {string[]} carry
  * @property {string[]} shares What this ring shares with the site.
  * @property {string[]} offered What the site shares with this ring.
@@ -48,6 +50,13 @@ const NAME_HINT = 'Up to 16 lower-case letters, digits and hyphens, such as `aun
 /** The scopes that a site's calls can have, with their labels. */
 export const RIGHTS = [['none', 'Only copy what is shared'], ['read', 'Also read this ring'],
   ['write', 'Also read and write this ring'], ['admin', 'Do everything, like the owner']];
+
+/**
+ * @param {Site | undefined} site
+ * @param {(values: any) => boolean} when
+ * @returns {import('./dialog.js').Field}
+ */
+const mapping = (site, when) => ({ name: 'isMapped', label: 'Ask my router to open the port (UPnP)', type: 'checkbox', value: site?.map_port, when });
 
 /** @param {string} share */
 export const isKeys = (share) => share.startsWith(KEYS);
@@ -85,18 +94,19 @@ export function invite({ port, sites }, site) {
         options: [['', 'To this ring directly'], ...servers.map((it) => [it.name, `Through ${it.name}, which must serve this ring`])] },
       { name: 'reach', label: 'Address of your home on the internet', value: site?.reach.join(', '), when: (values) => !values.through,
         hint: `Such as \`home.example.net\`, with \`:PORT\` if needed. Your router must forward it to TCP port ${port} of this board.` },
+      mapping(site, (values) => !values.through),
       { name: 'as', label: 'This ring’s name at the other side', isOptional: true, hint: 'If empty, the cluster name or `home`.' }],
-    async submit({ name, through, reach, as }) {
+    async submit({ name, through, reach, as, isMapped }) {
       if (!site && sites.some((it) => it.paired && it.name === name.trim())) {
         throw new Failure('A site has this name already. Choose another, or use “Pair again” beside that site.');
       }
-      const way = through ? { through } : { reach: listOf(reach) };
+      const way = through ? { through } : { reach: listOf(reach), map_port: isMapped };
       const made = await call('_invite_site', { name: name.trim(), ...way, as: as.trim() || undefined });
       reveal(`Invitation for ${made.name}`, [
         `Copy it now, and send it privately. It works once, within ${duration(made.expires_s * 1000)}.`,
         copyable(made.invitation),
         'The other owner chooses “Paste an invitation” under Sites.',
-        ...(through ? [] : [`In your router, forward TCP port ${port} to this board. Never forward the port of this page.`])]);
+        ...(through || isMapped ? [] : [`In your router, forward TCP port ${port} to this board. Never forward the port of this page.`])]);
     },
   });
 }
@@ -123,13 +133,15 @@ export function configure(site) {
     title: `Settings of ${name}`,
     fields: [
       { name: 'allow', label: `${name} may`, options: RIGHTS, value: site.allow },
+      mapping(site, () => site.invited && !site.through),
       { name: 'rate', label: 'Rate of copies, in KiB per second', value: site.rate_kib,
         hint: '256 is about 2 Mbit/s, or 22 GB a day. The lower rate of both sides applies.' },
       { name: 'reach', label: 'Its addresses', value: site.reach.join(', '), when: () => canDial, hint: 'Separated by commas.' },
       { name: 'carry', label: 'ZRE groups whose shouts cross the link', value: site.carry.join(', '), isOptional: true,
         hint: 'Separated by commas. Both sides must name a group.' },
       { name: 'serve', label: 'Let it meet its own sites through this ring', type: 'checkbox', value: site.serve }],
-    submit: ({ allow, rate, reach, carry, serve }) => call('_set_site', {
+    submit: ({ allow, rate, reach, carry, serve, isMapped }) => call('_set_site', {
+      map_port: site.invited && !site.through ? isMapped : undefined,
       name, allow, serve, rate_kib: Math.round(positive(rate, 'the rate')), reach: canDial ? listOf(reach) : undefined,
       // A group that was set elsewhere may have a comma in its name.
       carry: carry === site.carry.join(', ') ? undefined : listOf(carry),

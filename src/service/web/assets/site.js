@@ -181,7 +181,7 @@ function showRows(id, rows, empty) {
  * @param {Copy} copy
  */
 function stateOf(copy) {
-  if (copy.done) return ['good', 'Restored'];
+  if (copy.done) return copy.missing ? ['bad', 'Restored in part'] : ['good', 'Restored'];
   if (copy.held) return ['bad', 'Held'];
   if (copy.running) return ['change', 'Copying'];
   if (copy.problem) return ['bad', 'Needs attention'];

@@ -1,8 +1,9 @@
 // The space that files take and the state of their replicas, for the Files tab and the verdict.
 
-import { poll } from './wire.js';
+import { call, poll } from './wire.js';
 import { bytes, icon, make } from './word.js';
-import { byId, render } from './dom.js';
+import { button, byId, render } from './dom.js';
+import { ask } from './dialog.js';
 import * as key from './key.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
@@ -11,6 +12,7 @@ import * as router from './router.js';
  * @typedef {object} FileState The result of `get_file_state`.
  * @property {boolean} raised
  * @property {number} bytes
+ * @property {number} unfinished_bytes
  * @property {number} room_bytes
  * @property {?string} limited_by
  * @property {number} under_replicated_bytes
@@ -60,8 +62,12 @@ export function findings() {
     text: `The bucket ${name} has damaged files. Plug in any board that is missing, or upload them again.`,
     actions: SHOW_FILES,
   }));
+  if (state.bytes > 0 && owner.current().access === 'provisional') {
+    all.push({ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' });
+  }
   if (room < ROOM_SHARE_MIN * (state.bytes + room)) {
-    const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`;
+    const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`
+      + (state.unfinished_bytes > 0 ? ` Unfinished uploads take ${bytes(state.unfinished_bytes)}.` : '');
     all.push({ tone: 'warn', text, actions: SHOW_FILES });
   }
   if (lacking > 0 && !isLagging) {
@@ -78,15 +84,20 @@ export function findings() {
   return all;
 }
 
+const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is uploading a large file right now must start again. '
+  + 'Stored files stay as they are.'], 'Drop', () => call('_drop_uploads', {}).then(load));
+
 function show() {
   const now = state;
-  render(byId('space-state'), [now, isLagging], () => {
+  render(byId('space-state'), [now, isLagging, owner.current().access, owner.writes()], () => {
     if (now === null) return [make('p', {}, 'No files are stored yet.')];
     const limit = now.limited_by ? `, limited by ${now.limited_by}` : '';
     return [
       make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`),
       make('progress', { value: now.bytes / (now.bytes + now.room_bytes) || 0, 'aria-label': 'Space used by files' }),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
+      ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
+        ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
         icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, text))),
     ];

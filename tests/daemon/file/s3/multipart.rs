@@ -92,3 +92,33 @@ fn copies_take_a_range_or_a_new_checksum() {
         assert_eq!(s3.expect("200", "GET /box/c", &[], b"").text(), "ell");
     });
 }
+
+#[test]
+fn full_ring_names_the_bytes_of_unfinished_uploads() {
+    crate::file::connection::with_disk(600, |board, _| {
+        let (access_key, secret) = ("roundel".into(), "roundel".into());
+        let s3 = S3Client {
+            board,
+            access_key,
+            secret,
+            skew_s: 0,
+        };
+        s3.expect("200", "PUT /box", &[], b"");
+        let id = element(
+            &s3.expect("200", "POST /box/a?uploads", &[], b""),
+            "UploadId",
+        );
+        let line = format!("PUT /box/a?partNumber=1&uploadId={id}");
+        s3.expect("200", &line, &[], &vec![0; 2_000_000]);
+        let fields = ["content-length: 500000000", "expect: 100-continue"];
+        let mut plain = crate::file::connection::Connection::local(board);
+        plain.send_head("PUT /files/box/b", &fields);
+        for refused in [plain.read(), s3.begin("PUT /box/b", &fields).0.read()] {
+            let text = refused.text();
+            assert!(
+                refused.status == 507 && text.contains("Unfinished uploads take 2 MB"),
+                "{text}"
+            );
+        }
+    });
+}

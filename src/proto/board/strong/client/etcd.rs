@@ -10,7 +10,7 @@ use roundel_wire::peer::strong::{ClientOp, ClientReply, LargeReply};
 use crate::board::context::Context;
 
 /// The largest reply that is accepted: the events of one revision, with three copies of each key.
-const REPLY_BYTES_MAX: u32 = 8 * 1_024 * 1_024;
+const REPLY_BYTES_MAX: u32 = 10 * 1_024 * 1_024;
 
 /// A large reply of which some chunks have arrived.
 #[derive(Clone, Debug)]

@@ -8,11 +8,16 @@ use std::collections::VecDeque;
 
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::{Limit, Usage};
-use roundel_base::strong::etcd::EtcdCall;
+use roundel_base::strong::etcd::{Compare, CompareTarget, EtcdCall, PutLease};
 use roundel_base::strong::request::{Answer, LeaseBinding, Request, Step, Transaction};
 
 use crate::board::strong::refusal::Refusal;
 use crate::consensus::state::State;
+
+/// The longest default lease of the locks of etcd's clients, in seconds.
+const LOCK_TTL_S_MAX: i64 = 60;
+/// The bytes of the key and value of such a lock.
+const LOCK_BYTES_MAX: u64 = 1_024;
 
 /// The decision about a request.
 #[derive(Debug)]
@@ -60,9 +65,12 @@ impl Quota {
             Request::Etcd(call) => state.etcd_growth(call),
             _ => Usage::default(),
         };
-        match exceeded(state.usage(), growth, Limit::reserved) {
+        // etcd's locks are known only by their shape, so half of the reserve is kept from them.
+        let is_etcd_lock = matches!(request, Request::Etcd(call) if is_for_lock(call));
+        let reserve = |limit: Limit| limit.reserved() / if is_etcd_lock { 2 } else { 1 };
+        match exceeded(state.usage(), growth, reserve) {
             Some(limit) => Admission::Exceeds(limit),
-            None if exceeded(expected, growth, Limit::reserved).is_some() => Admission::Undecided,
+            None if exceeded(expected, growth, reserve).is_some() => Admission::Undecided,
             None => Admission::Fits(growth),
         }
     }
@@ -155,6 +163,27 @@ fn etcd_upper_bound(call: &EtcdCall) -> Usage {
         _ => {}
     }
     bound
+}
+
+/// Returns whether a call is one with which etcd's clients take a lock: it grants a short lease, or
+/// creates one small key with a lease if that key is absent.
+fn is_for_lock(call: &EtcdCall) -> bool {
+    let EtcdCall::Txn(txn) = call else {
+        return matches!(
+            call,
+            EtcdCall::Grant {
+                ttl_s: ..=LOCK_TTL_S_MAX,
+                ..
+            }
+        );
+    };
+    let ([Compare { keys, target, .. }], [put]) = (&txn.compare[..], &txn.puts()[..]) else {
+        return false;
+    };
+    matches!(target, CompareTarget::Create(0) | CompareTarget::Version(0))
+        && keys.contains(&put.key)
+        && matches!(put.lease, PutLease::Attach(_))
+        && etcd_upper_bound(call).bytes <= LOCK_BYTES_MAX
 }
 
 fn is_lock(steps: &[Step]) -> bool {

@@ -18,11 +18,11 @@ impl State {
             return Err(EtcdError::Compacted(self.changes.first_complete()));
         }
         let before = Revision(query.start.0.saturating_sub(1));
-        let changes = self.changes.with_items_after(before);
+        let changes = self.changes.of_keys_after(&query.keys, before);
         let changes = changes.map_err(EtcdError::Compacted)?;
         let mut events: Vec<Event> = Vec::new();
         let mut bytes = 0;
-        for change in changes.filter(|change| query.keys.contains(&change.key)) {
+        for change in changes {
             let is_next_revision = events
                 .last()
                 .is_some_and(|it| it.revision < change.revision);
@@ -50,10 +50,8 @@ impl State {
     /// start moves past the changes so far, so that they are not examined again.
     pub fn skip_to_event(&self, query: &mut EventQuery) -> bool {
         let before = Revision(query.start.0.saturating_sub(1));
-        let Ok(mut changes) = self.changes.with_items_after(before) else {
-            return true;
-        };
-        let has_event = changes.any(|change| query.keys.contains(&change.key));
+        let changes = self.changes.of_keys_after(&query.keys, before);
+        let has_event = !changes.is_ok_and(|mut it| it.next().is_none());
         if !has_event {
             query.start = query.start.max(Revision(self.revision.0 + 1));
         }

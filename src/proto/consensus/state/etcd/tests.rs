@@ -218,11 +218,11 @@ fn history_drops_values_first_and_never_serves_part_of_a_revision() {
     let mut state = raised();
     let first = Revision(state.revision().0 + 1);
     assert!(state.events(&events_from(Revision(1))).is_ok());
-    for _ in 0..7 {
+    for _ in 0..23 {
         write(&mut state, vec![put("a", 500_000, PutLease::None)]).unwrap();
     }
     let Err(EtcdError::Compacted(oldest)) = state.events(&events_from(first)) else {
-        panic!("more than 2 MiB of earlier values are kept");
+        panic!("more than 10 MiB of earlier values are kept");
     };
     assert_eq!(oldest.0, first.0 + 3);
     let page = state.events(&events_from(oldest)).unwrap();

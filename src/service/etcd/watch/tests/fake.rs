@@ -259,6 +259,10 @@ impl Host for Board {
         (is_valid.then_some(())).ok_or(RpcError::new(Code::Unauthenticated, "expired"))
     }
 
+    fn may_watch(&self, _: &roundel_base::strong::etcd::KeyRange) -> bool {
+        true
+    }
+
     fn admit_watch(&self) -> Option<Charge> {
         self.quota.etcd_watch(Source {
             address: [127, 0, 0, 1].into(),
