@@ -1,7 +1,7 @@
 //! Counters, sets and maps in a ring that is split: both sides keep changing them, and every
 //! replica has all changes once the network is healed.
 
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, call};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -153,17 +153,16 @@ fn trigger_with_each_ends_on_the_total_of_concurrent_counts() {
     nodes[0].call("set_program", program).unwrap();
     nodes[0].call("raise_ring", json!({})).unwrap();
     let keys = Vec::from_iter((0..10).map(|it| format!("n/{it}")));
-    let start = std::sync::Barrier::new(3);
-    std::thread::scope(|scope| {
-        for node in &nodes {
-            scope.spawn(|| {
-                for key in &keys {
-                    start.wait();
-                    let _checked_below = node.call("add_count", json!([key]));
-                }
-            });
-        }
-    });
+    let start = std::sync::Arc::new(std::sync::Barrier::new(3));
+    let _counting = Vec::from_iter(nodes.iter().map(|node| {
+        let (keys, start, to) = (keys.clone(), start.clone(), node.endpoint());
+        node.board().agent().submit(move || {
+            for key in keys {
+                start.wait();
+                call(to, "add_count", json!([key])).unwrap();
+            }
+        })
+    }));
     for key in keys {
         wait::until(&key, ring::SETTLE_TIMEOUT, || {
             match nodes[0].get(&format!("seen/{key}")) {

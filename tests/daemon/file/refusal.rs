@@ -63,26 +63,6 @@ fn bad_requests_are_refused_with_a_reason() {
 }
 
 #[test]
-fn s3_request_may_name_its_bucket_only_below_an_own_domain() {
-    with_board(|board| {
-        // `board` is this board's name, and could be a top-level domain.
-        for (host, is_own) in [
-            ("a.box.localhost:1", true),
-            ("box.board", false),
-            ("box.127.0.0.1", false),
-            ("box.example.com", false),
-        ] {
-            let fields = [
-                &format!("Host: {host}"),
-                "Authorization: AWS4-HMAC-SHA256 a",
-            ];
-            let response = Connection::local(board).request("GET /", &fields, b"");
-            assert_eq!(response.status != 421, is_own, "{host}");
-        }
-    });
-}
-
-#[test]
 fn cut_or_malformed_body_keeps_the_previous_file() {
     with_board(|board| {
         expect(board, 201, "PUT /files/box/a", &[], b"previous");

@@ -100,6 +100,19 @@ fn limited_key_cannot_copy_from_or_list_another_bucket() {
 }
 
 #[test]
+fn host_names_a_bucket_only_below_an_own_domain() {
+    with_board(|board| {
+        let s3 = S3Client::new(board);
+        s3.expect("200", "PUT /box/a", &[], b"hello");
+        s3.expect("200", "GET /a", &["Host: box.localhost:1"], b"");
+        // `board` is this board's name, and could be a top-level domain.
+        for host in ["box.board", "box.127.0.0.1", "box.example.com"] {
+            s3.expect("200", "GET /box/a", &[&format!("Host: {host}")], b"");
+        }
+    });
+}
+
+#[test]
 fn bad_bodies_change_nothing() {
     with_board(|board| {
         let s3 = S3Client::new(board);
