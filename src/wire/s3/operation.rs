@@ -317,7 +317,8 @@ fn object_operation(head: &Head) -> Result<ObjectOperation, Error> {
         "PUT" if is_canned_acl(head) => fixed(Setting::PrivateAcl, "acl versionId", "acl"),
         "PUT" if head.field("x-amz-copy-source").is_some() => copy(head),
         "PUT" => {
-            allow(head, "", &[NEW_OBJECT, CONDITION])?;
+            // s3fs sends the directive of a copy, which means nothing here.
+            allow(head, "", &[NEW_OBJECT, CONDITION, "metadata-directive"])?;
             let condition = WriteCondition::parse(head)?;
             Ok(ObjectOperation::Put(field::metadata(head), condition))
         }
@@ -469,6 +470,12 @@ mod tests {
         ] {
             assert_eq!(parse(request), Err(Code::NotImplemented), "{request}");
         }
+    }
+
+    #[test]
+    fn put_ignores_the_directive_that_s3fs_sends() {
+        let put = parse("PUT /abc/k\nx-amz-metadata-directive: REPLACE");
+        assert_eq!(put, parse("PUT /abc/k"));
     }
 
     #[test]

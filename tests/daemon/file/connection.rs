@@ -23,7 +23,7 @@ impl Connection {
         Connection(BufReader::new(board.client().connect().unwrap()))
     }
 
-    /// Connects from 192.0.2.`host`, with a small receive buffer. Needs [`with_board`].
+    /// Connects from 192.0.2.`host`, with a small receive buffer.
     pub fn remote(board: &Daemon, host: u8) -> Self {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.set_recv_buffer_size(32 * 1_024).unwrap();
@@ -105,15 +105,16 @@ pub fn content(length: usize) -> Vec<u8> {
     bytes
 }
 
+fn add_remote_route() {
+    run(
+        "ip",
+        &["route", "add", "local", "192.0.2.0/24", "dev", "lo"],
+    );
+}
+
 /// Runs a test against a keyed board that has founded its ring, and that 192.0.2.0/24 can reach.
 pub fn with_board(test: impl FnOnce(&Daemon) + Send) {
-    let route = || {
-        run(
-            "ip",
-            &["route", "add", "local", "192.0.2.0/24", "dev", "lo"],
-        )
-    };
-    keyed_with(route, |board| {
+    keyed_with(add_remote_route, |board| {
         roundel_test_support::wait::until("the ring is founded", DEADLINE, || {
             let put = board.call("put", serde_json::json!({"key": "a", "value": 1}));
             put.map_err(|error| error.to_string())
@@ -125,6 +126,7 @@ pub fn with_board(test: impl FnOnce(&Daemon) + Send) {
 /// Runs a test against a board on a disk of `mib` MiB. The test also gets the data directory.
 pub fn with_disk(mib: u64, test: impl FnOnce(&Daemon, &std::path::Path) + Send) {
     isolated(|| {
+        add_remote_route();
         let disk = tempfile::tempdir().unwrap();
         let (size, path) = (format!("size={mib}m"), disk.path().to_str().unwrap());
         run("mount", &["-t", "tmpfs", "-o", &size, "disk", path]);
