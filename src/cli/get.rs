@@ -12,6 +12,7 @@ use super::client::rpc::RpcError;
 use super::client::shape::GetResult;
 use super::client::target;
 use super::failure::{Failure, Kind};
+use super::file::location::SCHEME;
 use super::output::out::{Out, counted};
 
 /// Arguments of `roundel get`.
@@ -54,11 +55,17 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         key: &args.key,
         consistency: args.consistency,
     };
+    let explain = |error: RpcError| match Failure::from(error) {
+        failure if failure.kind() == Kind::NotFound && args.key.starts_with(SCHEME) => {
+            failure.with_next("`get` reads keys; for a file, use `roundel cp ring:BUCKET/KEY .`")
+        }
+        failure => failure,
+    };
     if args.client.json {
-        let result = client.call("get", &params).await?;
+        let result = client.call("get", &params).await.map_err(explain)?;
         return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
-    let reply: GetResult = client.call_as("get", &params).await?;
+    let reply: GetResult = client.call_as("get", &params).await.map_err(explain)?;
     if reply.degraded {
         super::output::out::note("a replica is offline, so this value may be out of date");
     }

@@ -11,13 +11,13 @@ use super::failure::Failure;
 
 /// The headings of the help with their verbs. Every verb is in exactly one group.
 const GROUPS: [(&str, &[&str]); 11] = [
-    ("Get started", &["run", "demo"]),
+    ("Get started", &["run", "demo", "login", "logout"]),
     ("Keys and values", &["put", "get", "remove", "scan", "list"]),
     (
         "Counters, sets and maps",
         &["count", "add", "discard", "field"],
     ),
-    ("Files", &["cp", "ls", "rm", "share"]),
+    ("Files", &["cp", "ls", "mv", "rm", "share"]),
     ("Locks and change notifications", &["lock", "watch"]),
     (
         "Backup and recovery",
@@ -27,7 +27,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
     (
         "Monitoring and diagnosis",
         &[
-            "status", "nodes", "ring", "top", "search", "doctor", "bench",
+            "status", "notify", "nodes", "ring", "top", "search", "doctor", "bench",
         ],
     ),
     ("Administration", &["key", "join", "leave", "update"]),

@@ -40,6 +40,7 @@ pub mod log;
 pub mod man;
 mod merge;
 pub mod nodes;
+mod notify;
 pub mod output;
 mod path;
 pub mod put;
@@ -69,12 +70,12 @@ const AFTER_HELP: &str = "\
 Run `roundel COMMAND --help` for the options of a command.
 
 Commands connect to the board given by --node or ROUNDEL_NODE. Without either, they use the \
-board on this machine (127.0.0.1:38400), or else search the LAN for one.
+ring of `roundel login`, the board on this machine (127.0.0.1:38400), or else search the LAN.
 
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable (retry later), 5 \
 unauthorised, 6 condition not met or lock lost.";
 
-/// A replicated key-value store for Raspberry Pis that needs no configuration.
+/// A replicated store of files and keys for Raspberry Pis that needs no configuration.
 #[derive(Debug, Parser)]
 #[command(name = "roundel", version, after_help = AFTER_HELP, max_term_width = 100)]
 pub struct Cli {
@@ -114,6 +115,8 @@ enum Verb {
     Ls(file::list::Args),
     /// Remove files, folders or buckets.
     Rm(file::remove::Args),
+    /// Rename or move files and folders within the ring.
+    Mv(file::copy::MoveArgs),
     /// Create a link to a file, or make a bucket public.
     Share(file::share::Args),
     /// Show the health of a board and whether it is safe to unplug.
@@ -169,6 +172,12 @@ enum Verb {
     Relay(relay::Args),
     /// Manage the cluster key, admit boards, and create tokens and webhooks.
     Key(key::Args),
+    /// Remember a ring and a token, so that commands need no options.
+    Login(key::login::Args),
+    /// Remove the stored login.
+    Logout,
+    /// Send the ring's problems to a phone, a chat or a monitor.
+    Notify(notify::Args),
     /// Print a shell completion script.
     Completions(completions::Args),
     /// Print the manual page, or write all manual pages to a directory.
@@ -279,6 +288,10 @@ impl Verb {
                 Verb::Discard(args) => element::run(args, Operation::Discard, out).await,
                 Verb::Field(args) => merge::field::run(args, out).await,
                 Verb::Cp(args) => file::copy::run(args, out).await,
+                Verb::Mv(args) => file::copy::run_move(args, out).await,
+                Verb::Login(args) => key::login::log_in(&args, out).await,
+                Verb::Logout => key::login::log_out(out).await,
+                Verb::Notify(args) => notify::run(args, out).await,
                 Verb::Ls(args) => file::list::run(args, out).await,
                 Verb::Rm(args) => file::remove::run(args, out).await,
                 Verb::Share(args) => file::share::run(args, out).await,

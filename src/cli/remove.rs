@@ -122,7 +122,10 @@ async fn remove_one(
     Err(Failure::new(
         Kind::NotFound,
         format!("the key '{}' does not exist", escaped(key)),
-        "list the keys with `roundel scan`; to remove several, use --prefix",
+        match key.starts_with(crate::file::location::SCHEME) {
+            true => "`remove` removes keys; for a file, use `roundel rm ring:BUCKET/KEY`",
+            false => "list the keys with `roundel scan`; to remove several, use --prefix",
+        },
     ))
 }
 

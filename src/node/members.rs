@@ -14,6 +14,8 @@ use roundel_base::sync::{read_lock, write_lock};
 use roundel_runtime::driver::Handle;
 use roundel_runtime::http::Gate;
 use roundel_runtime::mdns::Mdns;
+use roundel_service::Service;
+use roundel_service::method::awaits_admission;
 
 /// Changes within this time are coalesced into one refresh.
 const REFRESH_DELAY: Duration = Duration::from_millis(300);
@@ -66,8 +68,9 @@ impl Members {
 pub struct MdnsElection(Arc<AtomicBool>);
 
 impl MdnsElection {
-    /// Repeats the election after [`REFRESH_DELAY`]. The online board with the lowest id wins.
-    pub fn refresh(&self, handle: Handle, mdns: Mdns) {
+    /// Repeats the election after [`REFRESH_DELAY`]. The online board with the lowest id wins,
+    /// unless it waits to join another ring.
+    pub fn refresh(&self, handle: Handle, mdns: Mdns, service: Service<Handle>) {
         if self.0.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -77,8 +80,11 @@ impl MdnsElection {
             refreshing.store(false, Ordering::Relaxed);
             if let Ok(Reply::Overview(overview)) = handle.call(Call::Overview).await {
                 let alive = overview.members.iter().filter(|member| member.alive);
-                let lowest = alive.map(|member| member.id).min();
-                mdns.set_speaker(lowest.is_none_or(|lowest| lowest == overview.id));
+                let is_lowest = alive
+                    .map(|it| it.id)
+                    .min()
+                    .is_none_or(|it| it == overview.id);
+                mdns.set_speaker(is_lowest && !awaits_admission(service.env(), &overview));
             }
         });
     }

@@ -15,6 +15,7 @@ mod failure;
 pub mod key_file;
 mod media;
 mod members;
+mod notify;
 mod part;
 mod process;
 mod ready;
@@ -204,6 +205,7 @@ struct Node {
     notices: mpsc::Receiver<Notice>,
     members: Members,
     election: MdnsElection,
+    election_at: Option<tokio::time::Instant>,
     gate: Arc<Mutex<http::Gate>>,
     on_link: access::OnLink,
     issuer: Issuer,
@@ -288,7 +290,8 @@ impl Node {
         }
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
-        let publisher = gena::start(handle.clone(), handle.changes(), seeded(seed, 2));
+        let health = notify::HealthSource::default();
+        let publisher = gena::start(health.clone(), handle.changes(), seeded(seed, 2));
         let on_link = access::OnLink::default();
         let sources = environment::Sources {
             discovery: discovery.clone(),
@@ -308,6 +311,7 @@ impl Node {
         if !config.etcd {
             service.disable_etcd();
         }
+        health.set(Some(service.clone()));
         drop(advisors);
         tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());
@@ -352,6 +356,7 @@ impl Node {
             on_link,
             members,
             election: MdnsElection::default(),
+            election_at: None,
             issuer,
             _stop_http: stop_http,
             config,
@@ -363,10 +368,15 @@ impl Node {
         tokio::spawn(feed_watchdog());
         tokio::spawn(warning::raise_events(node.service.clone(), node.info.id));
         node.wait_for_store().await?;
+        let ledger = notify::LedgerFile(start.directory.path().join("notifications"));
         node.start_discovery(start.directory, notices_in)?;
         let media_server = node.start_media_server();
+        let (service, targets) = (node.service.clone(), process.targets.clone());
+        let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
         let result = node.serve(process, signals).await;
         media_server.abort();
+        notifier.abort();
+        health.set(None);
         node.shut_down().await;
         // Dropping the node and the service drops the last handles, so the driver closes the store.
         drop(node);
@@ -482,6 +492,10 @@ impl Node {
                     }
                     None => return Ok(()),
                 },
+                () = task::sleep_until(self.election_at) => {
+                    self.election_at = None;
+                    self.elect();
+                }
                 Some(notice) = self.notices.recv() => self.handle_notice(notice),
                 () = signals.next() => {
                     if stopping || !self.config.leaves() {

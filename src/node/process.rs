@@ -24,6 +24,7 @@ const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
 pub(super) struct Process {
     /// The reason why the next start must not use the data directory.
     pub(super) failed_disk: Option<RunError>,
+    pub(super) targets: roundel_service::notify::FallbackTargets,
     bound: Option<Bound>,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,

@@ -1,7 +1,11 @@
 //! Handles the driver's reports and discovery's notices.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use tokio::time::Instant;
+
+use roundel_base::access::Access;
 use roundel_base::call::Event;
 use roundel_base::sync::lock;
 use roundel_runtime::discovery::Notice;
@@ -12,7 +16,18 @@ use roundel_runtime::interface::{self, InterfaceAddress};
 use super::task::send_outgoing;
 use super::{Node, RunError, event, subject};
 
+/// A board has contacted a discovered one within this time.
+const HANDSHAKE_DELAY: Duration = Duration::from_secs(4);
+
 impl Node {
+    /// Decides again whether this board answers for `roundel.local`.
+    pub(super) fn elect(&self) {
+        if let Some(mdns) = &self.mdns {
+            self.election
+                .refresh(self.handle.clone(), mdns.clone(), self.service.clone());
+        }
+    }
+
     pub(super) fn handle_report(&mut self, report: Report) -> Option<RunError> {
         match report {
             Report::Event(event) => return self.handle_event(event),
@@ -37,9 +52,7 @@ impl Node {
 
     fn handle_event(&mut self, event: Event) -> Option<RunError> {
         event::log(&event);
-        if let Some(mdns) = &self.mdns {
-            self.election.refresh(self.handle.clone(), mdns.clone());
-        }
+        self.elect();
         let (name, board) = self.service.record_event(self.clock.now(), &event);
         let service = self.service.clone();
         tokio::spawn(async move { service.raise_event(name, board, 0).await });
@@ -91,7 +104,14 @@ impl Node {
 
     pub(super) fn handle_notice(&mut self, notice: Notice) {
         match notice {
-            Notice::Hint(hint) => self.handle.hint(hint),
+            Notice::Hint(hint) => {
+                self.handle.hint(hint);
+                // The handshake may show that this board has to wait for admission.
+                if self.handle.keys().borrow().access == Access::Provisional {
+                    self.election_at
+                        .get_or_insert(Instant::now() + HANDSHAKE_DELAY);
+                }
+            }
             Notice::AddressesChanged(addresses) => self.set_addresses(&addresses),
         }
     }

@@ -108,3 +108,11 @@ pub(super) fn send_outgoing(
         udp.send(&bytes, post.to);
     }
 }
+
+/// Waits until a time, or for ever.
+pub(super) async fn sleep_until(time: Option<tokio::time::Instant>) {
+    match time {
+        Some(time) => tokio::time::sleep_until(time).await,
+        None => std::future::pending().await,
+    }
+}

@@ -30,6 +30,8 @@ use roundel_wire::gena::Sid;
 const RESPONSE_BYTES_MAX: usize = 4 * 1_024;
 /// Delay before retrying when the board returns no overview.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Some problems appear without a change of the board, so subscribers also cause regular queries.
+const REFRESH_PERIOD: Duration = Duration::from_secs(15);
 
 type PendingRequest = (SubscribeRequest, oneshot::Sender<Result<Granted, Refused>>);
 /// Reads the current values; `None` if that failed.
@@ -203,8 +205,8 @@ impl Task {
         let next = self
             .refreshed_at
             .map(|at| at + limit::GENA_EVENT_INTERVAL_MIN);
-        self.refresh_at
-            .get_or_insert(next.map_or(now, |next| next.max(now)));
+        let next = next.map_or(now, |next| next.max(now));
+        self.refresh_at = Some(self.refresh_at.map_or(next, |at| at.min(next)));
     }
 
     async fn refresh(&mut self) {
@@ -217,6 +219,7 @@ impl Task {
             self.refresh_at = Some(Instant::now() + RETRY_DELAY);
             return;
         };
+        self.refresh_at = Some(Instant::now() + REFRESH_PERIOD);
         if values.are_private {
             self.publisher.cancel_remote();
         }

@@ -1,4 +1,4 @@
-//! The part of the service that sites and the council may use.
+//! The part of the service that sites, the council and notifications may use.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -86,6 +86,23 @@ impl<'a, B: Backend> Host<'a, B> {
         fn refuse_secret(method: &str) -> Result<(), Failure>;
         async fn run_waiting(wait: impl Future<Output = Result<(), Failure>>)
             -> Result<(), Failure>;
+    }
+
+    /// Returns the problems of sites. The key of each begins with `site NAME`.
+    pub(crate) fn site_problems(&self) -> Vec<(String, String)> {
+        let problems = self.0.sites().problems().into_iter();
+        problems
+            .map(|(key, text)| (format!("site {key}"), text))
+            .collect()
+    }
+
+    /// Returns `site NAME` for each site without a link.
+    pub(crate) fn unlinked_sites(&self) -> Vec<String> {
+        self.0
+            .sites()
+            .unlinked()
+            .map(|name| format!("site {name}"))
+            .collect()
     }
 
     pub(crate) async fn without_permit<T>(&self, run: impl Future<Output = T>) -> T {

@@ -23,7 +23,8 @@
 //! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
 //! | [`site`] | other rings: pairing, rights, calls and copies |
 //! | `council` | the keys on which several sites agree |
-//! | `host` | the part of the service that those two may use |
+//! | `notify` | notifications of problems |
+//! | `host` | the part of the service that those three may use |
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
@@ -63,6 +64,8 @@ pub mod http;
 pub mod journal;
 pub mod machine;
 pub mod method;
+#[doc(hidden)]
+pub mod notify;
 pub mod owner;
 mod principal;
 pub mod program;
@@ -229,6 +232,7 @@ struct Shared {
     sites: site::SiteState,
     council: council::CouncilState,
     syncs: delta::SyncState,
+    notify: notify::NotifyState,
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
@@ -256,6 +260,7 @@ impl<B: Backend> Service<B> {
                 sites: Default::default(),
                 council: Default::default(),
                 syncs: Default::default(),
+                notify: Default::default(),
                 media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
@@ -297,7 +302,8 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(unreadable);
                 let of_sites = self.sites().problems().into_iter().map(|it| it.1);
                 let of_sites = of_sites.chain(self.council().problems());
-                (overview.health.troubles).extend(of_sites.map(HealthProblem::Site));
+                let texts = of_sites.chain(self.notifier().problems().into_iter().map(|it| it.1));
+                (overview.health.troubles).extend(texts.map(HealthProblem::Site));
                 Ok(overview)
             }
             _ => Err(CallError::Internal("the board returned no overview".into())),
@@ -317,6 +323,10 @@ impl<B: Backend> Service<B> {
     /// Advances the vector clock for a local event and returns its value, if it is enabled.
     fn tick_vector(&self) -> Option<Stamps> {
         self.vector().map(|mut vector| vector.tick().clone())
+    }
+
+    fn notifier(&self) -> notify::Notifier<'_, B> {
+        notify::Notifier::new(host::Host::new(self), &self.shared.notify)
     }
 
     /// Returns a random duration between zero and `max`.

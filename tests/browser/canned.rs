@@ -101,6 +101,8 @@ impl CannedState {
             "_get_file_state" => self.files.clone(),
             "_get_data_state" => json!({"verified_ms": null, "boards": []}),
             "_list_objects" => json!({"buckets": []}),
+            "_get_notifications" => json!({"targets": [], "buckets": []}),
+            "_get_sites" => json!({"sites": []}),
             "_list_s3_keys" => json!({"keys": []}),
             "_get_machine" => self.machine.clone(),
             "_blink_machine" | "_restart_machine" | "_shut_down_machine" | "_use_old_store"

@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
+use roundel_test_support::inbox::Inbox;
 use roundel_test_support::namespace::exclusive;
 use roundel_test_support::process;
 
@@ -84,6 +85,18 @@ fn set_up(browser: &Browser) {
     next_step("Use ");
     browser.fill("#field-zone", "Europe/Berlin");
     browser.save_form();
+    next_step("Notify me");
+    let inbox = Inbox::serve(TcpListener::bind("10.0.0.2:0").unwrap());
+    inbox.refusals.store(1, std::sync::atomic::Ordering::SeqCst);
+    browser.fill("#field-url", &inbox.url);
+    browser.capture_viewport("notify-form");
+    browser.save_form();
+    browser.wait_for_text("#notify-fault", "answers 503");
+    browser.wait_for_text("#notify-rows", "JSON webhook");
+    browser.click("#notify-rows button");
+    inbox.expect("test", "from attic");
+    browser.go("overview");
+    browser.wait_for_text("#summary-facts", "Problems go to webhook");
     browser.wait_for_text("#setup button.strong", "Create a token");
     browser.capture_page("set-up-2", None);
     next_step("Create a token");
@@ -117,7 +130,8 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         set_up(&browser);
         assert!(!shell("roundel put lamp on --node 10.0.0.1").0);
 
-        browser.fill("#field-name", "laptop");
+        browser.fill("#field-name", "Zoë's laptop");
+        browser.wait_for_text("#form", "It will be called Zoes-laptop.");
         let token = create(&browser, "token");
         let (_, printed) = shell(&token[1]);
         assert!(printed.starts_with("stored lamp"), "{printed}");
@@ -141,7 +155,7 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         browser.click("#key-download");
         browser.click("#sure-go");
         browser.wait("the file", "window.saved?.startsWith('roundel-key-1 ')");
-        for name in ["laptop", "thermometer"] {
+        for name in ["Zoes-laptop", "thermometer"] {
             browser.wait("no dialog", "!document.querySelector('dialog[open]')");
             browser.click(&format!("[aria-label='Revoke {name}']"));
             browser.click("#sure-go");

@@ -1,4 +1,4 @@
-//! The Files tab: uploads, unusual names, sharing, S3 keys, and what a stored page may do.
+//! The Files view: uploads, unusual names, sharing, S3 keys, and what a stored page may do.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -105,7 +105,7 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     browser.wait_for_text("#file-done", "cancelled");
     drop_paths(browser, &[&markup, &write(local, "50% #1?", "new")]);
     answer(browser, "Replace 1 file?", "#sure-other");
-    wait_for_rows(browser, &["trip/", "50% #1?", MARKUP]);
+    wait_for_rows(browser, &["trip/", MARKUP, "50% #1?"]);
     assert_eq!(download(browser, MARKUP), "first");
     choose(browser, &markup);
     answer(browser, "Replace 1 file?", "#sure-go");
@@ -152,15 +152,15 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         let local = tempfile::tempdir().unwrap();
         let browser = Browser::start();
         browser.open(&board.view("data"));
-        browser.click("a[href='#/data/files']");
-        create_bucket(&browser, "photos");
+        browser.click("a[href='#/files']");
+        create_bucket(&browser, "Photos");
         upload_and_replace(&browser, local.path());
         cancel_slow_upload(&browser, local.path());
 
         for key in ["a//b", "a/", ".."] {
             put(board, key);
         }
-        wait_for_rows(&browser, &["../", "a/", "..", "50% #1?", MARKUP]);
+        wait_for_rows(&browser, &["../", "a/", "..", MARKUP, "50% #1?"]);
         assert_eq!(download(&browser, ".."), "hi");
         press(&browser, "Rename ..");
         browser.fill("#field-key", "50% #1?");
@@ -178,9 +178,9 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         assert_eq!(download(&browser, "b"), "hi");
 
         for number in 0..51 {
-            put(board, &format!("a//{number:02}"));
+            put(board, &format!("a//{number}"));
         }
-        browser.wait_for_text("#file-range", "1 to 50, more follow");
+        browser.wait_for_text("#file-range", "1 to 50 of 52 items");
         browser.click("#file-on");
         wait_for_rows(&browser, &["50", "b"]);
 
@@ -205,6 +205,65 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
     });
 }
 
+#[test]
+fn files_are_searched_viewed_and_changed_together() {
+    exclusive(|| {
+        let ring = Ring::open("calm-heron");
+        let board = &ring.boards()[0];
+        let svg = "<svg xmlns='http://www.w3.org/2000/svg' width='900' height='600' \
+            onload='top.hit=1'><circle cx='450' cy='300' r='280' fill='teal'/></svg>";
+        for key in ["10.svg", "9.svg", "trip/Café.txt", "zzz"] {
+            board
+                .call(
+                    "put_object",
+                    json!({"bucket": "photos", "key": key, "text": svg}),
+                )
+                .unwrap();
+        }
+        let browser = Browser::start();
+        browser.resize(390, 844);
+        browser.open(&board.view("files"));
+        browser.wait_for_text("#file-rows", &format!("{} B", 4 * svg.len()));
+        press(&browser, "Open photos");
+        press(&browser, "View 9.svg");
+        browser.wait(
+            "the picture",
+            "document.querySelector('#viewer img').naturalWidth === 900",
+        );
+        browser.click("#viewer-on");
+        browser.wait_for_text("#viewer-title", "10.svg");
+        browser.capture_viewport("files-viewer");
+        browser.click("#viewer-close");
+
+        browser.click("[aria-label='Select trip/']");
+        browser.click("[aria-label='Select 9.svg']");
+        browser.capture_viewport("files-selection");
+        let zip = "fetch(document.getElementById('file-zip').href).then((it) => it.text())";
+        let zip = browser
+            .run_async(&format!("{zip}.then(arguments[0])"))
+            .to_string();
+        assert!(zip.contains("trip/Café.txt") && !zip.contains("10.svg"));
+        browser.click("#file-move");
+        browser.fill("#field-key", "old");
+        browser.save_form();
+        wait_for_rows(&browser, &["old/", "10.svg", "zzz"]);
+        browser.fill("#file-search", "CAFE");
+        wait_for_rows(&browser, &["old/trip/Café.txt"]);
+        browser.fill("#file-search", "*.svg");
+        wait_for_rows(&browser, &["10.svg", "old/9.svg"]);
+        browser.click("#file-all");
+        browser.click("#file-remove");
+        answer(&browser, "10.svg, old/9.svg", "#sure-go");
+        browser.wait_for_text("#file-done", "2 files removed");
+        assert_eq!(
+            board.call("sum_objects", json!(["photos"])).unwrap()["files"],
+            2
+        );
+        assert_eq!(browser.run("return window.hit ?? null"), Value::Null);
+        browser.assert_console_clean();
+    });
+}
+
 /// Sends a GET without credentials to the remote board.
 fn get_as_visitor(target: &str) -> Response {
     RemoteBoard::client().get(target).unwrap()
@@ -214,11 +273,17 @@ fn get_as_visitor(target: &str) -> Response {
 fn connect_backup_programs(browser: &Browser, local: &Path) {
     browser.click("#file-connect");
     browser.fill("#field-name", "laptop");
-    let lines = create(browser, "files-s3-key").join(" && ");
+    let mut lines = create(browser, "files-s3-key");
+    browser.click("#file-connect");
+    browser.fill("#field-name", "desktop");
+    browser.fill("#field-bucket", "papers");
+    browser.click("#field-program [value=rclone]");
+    lines.extend(create(browser, "files-rclone"));
+    let lines = lines.join(" && ");
     write(local, "Documents/letter", "Dear");
     let (is_done, printed) = shell(&format!(
         "cd {0} && export HOME={0} RCLONE_CONFIG={0}/rclone.conf RESTIC_PASSWORD=secret && \
-         unset AWS_CA_BUNDLE && ({lines} && rclone ls roundel:backup)",
+         unset AWS_CA_BUNDLE && ({lines} && rclone ls roundel:papers)",
         local.display()
     ));
     assert!(is_done, "{printed}");
@@ -235,6 +300,8 @@ fn assert_stored_page_is_powerless(browser: &Browser, local: &Path) {
     let page = format!("<!doctype html><h1>Stored</h1><script>{script}</script>");
     choose(browser, &write(local, "page.html", page));
     wait_for_rows(browser, &["page.html"]);
+    press(browser, "View page.html");
+    browser.wait_for_text("#viewer pre", "<h1>Stored");
     browser.open("https://10.0.0.1:38400/files/photos/page.html");
     assert_eq!(browser.text("h1"), "Stored");
     assert_eq!(
@@ -242,7 +309,7 @@ fn assert_stored_page_is_powerless(browser: &Browser, local: &Path) {
         json!([null, "null"])
     );
     browser.open("https://10.0.0.1:38400/presentation#/access");
-    browser.wait_for_text("#s3-rows", "bucket backup");
+    browser.wait_for_text("#s3-rows", "bucket backup · used ");
     assert_eq!(browser.text("#token-rows"), "");
 }
 
@@ -265,7 +332,12 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         assert_stored_page_is_powerless(&browser, local.path());
         press(&browser, "Revoke laptop");
         answer(&browser, "Revoke laptop?", "#sure-go");
-        browser.wait("no key", "!document.getElementById('s3-empty').hidden");
+        browser.wait(
+            "one key",
+            "document.querySelectorAll('#s3-rows li').length === 1",
+        );
+        browser.go("overview");
+        browser.wait_for_text("#summary-buckets", "expected every 3 d · 1 file, 4 B");
 
         browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
         press(&browser, "Share link page.html");

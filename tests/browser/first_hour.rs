@@ -106,6 +106,7 @@ fn owner_sets_up_ring_from_phone() {
             "it is missed",
             &has_text("banner", "brave-otter is offline"),
         );
+        browser.wait_for_text("#cards", "Offline since");
         put(&browser, "written meanwhile");
         browser.capture_page("hour-6-absent", Some(844));
         ring.board(1).start();
@@ -194,6 +195,7 @@ fn separately_claimed_board_joins_ring_from_its_page() {
         browser.click("#banner button");
         browser.click("#sure-go");
         browser.wait("it asks", &has_text("banner", "Waiting for approval"));
+        browser.wait_for_text("#banner", "Open that ring");
         browser.open("https://10.0.0.1:38400/presentation");
         browser.wait("it asks", &has_text("banner", "attic asks to join"));
         browser.click("#banner button");

@@ -40,6 +40,10 @@ fn ring_with_items() -> Ring {
     for (method, params) in [
         ("confirm_cluster", json!({})),
         ("set_program", program),
+        (
+            "add_notification",
+            json!(["http://127.0.0.1:9/topic", "phone", "ntfy"]),
+        ),
         ("set_label", json!({"label": "Küche"})),
         ("create_token", json!({"name": "laptop", "scope": "write"})),
         (
@@ -274,15 +278,31 @@ fn readme_screenshot_is_generated_and_committed_one_is_small() {
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait_for_text("#verdict", "Healthy");
-        // The charts need some seconds of requests.
-        let charted = "document.querySelector('.curve').getAttribute('d').split('L').length > 5";
-        until("the charts", DEADLINE, || {
-            let put = ring
-                .board(0)
-                .call("put", json!({"key": "lamp", "value": "on"}));
-            let is_charted = browser.run(&format!("return {charted}")) == true;
-            is_charted.then_some(()).ok_or(format!("{put:?}"))
+        for (bucket, files) in [("laptop", 24), ("photos", 60)] {
+            for key in 0..files {
+                let file =
+                    json!({"bucket": bucket, "key": format!("{key}"), "text": "x".repeat(500_000)});
+                ring.board(0).call("put_object", file).unwrap();
+            }
+        }
+        ring.board(0)
+            .call("expect_writes", json!(["laptop", 3 * 86_400]))
+            .unwrap();
+        ring.board(0).call("check_data", json!(["scrub"])).unwrap();
+        until("the scrub", DEADLINE, || {
+            let state = ring.board(0).call("get_data_state", json!({})).unwrap();
+            state["verified_ms"].as_u64().ok_or(state.to_string())
         });
+        browser.command("POST", "/refresh", &json!({}));
+        for text in [
+            "Healthy",
+            "60 files",
+            "was checked",
+            "42 MB stored",
+            "MB used",
+        ] {
+            browser.wait_for_text("#view-overview", text);
+        }
         browser.capture_page("readme", Some(700));
     });
 }

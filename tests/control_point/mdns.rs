@@ -63,3 +63,22 @@ fn mdns_resolves_each_board_and_the_ring_name() {
     let output = phone.output("curl", &page);
     assert!(output.contains("<title>"), "{output}");
 }
+
+#[test]
+fn board_that_waits_to_be_accepted_leaves_the_ring_name_alone() {
+    let lab = Lab::new(ROUNDEL, "cp-waits", 3);
+    // Only the waiting board has mDNS, so any answer is its own.
+    let ring = Node::start(&lab, 0);
+    ring.call("confirm_cluster", serde_json::json!({})).unwrap();
+    let waiting = Node::start_configured(&lab, 1, "n2", "mdns = true\n");
+    let phone = lab.board(2);
+    let arguments: [&str; 3] = [&script("name.py"), &phone.address().to_string(), "n2"];
+    wait::until("only its own name is answered", TIMEOUT, || {
+        let output = phone.output(&installed("venv/bin/python"), &arguments);
+        let has =
+            |name| output.contains(&format!("host {name}.local. {}", waiting.board().address()));
+        (has("n2") && !has("roundel"))
+            .then_some(())
+            .ok_or(output.clone())
+    });
+}

@@ -18,6 +18,7 @@ mod io_error;
 mod key_file;
 mod log_writes;
 mod matrix;
+mod notify;
 mod power;
 mod recording;
 mod recovery;

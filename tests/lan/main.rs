@@ -26,6 +26,7 @@ mod home;
 mod http2;
 mod keys;
 mod load;
+mod login;
 mod merged;
 mod network;
 mod offline;

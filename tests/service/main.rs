@@ -6,7 +6,7 @@
 //! | `world` | the rings of `tests/driver`, with a service on each board |
 //! | `line` | the connections between sites, in place of `runtime/site` |
 //! | `client` | HTTP and JSON-RPC requests |
-//! | `council`, `watch`, `copy`, `restore` | the workloads, their faults and their checks |
+//! | `council`, `watch`, `copy`, `restore`, `notify` | the workloads, their faults and checks |
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
@@ -19,6 +19,7 @@ mod copy;
 mod council;
 mod executor;
 mod line;
+mod notify;
 mod restore;
 mod watch;
 mod world;
@@ -40,7 +41,9 @@ fn run_seeds<F: Future<Output = ()> + 'static>(name: &str, workload: fn() -> F) 
         // A world's state belongs to its thread.
         let run = || {
             let thread = std::thread::Builder::new().stack_size(32 << 20);
-            let thread = thread.spawn(move || world::run(seed, workload())).unwrap();
+            let thread = thread
+                .spawn(move || world::run(seed, 2, workload()))
+                .unwrap();
             thread
                 .join()
                 .unwrap_or_else(|_| panic!("to replay: {replay}"))
@@ -71,4 +74,15 @@ fn copy_keeps_every_version_when_boards_restart() {
 #[test]
 fn restore_is_not_copied_back_and_reports_missing_files() {
     run_seeds("restore", restore::run);
+}
+
+#[test]
+fn notify_sends_one_alarm_and_one_all_clear_for_an_outage() {
+    run_seeds("notify", notify::run);
+}
+
+#[test]
+#[ignore = "simulates every probe of a week: ./tests/run --long"]
+fn week_of_reboots_sends_nothing() {
+    world::run(0, 8 * 24, notify::run_week());
 }

@@ -18,15 +18,13 @@ use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::time::Time;
 use roundel_security::hex;
 use roundel_service::http::caller::Keys;
-use roundel_service::{Backend, Service};
+use roundel_service::{Backend, Service, notify};
 use tokio::sync::{oneshot, watch};
 
 use crate::executor::{self, TaskHandle, now, sleep};
 use crate::{driver, environment, line};
 
 pub const SECOND: Duration = Duration::from_secs(1);
-/// A world that has not ended by this time has stalled: two hours.
-const END: Time = Time(7_200_000_000);
 
 pub type CallFuture = Pin<Box<dyn Future<Output = Result<Reply, CallError>> + Send>>;
 
@@ -90,7 +88,9 @@ impl Drop for Shutdown {
 }
 
 /// Runs a workload to its end, and returns the hash of its trace.
-pub fn run(seed: u64, workload: impl Future<Output = ()> + 'static) -> u64 {
+/// A world that has not ended after `hours_max` has stalled.
+pub fn run(seed: u64, hours_max: u64, workload: impl Future<Output = ()> + 'static) -> u64 {
+    let time_max = Time(hours_max * 3_600_000_000);
     WORLD.set(Some(World {
         rings: Vec::new(),
         on_call: Rc::new(|board, call| Box::pin(board.execute(call))),
@@ -106,14 +106,14 @@ pub fn run(seed: u64, workload: impl Future<Output = ()> + 'static) -> u64 {
         end.send(()).unwrap();
     });
     while ended.try_recv().is_err() {
-        assert!(now() < END, "the world has stalled");
+        assert!(now() < time_max, "the world has stalled");
         with(World::deliver);
         if executor::step() {
             while executor::step() {}
         } else {
             with(|it| {
                 let due = it.rings.iter().filter_map(driver::World::next_due).min();
-                executor::advance(due.unwrap_or(END));
+                executor::advance(due.unwrap_or(time_max));
                 it.rings.iter_mut().for_each(|ring| ring.run_until(now()));
             });
         }
@@ -230,7 +230,7 @@ impl Board {
         result
     }
 
-    fn start(self) {
+    pub fn start(self) {
         let program = watch::Sender::new(Arc::default());
         let mut env = self.with_ring(|ring| {
             ring.nodes[self.index].relayed = Some(Vec::new());
@@ -248,6 +248,7 @@ impl Board {
         });
         env.entrance.now = Arc::new(move || self.with_ring(|it| it.clock_of(self.index)));
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
+        env.devices = Arc::new(self);
         let process = Process {
             service: Service::new(self, env),
             program,
@@ -256,13 +257,18 @@ impl Board {
         };
         with(|it| it.processes.insert(self, process));
         drop(self.spawn(async move |service| line::supervise(self, service).await));
+        drop(self.spawn(async move |it| notify::run(it, self, Default::default()).await));
+    }
+
+    pub fn kill(self) {
+        log(format!("{self:?} is killed"));
+        drop(with(|it| it.processes.remove(&self)));
+        self.with_ring(|it| it.kill(self.index));
     }
 
     /// Kills the board, and starts it again after a while.
     pub async fn restart(self) {
-        log(format!("{self:?} is killed"));
-        drop(with(|it| it.processes.remove(&self)));
-        self.with_ring(|it| it.kill(self.index));
+        self.kill();
         pause(100..12_000).await;
         log(format!("{self:?} starts"));
         self.start();
@@ -270,12 +276,20 @@ impl Board {
 
     /// Cuts the board off from its ring for a while. Its links to other sites stay.
     pub async fn isolate(self) {
+        self.unplug();
+        pause(1_000..20_000).await;
+        self.plug();
+    }
+
+    pub fn unplug(self) {
         log(format!("{self:?} is cut off"));
         self.with_ring(|ring| {
             let others = Vec::from_iter((0..ring.nodes.len()).filter(|it| *it != self.index));
             ring.partition(&[&[self.index], &others]);
         });
-        pause(1_000..20_000).await;
+    }
+
+    pub fn plug(self) {
         log(format!("{self:?} is back"));
         self.with_ring(|ring| {
             ring.heal();

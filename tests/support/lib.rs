@@ -22,6 +22,7 @@ pub mod daemon;
 pub mod file_campaign;
 pub mod file_model;
 pub mod http2;
+pub mod inbox;
 pub mod lab;
 pub mod namespace;
 pub mod process;

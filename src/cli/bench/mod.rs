@@ -12,7 +12,6 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
 use super::client::args::{ClientArgs, Consistency};
-use super::client::credential::Credential;
 use super::client::rpc::RpcError;
 use super::client::target;
 use super::failure::{Failure, Kind};
@@ -95,7 +94,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let options = ConnectOptions {
         address: probe.address(),
         tls: probe.tls(),
-        credential: Credential::of(&args.client)?,
+        credential: probe.credential(),
     };
     let plan = plan(&args)?;
     let seed = u64::from_be_bytes(random()?);

@@ -5,6 +5,7 @@
 //! | [`args`], [`target`] | the shared arguments; the board that they select |
 //! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
 //! | [`fleet`], `feed` | failover to another board of the ring; the changes of a watch |
+//! | `login` | the stored boards and token |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
 pub mod args;
@@ -12,6 +13,7 @@ pub mod credential;
 pub(crate) mod feed;
 pub mod fleet;
 pub(crate) mod item;
+pub(crate) mod login;
 pub mod pages;
 pub mod rpc;
 pub mod shape;

@@ -1,5 +1,5 @@
-//! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the board on this machine,
-//! or one found over SSDP.
+//! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the stored login, the
+//! board on this machine, or one found over SSDP.
 //!
 //! The network is only searched if no board responds on this machine. If boards of several clusters
 //! reply, the user has to choose.
@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 
 use super::args::ClientArgs;
 use super::credential::Credential;
+use super::login::{Board, Login};
 use super::rpc::Client;
 use super::tls::Tls;
 use crate::failure::{Failure, Kind};
@@ -46,9 +47,32 @@ pub struct Found {
 /// # Errors
 /// Fails if a host name does not resolve, no board replies, or boards of several clusters reply.
 pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
+    let Some(login) = Login::load(args)? else {
+        return connect_anew(args).await;
+    };
+    if args.cluster.is_some() || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
+        return client(args, connect_anew(args).await?.address());
+    }
+    match login.connect(&login.boards).await {
+        // A new router gives every board a new address.
+        Err(failure) if failure.kind() == Kind::Unavailable => {
+            let found = discover(&args.interfaces, None)
+                .await
+                .unwrap_or_default()
+                .into_iter();
+            let known = found.filter(|found| login.boards.iter().any(|it| it.id == found.id));
+            let moved = known.map(|Found { id, address, .. }| Board { id, address });
+            login.connect(&Vec::from_iter(moved)).await
+        }
+        connected => connected,
+    }
+}
+
+/// Like [`connect`], but ignores the stored login.
+pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
     if let Some(node) = args.node.as_deref().filter(|node| !node.is_empty()) {
         let address = resolve(node).await?;
-        let client = client(args, address)?;
+        let client = client_anew(args, address)?;
         if is_tls_expected_but_off(node, address, args.tls) {
             // A client that fails over connects many times.
             static NOTED: Once = Once::new();
@@ -59,7 +83,7 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT);
     let attempt = tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(local)).await;
     if let Ok(Ok(_)) = attempt {
-        return client(args, local);
+        return client_anew(args, local);
     }
     let cluster = args.cluster.as_ref().map(|name| name.as_str());
     let found = discover(&args.interfaces, cluster).await;
@@ -76,15 +100,24 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     })?;
     let pinned = found.iter().find(|board| args.tls.pins(&board.id));
     let address = pinned.map_or_else(|| choose(&found), |board| Ok(board.address))?;
-    client(args, address)
+    client_anew(args, address)
 }
 
 /// Returns a client for the board at `address`, with the TLS mode and credential from the
-/// arguments.
+/// arguments, or else from the stored login if that has this address.
 ///
 /// # Errors
 /// A usage error if the cluster key or the token cannot be used.
 pub fn client(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure> {
+    if let Some(login) = Login::load(args)?
+        && let Some(board) = login.boards.iter().find(|it| it.address == address)
+    {
+        return login.client(*board);
+    }
+    client_anew(args, address)
+}
+
+fn client_anew(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure> {
     let credential = Credential::of(args)?;
     credential.admit(address, args.tls)?;
     let client = Client::new(address).with_tls(args.tls);

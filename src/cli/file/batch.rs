@@ -37,6 +37,8 @@ pub(super) struct Batch<'a> {
     detail: Detail,
     /// Whether errors are printed as JSON.
     json: bool,
+    /// Whether each copy within the ring removes its original.
+    pub(super) is_move: bool,
     /// The files that were copied or removed.
     pub(super) done: Amount,
     /// The files of `done` that took the place of another.
@@ -62,6 +64,7 @@ impl<'a> Batch<'a> {
             json,
             done: Amount::default(),
             replaced: 0,
+            is_move: false,
             unchanged: 0,
             skipped: 0,
             failed: 0,
@@ -91,9 +94,9 @@ impl<'a> Batch<'a> {
                 match plan.next(session).await {
                     Ok(Some(Step::Run(job))) => {
                         let mut own = idle.pop().unwrap_or_else(|| session.another());
-                        let mut gauge = meter.gauge();
+                        let (mut gauge, is_move) = (meter.gauge(), self.is_move);
                         running.spawn(async move {
-                            let result = job.run(&mut own, &mut gauge).await;
+                            let result = job.run(&mut own, &mut gauge, is_move).await;
                             gauge.finish(job.size);
                             (own, job, result)
                         });

@@ -1,4 +1,4 @@
-//! `roundel cp`: copies files to, from and within the ring.
+//! `roundel cp` copies files to, from and within the ring. `roundel mv` moves them within it.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -58,6 +58,63 @@ pub(crate) struct Args {
     quiet: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+    #[arg(skip)]
+    is_move: bool,
+}
+
+/// Arguments of `roundel mv`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+No data is transferred. If TO ends in a slash, files keep their names. The contents of a folder \
+FROM go into the folder TO. Files there are replaced without asking, and counted.
+
+Examples:
+  roundel mv ring:photos/a.jpg ring:photos/2026/
+  roundel mv ring:photos/new ring:archive/2026")]
+pub(crate) struct MoveArgs {
+    /// The files or the folder to move, as ring:BUCKET/KEY.
+    #[arg(required = true, num_args = 1..)]
+    from: Vec<PathBuf>,
+    /// The new name, or the folder to move into.
+    #[arg(required = true)]
+    to: PathBuf,
+    /// Print each file that was moved.
+    #[arg(short, long)]
+    verbose: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Moves the files.
+pub(crate) async fn run_move(args: MoveArgs, out: &mut Out) -> Result<(), Failure> {
+    let MoveArgs {
+        from,
+        to,
+        verbose,
+        client,
+    } = args;
+    for path in from.iter().chain([&to]) {
+        if let End::Local(path) = End::parse(path)? {
+            let what = format!("{} is not in the ring", shown(path));
+            return Err(Failure::usage(
+                what,
+                "write ring:BUCKET/KEY; for local files, use `roundel cp`",
+            ));
+        }
+    }
+    run(
+        Args {
+            from,
+            to,
+            recursive: true,
+            verbose,
+            quiet: false,
+            client,
+            is_move: true,
+        },
+        out,
+    )
+    .await
 }
 
 /// One side of a copy.
@@ -118,6 +175,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     };
     let started = Instant::now();
     let mut batch = Batch::new(out, detail, args.client.json);
+    batch.is_move = args.is_move;
+    let verb = if args.is_move { "moved" } else { "copied" };
     let has_part_files = matches!(to, End::Local(_)) && !is_streamed;
     tokio::select! {
         () = batch.run(&mut session, Plan::new(&selections), total) => {}
@@ -125,10 +184,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let is_single_failure = batch.failed > 0 && batch.done.files + batch.unchanged == 0;
     if !(is_streamed || args.quiet || is_single_failure) {
-        let summary = summary(&batch, started.elapsed().as_millis() as u64, detail);
+        let summary = summary(&batch, started.elapsed().as_millis() as u64, detail, verb);
         batch.print(&summary);
     }
-    batch.finish("copied")?;
+    batch.finish(verb)?;
     session.check_complete()
 }
 
@@ -286,7 +345,7 @@ async fn interruption() -> Failure {
     Failure::new(Kind::Failed, "interrupted", next)
 }
 
-fn summary(batch: &Batch<'_>, ms: u64, detail: Detail) -> String {
+fn summary(batch: &Batch<'_>, ms: u64, detail: Detail, verb: &str) -> String {
     let done = batch.done;
     if detail == Detail::Json {
         let summary = json!({
@@ -295,7 +354,7 @@ fn summary(batch: &Batch<'_>, ms: u64, detail: Detail) -> String {
         });
         return summary.to_string();
     }
-    let mut text = format!("copied {}", counted(done.files, "file"));
+    let mut text = format!("{verb} {}", counted(done.files, "file"));
     if done.files > 0 {
         text += &format!(" ({}) in {}", format_bytes(done.bytes), format_ms(ms));
     }

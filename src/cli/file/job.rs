@@ -3,13 +3,16 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use hyper::Method;
+use hyper::header::{HeaderValue, IF_MATCH};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::destination::{Destination, PartFile};
 use super::download::{download, unwritable};
 use super::location::SCHEME;
 use super::meter::Gauge;
-use super::session::{Session, Stat};
+use super::session::{STALL_TIMEOUT, Session, Stat, request};
 use super::source::Source;
 use super::upload::{send, unreadable};
 use crate::failure::{Failure, Kind};
@@ -64,6 +67,7 @@ impl Job {
         &self,
         session: &mut Session,
         gauge: &mut Gauge,
+        is_move: bool,
     ) -> Result<Option<Done>, Failure> {
         let name = &self.name;
         let mut params = json!({"bucket": name.bucket().as_str(), "key": name.key()});
@@ -73,13 +77,19 @@ impl Job {
                 let saved = save(session, name, stored.as_ref(), to, gauge).await;
                 saved.map_err(suggest_recursion)
             }
+            Action::Copy(to) if is_move && to == name => Err(Failure::usage(
+                "it would be moved onto itself",
+                "give another name or folder",
+            )),
             Action::Copy(to) => {
                 params["to"] = to.to_string().into();
                 let replaces = session.stat(to).await?.is_some();
                 let copied = session.call("_copy_object", &params).await;
-                copied
-                    .map(|_| done(self.size, replaces))
-                    .map_err(suggest_recursion)
+                let copied = copied.map_err(suggest_recursion)?;
+                if is_move {
+                    remove_original(session, name, copied.get()).await?;
+                }
+                Ok(done(self.size, replaces))
             }
             Action::Remove => match session.call("_remove_object", &params).await {
                 Ok(result) => {
@@ -155,6 +165,24 @@ async fn upload(
         send(session, source, name, gauge).await?,
         stored.is_some(),
     ))
+}
+
+/// Removes a file only if it still has the content that a quorum has stored under the new name.
+async fn remove_original(
+    session: &mut Session,
+    name: &ObjectName,
+    copy: &str,
+) -> Result<(), Failure> {
+    let copy: Value = serde_json::from_str(copy).unwrap_or_default();
+    let etag = HeaderValue::try_from(copy["etag"].to_string());
+    let etag = etag.map_err(|_| Failure::failed("the board sent an invalid entity tag"))?;
+    let mut delete = request(Method::DELETE, name);
+    delete.headers_mut().insert(IF_MATCH, etag);
+    let removed = timeout(STALL_TIMEOUT, session.send(delete)).await;
+    let removed = removed.unwrap_or_else(|_| Err(session.stalled()));
+    removed
+        .map(drop)
+        .map_err(|it| it.with_next("it was copied, but not removed; run the command again"))
 }
 
 fn done(size: u64, replaces: bool) -> Option<Done> {

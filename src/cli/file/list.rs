@@ -34,6 +34,9 @@ pub(crate) struct Args {
     /// List the files of all subfolders too.
     #[arg(short, long, short_alias = 'R')]
     recursive: bool,
+    /// Add up the files of each bucket or folder. On a terminal, buckets always show their size.
+    #[arg(short, long)]
+    sizes: bool,
     /// Has no effect: the listing is always long.
     #[arg(short, hide = true)]
     long: bool,
@@ -56,7 +59,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let location = location.transpose()?;
     let mut session = Session::connect(&args.client).await?;
     session.allow_degraded();
+    let has_sizes = args.sizes || (location.is_none() && out.is_terminal && !args.client.json);
     let mut printer = Printer {
+        summing: has_sizes.then(|| session.another()),
         out,
         json: args.client.json,
         lines: 0,
@@ -77,11 +82,13 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let mut folders = page.folders.iter().peekable();
         for entry in &page.objects {
             while let Some(folder) = folders.next_if(|folder| **folder < entry.key) {
-                printer.folder(bucket, folder)?;
+                printer.folder(bucket, folder).await?;
             }
             printer.file(bucket, entry)?;
         }
-        folders.try_for_each(|folder| printer.folder(bucket, folder))?;
+        for folder in folders {
+            printer.folder(bucket, folder).await?;
+        }
         printer.out.flush()?;
     }
     session.check_complete()?;
@@ -101,15 +108,25 @@ async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Resul
         Kind::Failed => failure.with_next(FOR_KEYS),
         _ => failure,
     })?;
-    let Buckets { buckets } = serde_json::from_str(result.get())
+    let Buckets { mut buckets } = serde_json::from_str(result.get())
         .map_err(|_| Failure::failed("the board sent an invalid list of buckets"))?;
-    for bucket in &buckets {
+    for bucket in &mut buckets {
         let access = match bucket["public"] == true {
             true => "public",
             false => "private",
         };
-        let name = format!("{SCHEME}{}", bucket["name"].as_str().unwrap_or_default());
-        printer.line(bucket, bucket["time_ms"].as_u64(), access, &name)?;
+        let name = bucket["name"].as_str().unwrap_or_default().to_owned();
+        let detail = match printer.sum(&name, "", bucket).await {
+            Some(size) if printer.out.is_terminal => format!("{access:>7}  {size:>10}"),
+            Some(size) => format!("{access}\t{size}"),
+            None => access.to_owned(),
+        };
+        printer.line(
+            bucket,
+            bucket["time_ms"].as_u64(),
+            &detail,
+            &format!("{SCHEME}{name}"),
+        )?;
     }
     if buckets.is_empty() && !printer.json {
         note("there are no buckets that you may read; to list keys and values, use `roundel scan`");
@@ -121,6 +138,8 @@ struct Printer<'a> {
     out: &'a mut Out,
     json: bool,
     lines: u64,
+    /// The session that adds up folders, if their sizes are wanted.
+    summing: Option<Session>,
 }
 
 impl Printer<'_> {
@@ -129,16 +148,36 @@ impl Printer<'_> {
             "bucket": bucket, "key": entry.key, "size": entry.size, "etag": entry.etag,
             "time_ms": entry.time_ms,
         });
-        let size = match self.out.is_terminal {
-            true => format_bytes(entry.size),
-            false => entry.size.to_string(),
-        };
+        let size = self.size(entry.size);
         self.line(&object, Some(entry.time_ms), &size, &entry.key)
     }
 
-    fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {
-        let object = json!({"bucket": bucket, "folder": folder});
-        self.line(&object, None, "folder", folder)
+    async fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {
+        let mut object = json!({"bucket": bucket, "folder": folder});
+        let size = self.sum(bucket, folder, &mut object).await;
+        self.line(&object, None, size.as_deref().unwrap_or("folder"), folder)
+    }
+
+    fn size(&self, bytes: u64) -> String {
+        match self.out.is_terminal {
+            true => format_bytes(bytes),
+            false => bytes.to_string(),
+        }
+    }
+
+    /// Returns a folder's size if it is wanted, and adds it to `object`. An unknown size is `?`.
+    async fn sum(&mut self, bucket: &str, prefix: &str, object: &mut Value) -> Option<String> {
+        let client = self.summing.as_mut()?.client();
+        let (mut params, mut bytes) = (json!({"bucket": bucket, "prefix": prefix}), 0_u64);
+        while let Ok(page) = client.call_as::<Value, _>("_sum_objects", &params).await {
+            bytes = bytes.saturating_add(page["bytes"].as_u64().unwrap_or(0));
+            if page["next"].as_str() <= params["after"].as_str() {
+                object["size"] = bytes.into();
+                return Some(self.size(bytes));
+            }
+            params["after"] = page["next"].clone();
+        }
+        Some("?".to_owned())
     }
 
     fn line(

@@ -117,7 +117,7 @@ impl Session {
         let mut client = target::connect(args).await?;
         let own: NodeState = client.call_as("get_node_state", &json!({})).await?;
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-        let (credential, is_derived) = match Credential::of(args)? {
+        let (credential, is_derived) = match client.credential() {
             Credential::Key(key) => {
                 // No expiry: a board may have no clock, and only members of the ring see the token.
                 let token = Token::new(&key, *b"cp files", Scope::Write, None).to_text();
@@ -131,7 +131,7 @@ impl Session {
         let pinned = |id: &str| id.parse().map_or(Tls::Unpinned, |id| Tls::Pinned(Pin(id)));
         let own_tls = match is_derived {
             true => pinned(&own.hash),
-            false => args.tls,
+            false => client.tls(),
         };
         let mut boards = vec![(client.address(), own_tls)];
         // `--tls` accepts only one board.

@@ -69,7 +69,13 @@ impl Lines {
 pub fn read_ahead(input: Box<dyn Read + Send>) -> Lines {
     let (lines, receiver) = mpsc::channel(READ_AHEAD_MAX);
     std::thread::spawn(move || {
-        if let Err(failure) = read(BufReader::new(input), &lines) {
+        if let Err(failure) = read(
+            BufReader::new(LineEnds {
+                input,
+                is_after_cr: false,
+            }),
+            &lines,
+        ) {
             // If the receiver is gone, the import has already ended.
             let _ = lines.blocking_send(Err(failure));
         }
@@ -77,6 +83,29 @@ pub fn read_ahead(input: Box<dyn Read + Send>) -> Lines {
     Lines {
         receiver,
         received: Vec::new(),
+    }
+}
+
+/// Turns CR and CRLF into LF. JSON has no CR inside a string.
+struct LineEnds<R> {
+    input: R,
+    is_after_cr: bool,
+}
+
+impl<R: Read> Read for LineEnds<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        loop {
+            let (read, mut kept) = (self.input.read(buffer)?, 0);
+            for index in 0..read {
+                let byte = buffer[index];
+                buffer[kept] = if byte == b'\r' { b'\n' } else { byte };
+                kept += usize::from(byte != b'\n' || !self.is_after_cr);
+                self.is_after_cr = byte == b'\r';
+            }
+            if kept > 0 || read == 0 {
+                return Ok(kept);
+            }
+        }
     }
 }
 
@@ -248,6 +277,16 @@ mod tests {
         input.read_to_string(&mut rest).unwrap();
         assert_eq!(rest, "next");
         skip_line(&mut input).unwrap();
+    }
+
+    #[test]
+    fn every_kind_of_line_end_counts_once() {
+        let input = b"a\rb\r".chain(&b"\n"[..]).chain(&b"c\n\r\nd"[..]);
+        let text = std::io::read_to_string(LineEnds {
+            input,
+            is_after_cr: false,
+        });
+        assert_eq!(text.unwrap(), "a\nb\nc\n\nd");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::output::out::Out;
 pub mod file;
 mod hook;
 pub mod join_code;
+pub(crate) mod login;
 pub mod owner_code;
 pub mod private;
 pub mod ring;
@@ -50,7 +51,7 @@ enum Verb {
     Import(file::ImportArgs),
     /// Write this board's current cluster key to a file.
     Export(file::ExportArgs),
-    /// Create an access token, for clients that should not have the cluster key.
+    /// Create, list or remove access tokens, for clients that should not have the cluster key.
     Token(token::Args),
     /// Create, list or remove the keys of S3 clients, such as restic and rclone.
     S3(s3::Args),
@@ -63,7 +64,7 @@ impl Args {
     pub fn json(&self) -> bool {
         match &self.verb {
             Verb::OwnerCode(args) => args.json,
-            Verb::Token(args) => args.json,
+            Verb::Token(args) => args.client.json,
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
             Verb::Revoke(args) => args.client.json,
             Verb::Accept(args) => args.client.json,
@@ -94,6 +95,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Private(args) => return private::run(args, out).await,
         Verb::S3(args) => return s3::run(args, out).await,
         Verb::Hook(args) => return hook::run(args, out).await,
+        Verb::Token(args) if args.is_named() => return token::run_named(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Show(args) => KeyRequest::Show(args),
         Verb::Rotate(args) => KeyRequest::Rotate(args),

@@ -1,18 +1,22 @@
-//! `roundel key token`: derives a token from the cluster key, without contacting a board.
+//! `roundel key token`: derives a token from the cluster key, without contacting a board, or
+//! manages the named tokens that the ring lists.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::client::args::ClientArgs;
 use crate::client::credential::key;
+use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::Out;
+use crate::output::out::{Out, escaped, table};
 use crate::path::default_data_dir;
 use crate::span;
 use roundel_base::access::Scope;
 use roundel_base::time::UNSET_BELOW_MS;
+use roundel_base::time::WallTime;
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring;
 use roundel_security::key::ClusterKey;
@@ -27,20 +31,87 @@ TOKEN`. Boards accept tokens only over TLS or from their own machine. Keep the t
 anyone who has it can use it.")]
 pub struct Args {
     /// The token's permissions: read values, also write them, or also administer the ring.
-    #[arg(long, value_name = "SCOPE", value_parser = ["read", "write", "admin"])]
-    scope: String,
+    #[arg(long, value_name = "SCOPE", value_parser = ["read", "write", "admin"],
+        required_unless_present_any = ["list", "remove"])]
+    scope: Option<String>,
     /// How long the token is valid, such as 45m, 12h, 30d or never.
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_expiry)]
     expires: Expiry,
-    /// The file with the cluster key [default: the cluster key in the data directory].
-    #[arg(long = "key", value_name = "FILE", env = "ROUNDEL_KEY_FILE")]
-    key_file: Option<PathBuf>,
+    /// Have a board create the token under this name, so that it can be listed and removed.
+    #[arg(long, value_name = "NAME", conflicts_with = "data")]
+    name: Option<String>,
+    /// Limit a named token to the keys with this prefix.
+    #[arg(long, value_name = "PREFIX", requires = "name")]
+    prefix: Option<String>,
+    /// Limit a named token to this bucket.
+    #[arg(long, value_name = "BUCKET", requires = "name")]
+    bucket: Option<String>,
+    /// List the named tokens.
+    #[arg(long, conflicts_with_all = ["scope", "name", "remove"])]
+    list: bool,
+    /// Revoke the token with this name.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["scope", "name"])]
+    remove: Option<String>,
     /// The data directory to read the cluster key from [default: the same as for `roundel run`].
     #[arg(long, value_name = "DIR", conflicts_with = "key_file")]
     data: Option<PathBuf>,
-    /// Print the result as JSON: token, scope and expires (Unix time in seconds, or null).
-    #[arg(long)]
-    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+impl Args {
+    pub(super) fn is_named(&self) -> bool {
+        self.list || self.name.is_some() || self.remove.is_some()
+    }
+}
+
+/// Creates, lists or revokes named tokens.
+pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let mut client = target::connect(&args.client).await?;
+    let (text, result) = if let Some(name) = &args.remove {
+        let result: Value = client.call_as("_revoke_token", &json!([name])).await?;
+        (format!("revoked {}", escaped(name)), result)
+    } else if args.list {
+        let all: Value = client.call_as("_get_credentials", &json!({})).await?;
+        let header = ["NAME", "SCOPE", "PREFIX", "BUCKET", "EXPIRES"]
+            .map(String::from)
+            .to_vec();
+        let rows = all["tokens"].as_array().into_iter().flatten().map(row_of);
+        let rows = Vec::from_iter(std::iter::once(header).chain(rows));
+        (table(&rows, out.paint), json!({"tokens": all["tokens"]}))
+    } else {
+        let mut params = json!({"name": args.name, "scope": args.scope});
+        if let Expiry::After(time) = args.expires {
+            params["ttl_s"] = time.as_secs().into();
+        }
+        if args.prefix.is_some() || args.bucket.is_some() {
+            (params["prefix"], params["bucket"]) = (json!(args.prefix), json!(args.bucket));
+        }
+        let result: Value = client
+            .confidential()
+            .await?
+            .call_as("_create_token", &params)
+            .await?;
+        (
+            escaped(result["token"].as_str().unwrap_or_default()),
+            result,
+        )
+    };
+    Ok(match args.client.json {
+        true => writeln!(out, "{result}"),
+        false => writeln!(out, "{}", text.trim_end()),
+    }?)
+}
+
+fn row_of(token: &Value) -> Vec<String> {
+    let cell = |member: &str| escaped(token[member].as_str().unwrap_or("–"));
+    let mut row = ["name", "scope", "prefix", "bucket"].map(cell).to_vec();
+    row.push(match token["expires"].as_u64() {
+        _ if token["valid"] == false => "no longer valid".to_owned(),
+        Some(seconds) => format!("{} UTC", WallTime(seconds.saturating_mul(1_000))),
+        None => "never".to_owned(),
+    });
+    row
 }
 
 /// The lifetime of a token.
@@ -64,7 +135,7 @@ fn parse_expiry(text: &str) -> Result<Expiry, String> {
 /// # Errors
 /// A usage error if there is no cluster key, or the clock is not set.
 pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
-    let key = match &args.key_file {
+    let key = match &args.client.key_file {
         Some(path) => key(path)?,
         None => key_from_data_dir(
             &args
@@ -74,7 +145,11 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
                 .unwrap_or_default(),
         )?,
     };
-    let scope = Scope::from_word(&args.scope).expect("clap accepts only valid scope names");
+    let scope = args
+        .scope
+        .as_deref()
+        .and_then(Scope::from_word)
+        .expect("clap accepts only valid scope names");
     let expires = match args.expires {
         Expiry::Never => None,
         Expiry::After(time) => Some((now()? + time).as_secs()),
@@ -86,7 +161,7 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         ))
     })?;
     let token = Token::new(&key, id, scope, expires).to_text();
-    match args.json {
+    match args.client.json {
         true => {
             let all = json!({"token": token, "scope": scope.as_str(), "expires": expires});
             writeln!(out, "{all}")?;

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use unicode_width::UnicodeWidthStr;
 
 use super::check::DataState;
 use super::client::args::ClientArgs;
@@ -59,7 +60,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
     evidence.verified = data.as_ref().map(DataState::verified);
     for line in status_lines(&node, &cluster, &stats, &files, &evidence, out.paint) {
-        writeln!(out, "{line}")?;
+        let width = if out.is_terminal {
+            out.width()
+        } else {
+            usize::MAX
+        };
+        writeln!(out, "{}", wrapped(&line, width))?;
     }
     // A board that does not know this method has no join code.
     let keys = client.call("get_key_state", &serde_json::json!({})).await;
@@ -68,6 +74,28 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         writeln!(out, "{:<15} {}", "Join code", code.describe())?;
     }
     Ok(())
+}
+
+/// Breaks a line between words, and continues it below its value.
+fn wrapped(line: &str, width: usize) -> String {
+    const INDENT: usize = 16;
+    let (mut text, mut column) = (String::new(), 0);
+    for word in line.split_inclusive(' ') {
+        // A colour is set by an escape character and what follows up to an `m`.
+        let mut parts = word.trim_end().split('\x1b');
+        let first = parts.next().unwrap_or_default().width();
+        let length = first
+            + parts
+                .filter_map(|it| Some(it.split_once('m')?.1.width()))
+                .sum::<usize>();
+        if column > INDENT && column + length > width {
+            text = format!("{}\n{:INDENT$}", text.trim_end(), "");
+            column = INDENT;
+        }
+        text += word;
+        column += length + 1;
+    }
+    text
 }
 
 /// The part of the result of `get_key_state` that `status` shows.

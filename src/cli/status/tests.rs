@@ -238,3 +238,13 @@ fn lone_board_reports_no_replication() {
     assert!(text.contains("on this board only"), "{text}");
     assert!(text.contains("roundel doctor"), "{text}");
 }
+
+#[test]
+fn long_line_wraps_between_words_below_its_value() {
+    let line = "Problems        \x1b[31mone twö three\x1b[0m";
+    assert_eq!(wrapped(line, 29), line);
+    assert_eq!(
+        wrapped(line, 23),
+        line.replace(" three", "\n                three")
+    );
+}

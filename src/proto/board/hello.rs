@@ -153,8 +153,8 @@ impl Board {
                 },
             },
         );
-        if asks.get() && pairing_state == PairingState::Window {
-            self.keys.note_waiting();
+        if asks.get() {
+            self.keys.note_request(pairing_state);
         }
         if is_code_link.get() {
             self.note_code_link(id);

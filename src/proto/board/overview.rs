@@ -41,6 +41,11 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
+        counters.extend(
+            self.keys
+                .awaits_admission()
+                .then_some(("awaits_admission", 1)),
+        );
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,

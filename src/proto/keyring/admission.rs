@@ -99,9 +99,14 @@ impl Keys {
         }
     }
 
-    /// Records that this board has requested admission while its window was open.
-    pub(crate) fn note_waiting(&mut self) {
-        self.is_waiting = true;
+    /// Records that this board has requested admission in this pairing state.
+    pub(crate) fn note_request(&mut self, state: PairingState) {
+        self.is_waiting |= state == PairingState::Window;
+        self.has_asked = true;
+    }
+
+    pub(crate) fn awaits_admission(&self) -> bool {
+        self.has_asked && !self.confirmed
     }
 
     /// Records a join request from a board that was refused at the hello, if its pairing state asks

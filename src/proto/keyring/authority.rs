@@ -74,7 +74,7 @@ impl Keys {
             // Either would let in the boards that this one had paired with.
             self.keyring.previous = None;
             self.window_until = Time::ZERO;
-            self.is_waiting = false;
+            (self.is_waiting, self.has_asked) = (false, false);
         }
     }
 }

@@ -123,6 +123,8 @@ pub struct Keys {
     window_until: Time,
     /// This board requested admission while its window was open, and keeps requesting it.
     is_waiting: bool,
+    /// This board has requested admission, and was not admitted since.
+    has_asked: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
@@ -180,6 +182,7 @@ impl Keys {
             confirmed: kept.confirmed,
             window_until: now + window,
             is_waiting: false,
+            has_asked: false,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,

@@ -27,7 +27,7 @@ use roundel_script::BoxFuture;
 use roundel_service::Failure;
 use roundel_service::method::Outcome;
 use roundel_service::program::Device;
-use roundel_service::program::device::{DeviceCall, DeviceClient};
+use roundel_service::program::device::{DeviceCall, DeviceClient, Post, Response};
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Code;
 
@@ -107,6 +107,37 @@ impl DeviceClient for Devices {
                 Failure::new(code, format!("device '{}': {error}", device.name))
             })?;
             to_raw_value(&result).map_err(|it| Failure::new(Code::InternalError, it.to_string()))
+        })
+    }
+
+    fn post(&self, post: Post) -> BoxFuture<'static, Result<Response, String>> {
+        let (shared, mut device) = (self.0.clone(), Device::default());
+        device.certificate = post.certificate;
+        Box::pin(async move {
+            let client = Client {
+                shared: &shared,
+                device: &device,
+                connect_time_max: post.time_max,
+            };
+            let sent = timeout(post.time_max, client.send(&post.url, &post.request)).await;
+            match sent.unwrap_or(Err(DeviceError::Unanswered("no response in time".into()))) {
+                Ok(client::Reply {
+                    status,
+                    headers,
+                    body,
+                    ..
+                }) => Ok(Response {
+                    status,
+                    headers,
+                    body,
+                }),
+                Err(DeviceError::Unreachable(why) | DeviceError::Unanswered(why)) => Err(format!(
+                    "{why}; check the URL, that server and the internet connection"
+                )),
+                Err(other) => Err(other
+                    .to_string()
+                    .replace(trust::PIN_STEP, "`roundel notify add` with --certificate")),
+            }
         })
     }
 

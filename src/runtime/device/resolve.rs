@@ -10,6 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::net::{TcpStream, ToSocketAddrs, UdpSocket, lookup_host};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use roundel_proto::mdns::PORT;
@@ -20,6 +21,7 @@ use super::{CACHED_CONNECT_TIME_MAX, Shared};
 use crate::discovery::socket::{open_multicast, open_own, poll_datagram};
 use crate::interface::{self, Interface};
 
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
@@ -70,7 +72,35 @@ pub(super) async fn connect(
 }
 
 async fn open(to: impl ToSocketAddrs, time_max: Duration) -> io::Result<TcpStream> {
-    timeout(time_max, TcpStream::connect(to)).await?
+    timeout(time_max, async {
+        open_first(lookup_host(to).await?.collect()).await
+    })
+    .await?
+}
+
+/// Starts overlapping attempts that alternate between IPv6 and IPv4, so that addresses which
+/// drop packets cost little time. Source: RFC 8305 §4, §5.
+async fn open_first(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let mut counts = [0, 0];
+    let mut ranked = Vec::from_iter(addresses.into_iter().map(|address| {
+        let count = &mut counts[usize::from(address.is_ipv6())];
+        *count += 1;
+        (*count, address)
+    }));
+    ranked.sort_by_key(|it| it.0);
+    let (mut left, mut attempts) = (ranked.into_iter(), JoinSet::new());
+    let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    loop {
+        if let Some((_, address)) = left.next() {
+            attempts.spawn(TcpStream::connect(address));
+        }
+        match timeout(ATTEMPT_DELAY, attempts.join_next()).await {
+            Ok(Some(Ok(Err(failed)))) => error = failed,
+            Ok(Some(connected)) => return connected?,
+            Ok(None) => return Err(error),
+            Err(_) => {}
+        }
+    }
 }
 
 /// A socket on one interface.
@@ -223,6 +253,21 @@ mod tests {
     use roundel_wire::mdns::Record;
 
     use super::*;
+
+    #[tokio::test]
+    async fn address_that_drops_packets_does_not_use_up_the_time() {
+        // A listener with a full backlog drops connection requests.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let (dead, live) = (
+            socket.listen(0).unwrap(),
+            std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+        );
+        let both = [dead.local_addr().unwrap(), live.local_addr().unwrap()];
+        let _queued = TcpStream::connect(both[0]).await.unwrap();
+        let stream = open(&both[..], Duration::from_secs(20)).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), both[1]);
+    }
 
     fn answered(from: &str, records: &[(&str, &str, u32)]) -> Option<String> {
         let labels = |name: &str| name.split('.').map(str::to_owned).collect::<Vec<_>>();

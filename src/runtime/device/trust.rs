@@ -20,6 +20,9 @@ use roundel_service::program::device::fingerprint;
 
 use super::DeviceError;
 
+/// The part of an error that says how to pin a certificate.
+pub(super) const PIN_STEP: &str = "set_device with \"certificate\":";
+
 /// Opens TLS on a stream. `pin` is the fingerprint of the only certificate to accept.
 pub(super) async fn handshake(
     stream: TcpStream,
@@ -107,7 +110,7 @@ impl ServerCertVerifier for Verifier {
         self.rejection.get_or_init(|| {
             format!(
                 "its certificate {fault}; if you trust this certificate, pin it by calling \
-                 set_device with \"certificate\": \"{found}\""
+                 {PIN_STEP} \"{found}\""
             )
         });
         Err(CertificateError::ApplicationVerificationFailure.into())

@@ -6,12 +6,39 @@ use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::object::BucketName;
 use roundel_proto::object::{ListRequest, ObjectError};
 
-use super::Fallback;
+use super::{Fallback, Total};
 use crate::context::CallContext;
 use crate::method::{Args, Method};
 use crate::{Backend, Failure, Service};
 
+/// The pages that one `sum_objects` lists.
+const SUMMED_PAGES_MAX: usize = 5;
+
 impl<B: Backend> Service<B> {
+    pub(super) async fn sum_objects(
+        &self,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Result<Value, Failure> {
+        let (bucket, prefix) = (args.bucket_required("bucket")?, args.prefix()?);
+        self.may_read_bucket(caller, &bucket)?;
+        let (objects, now_ms) = (
+            self.objects(),
+            self.ring_time_ms().await.unwrap_or(u64::MAX),
+        );
+        objects.check_bucket(&bucket).await?;
+        let mut total = Total {
+            next: args.text_of("after")?.map(Into::into),
+            ..Total::default()
+        };
+        for _ in 0..SUMMED_PAGES_MAX {
+            if !total.add_page(&objects, &bucket, &prefix, now_ms).await? {
+                break;
+            }
+        }
+        Ok(json!(total))
+    }
+
     /// Removes an empty bucket. Every front end uses this instead of `Objects::delete_bucket`.
     ///
     /// The public mark is removed first. A failure can then leave a private bucket, but never a

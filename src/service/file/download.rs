@@ -20,7 +20,7 @@ use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces, StreamAnswer, St
 use crate::{Backend, Service};
 
 /// The content of a response that is being read from the ring.
-struct Download<B> {
+pub(super) struct Download<B> {
     service: Service<B>,
     name: ObjectName,
     reader: Reader<ServiceRing<B>>,
@@ -117,14 +117,7 @@ impl<B: Backend> Service<B> {
             ..=SMALL_BYTES_MAX => None,
             _ => Some(Arc::new(self.take_transfer(request).await?)),
         };
-        let mut download = Download {
-            service: self.clone(),
-            name: name.clone(),
-            offset: range.start,
-            reader: self.objects().reader(object, range),
-            transfer,
-            first: None,
-        };
+        let mut download = Download::new(self, name, object, range, transfer);
         if download.transfer.is_some() {
             download.first = download.read().await?;
             return Ok(AnswerBody::Pieces(Box::new(download)));
@@ -139,6 +132,23 @@ impl<B: Backend> Service<B> {
 }
 
 impl<B: Backend> Download<B> {
+    pub(super) fn new(
+        service: &Service<B>,
+        name: &ObjectName,
+        object: &Object,
+        range: Range<u64>,
+        transfer: Option<Arc<Transfer>>,
+    ) -> Self {
+        Download {
+            service: service.clone(),
+            name: name.clone(),
+            offset: range.start,
+            reader: service.objects().reader(object, range),
+            transfer,
+            first: None,
+        }
+    }
+
     async fn read(&mut self) -> Result<Option<Bytes>, ObjectError> {
         let window = self.transfer.as_deref().map_or(1, Transfer::window);
         let set_idle_since = |time| self.transfer.iter().for_each(|it| it.set_idle_since(time));

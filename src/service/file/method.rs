@@ -44,6 +44,7 @@ impl<B: Backend> Service<B> {
             }
             let result = match op {
                 FileMethod::DropUploads => self.drop_uploads(context).await,
+                FileMethod::SumObjects => self.sum_objects(args, context.caller).await,
                 FileMethod::RaiseRing => self.raise_ring(context).await,
                 FileMethod::GetFileState => self.file_state(context.caller).await,
                 FileMethod::SetBucket => self.run_set_bucket(method, args, context).await,

@@ -11,12 +11,15 @@
 //! | `upload` | stores content as it arrives |
 //! | `checksum` | computes checksums, on another thread for large content |
 //! | `download` | answers GET and HEAD |
+//! | `archive`, `zip` | a folder as a ZIP archive; the records of that format |
+//! | `total` | the size and age of a folder |
 //! | `media_type`, `dlna` | the content type of a file; what televisions need |
 //! | `damage` | remembers files whose blocks are lost |
 //! | `survivor` | reads from the only board that is left |
 //! | `error` | the reasons why a transfer fails |
 
 mod access;
+mod archive;
 mod bucket;
 pub(crate) mod checksum;
 mod damage;
@@ -27,9 +30,12 @@ pub(crate) mod media_type;
 mod method;
 mod slot;
 mod survivor;
+mod total;
 mod transfer;
 mod upload;
+mod zip;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -37,11 +43,14 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::object::BucketName;
 use roundel_base::rng::RngExt;
+use roundel_base::time::Time;
 use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
+pub(crate) use archive::Archive;
 pub(crate) use error::FileError;
 pub(crate) use survivor::Fallback;
+pub(crate) use total::Total;
 pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
 
 use crate::program::S3Key;
@@ -56,6 +65,10 @@ pub(crate) const CHUNK_BUCKET: &str = "cas";
 pub(crate) struct FileState {
     slots: Arc<Mutex<slot::Slots>>,
     damaged: damage::Damaged,
+    /// Held by the one archive that may have many files.
+    large_archive: Arc<tokio::sync::Mutex<()>>,
+    /// The last request to this board with each S3 key.
+    pub(crate) key_uses: Mutex<BTreeMap<String, Time>>,
     /// The S3 key that accepts [`Fallback::Degraded`], with its access key.
     pub(crate) restore_key: Mutex<Option<(String, S3Key)>>,
 }

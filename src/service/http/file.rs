@@ -15,10 +15,10 @@ use roundel_wire::form::{self, FormError};
 use roundel_wire::jsonrpc::Code;
 
 use crate::call::Denial;
-use crate::file::{FileError, UploadPlan, Uploaded};
+use crate::file::{Archive, FileError, UploadPlan, Uploaded};
 use crate::file::{stored_headers, write_condition};
 use crate::quota::has_credentials;
-use crate::stream::{StreamAnswer, StreamRequest};
+use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Failure, Service};
 
 /// The methods of files and chunks.
@@ -27,6 +27,10 @@ pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
 const FILE_BYTES_MAX: u64 = 5 << 40;
 /// A longer list of part sizes would exceed the header limit of common proxies.
 const PART_RUNS_MAX: usize = 200;
+/// The names in the parameter `only` of an archive.
+const CHOSEN_MAX: usize = 100;
+const INVALID_ARCHIVE: &str = "the query is invalid; give zip=FOLDER/, and optionally only= with a \
+    JSON array of up to 100 names";
 const INVALID_SHARE: &str = "this link has expired or was ended, or its file has changed or is not \
     available; ask for a new link";
 
@@ -114,6 +118,10 @@ impl<B: Backend> Service<B> {
         path: &str,
         caller: Caller,
     ) -> Result<StreamAnswer, Rejection> {
+        let query = request.path_and_query().1;
+        if request.head.method == "GET" && !path.contains('/') && query.starts_with("zip") {
+            return Box::pin(self.get_archive(request, path, caller)).await;
+        }
         let target = Target::parse(path, request.path_and_query().1)?;
         let is_put = match request.head.method.as_str() {
             "GET" | "HEAD" => return self.get_file(request, &target, caller).await,
@@ -140,6 +148,40 @@ impl<B: Backend> Service<B> {
         };
         let put = self.put_file(request, &target.name, plan, &|_, _| Ok(()));
         Ok(written(201, &put.await?))
+    }
+
+    /// Answers `GET /files/BUCKET?zip=FOLDER/&only=["NAME",…]`.
+    async fn get_archive(
+        &self,
+        request: &StreamRequest,
+        bucket: &str,
+        caller: Caller,
+    ) -> Result<StreamAnswer, Rejection> {
+        let bucket = BucketName::new(&form::decode(bucket)?)?;
+        self.check_reader(request, &bucket, caller)?;
+        let (mut prefix, mut only) = (String::new(), vec![String::new()]);
+        for (name, value) in form::parameters(request.path_and_query().1)? {
+            match (name.as_str(), serde_json::from_str::<Vec<String>>(&value)) {
+                ("zip", _) if value.is_empty() || value.ends_with('/') => prefix = value,
+                ("zip", _) => prefix = value + "/",
+                ("only", Ok(names)) if names.len() <= CHOSEN_MAX => only = names,
+                _ => return Err(Rejection::bad(INVALID_ARCHIVE)),
+            }
+        }
+        self.admit(request, has_credentials(caller)).await?;
+        let folder = prefix.rsplit('/').find(|it| !it.is_empty());
+        let name = form::encode(folder.unwrap_or(bucket.as_str()));
+        let mut answer =
+            self.restrict_reuse(StreamAnswer::new(200, "application/zip", ""), &bucket);
+        let Some(archive) = Archive::open(self, request, bucket, prefix, &only).await? else {
+            let reason = "these are too many files for one archive; use `roundel cp -r`";
+            return Err(Rejection::Refused(413, reason.into()));
+        };
+        (answer.body, answer.may_pause) = (AnswerBody::Pieces(Box::new(archive)), true);
+        Ok(answer.with(
+            "content-disposition",
+            format!("attachment; filename*=UTF-8''{name}.zip"),
+        ))
     }
 
     /// Checks that the caller may write to a bucket, and admits the request.

@@ -84,8 +84,8 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Admin,
         ProgramMethod::ListS3Keys,
         &[],
-        "{keys: [{access_key, name, scope, bucket, time_ms}]}",
-        "Lists the S3 keys without their secrets.",
+        "{keys: [{access_key, name, scope, bucket, time_ms, last_used_ago_s}]}",
+        "Lists the S3 keys without their secrets, and the last use of each on this board.",
     ),
     method(
         "remove_s3_key",

@@ -27,6 +27,8 @@ pub enum FileMethod {
     ShareObject,
     /// Aborts all multipart uploads.
     DropUploads,
+    /// `sum_objects`.
+    SumObjects,
 }
 
 const BUCKET: Param = Param::required("bucket", "a bucket's name");
@@ -80,6 +82,18 @@ pub(super) const METHODS: &[Method] = &[
         "{objects: [{key, size, etag, time_ms}], folders, next} or {buckets: [{name, public, \
          time_ms}]}",
         "Lists the buckets, or the files of one. A private bucket needs the scope write.",
+    ),
+    method(
+        "sum_objects",
+        Scope::Read,
+        FileMethod::SumObjects,
+        &[
+            BUCKET,
+            Param::optional("prefix", "text that the keys begin with"),
+            Param::optional("after", "the next of the previous call"),
+        ],
+        "{files, bytes, written_ms, next}",
+        "Adds up at most 5,000 files, and finds the newest. It needs the rights of list_objects.",
     ),
     method(
         "get_object",

@@ -17,6 +17,7 @@ mod label;
 mod machine;
 mod merge;
 mod message;
+mod notify;
 mod openrpc;
 mod peer;
 mod program;
@@ -41,10 +42,13 @@ pub use council::CouncilMethod;
 pub use file::FileMethod;
 pub(crate) use label::{Label, labels};
 pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
+pub use notify::NotifyMethod;
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
 pub(crate) use shape::{standing, type_name, unexpected_reply};
 pub use site::SiteMethod;
+#[doc(hidden)]
+pub use state::awaits_admission;
 pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
@@ -118,6 +122,8 @@ pub enum Run {
     Site(SiteMethod),
     /// The method concerns the council; `service/council` implements it.
     Council(CouncilMethod),
+    /// A method for notifications.
+    Notify(NotifyMethod),
 }
 
 /// The pending result of a method.
@@ -158,6 +164,7 @@ impl Method {
                         | ProgramMethod::CreateHook
                         | ProgramMethod::MakeS3Key
                 ) | Run::Site(SiteMethod::InviteSite | SiteMethod::AddSite)
+                    | Run::Notify(NotifyMethod::Add)
             )
     }
 
@@ -174,6 +181,7 @@ impl Method {
                     | ProgramMethod::GetCredentials
                     | ProgramMethod::ListS3Keys
             ) | Run::File(FileMethod::ShareObject)
+                | Run::Notify(NotifyMethod::List)
         );
         self.scope > Scope::Read && !is_read_only
     }
@@ -203,6 +211,7 @@ impl Table {
             update::METHODS,
             machine::METHODS,
             check::METHODS,
+            notify::METHODS,
             peer::METHODS,
             message::METHODS,
             program::METHODS,

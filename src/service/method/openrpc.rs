@@ -15,13 +15,13 @@ const TYPES: [(&str, &str); 8] = [
         "access_key action admit after allow as at base64 bucket bytes_base64 certificate code \
          cond consistency count delimiter dest disk dismiss enc encoding event fingerprint grant \
          group head_base64 id invitation key kind label lang language method mode name node origin \
-         password peer prefix scope secret share site split sponsoring_node src store text \
-         through to type unshare url user usn value_base64 zone",
+         password peer prefix scope secret service share site split sponsoring_node src store \
+         text through to type unshare url user usn value_base64 zone",
     ),
     (
         "integer",
-        "agree by duration expires_s held keep_days lease limit max_bytes number offset rate_kib \
-         since timeout ttl_s wait_s wrap",
+        "after_s agree by duration every_s expires_s held keep_days lease limit max_bytes number \
+         offset rate_kib since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",

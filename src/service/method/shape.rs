@@ -432,10 +432,6 @@ impl From<Operations> for OperationsRow {
 
 impl<'a> StatsRow<'a> {
     pub(super) fn new(overview: &'a Overview, env: &Environment) -> Self {
-        let system_problems = env.system_problems();
-        let engine_problem = env.engine.trouble();
-        let engine_problem =
-            engine_problem.map(|why| format!("No script can run on this board: {why}."));
         let health = &overview.health;
         StatsRow {
             hash: overview.id,
@@ -452,8 +448,9 @@ impl<'a> StatsRow<'a> {
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: words::unplug_reason(health.risk.as_ref()),
             unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),
-            problems: (system_problems.iter().map(ToString::to_string))
-                .chain(engine_problem)
+            problems: env
+                .problem_texts()
+                .into_iter()
                 .chain(health.troubles.iter().map(words::describe_problem))
                 .collect(),
             store: &health.store,

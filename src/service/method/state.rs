@@ -167,9 +167,18 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
 /// others of its cluster. Their ring has not accepted it yet.
 pub(crate) fn is_waiting_to_join(env: &Environment, overview: &Overview) -> bool {
     let is_other = |(cluster, id, _): &(Name, Id, _)| *cluster == env.cluster_name && *id != env.id;
-    overview.members.len() <= 1
+    (overview.members.len() <= 1 || awaits_admission(env, overview))
         && env.entrance.keys.borrow().access == Access::Provisional
         && (env.discovered)().iter().any(is_other)
+}
+
+/// Returns whether this board has asked to join a ring that is still on the LAN.
+pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
+    let is_outside = |(cluster, id, _): &(Name, Id, _)| {
+        *cluster == env.cluster_name && overview.members.iter().all(|it| it.id != *id)
+    };
+    overview.counters.contains(&("awaits_admission", 1))
+        && (env.discovered)().iter().any(is_outside)
 }
 
 /// Renders the result of `get_node_events`.

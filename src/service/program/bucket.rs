@@ -29,6 +29,17 @@ const SECRET_BYTES: usize = 20;
 const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
 
 impl<B: Backend> Service<B> {
+    /// Records a request with a valid signature.
+    pub(crate) fn note_s3_use(&self, access_key: &str) {
+        let mut uses = lock(&self.shared.files.key_uses);
+        if uses
+            .insert(access_key.to_owned(), self.now().time)
+            .is_none()
+        {
+            uses.retain(|key, _| key == access_key || self.s3_key(key).is_some());
+        }
+    }
+
     /// Returns the S3 key with this access key.
     pub(crate) fn s3_key(&self, access_key: &str) -> Option<S3Key> {
         let stored = || self.catalog()?.s3_keys.get(access_key).cloned();
@@ -160,8 +171,12 @@ impl<B: Backend> Service<B> {
         let own = program.definitions().filter(|it| it.1.kind == Kind::S3Key);
         let keys = own.filter_map(|(_, it, _)| read::<StoredS3Key>(&it.text));
         let rows = keys.map(|key| {
+            let used = lock(&self.shared.files.key_uses)
+                .get(&key.access_key)
+                .copied();
             json!({"access_key": key.access_key, "name": key.name, "scope": key.scope,
-                "bucket": key.bucket, "time_ms": key.time_ms})
+                "bucket": key.bucket, "time_ms": key.time_ms,
+                "last_used_ago_s": used.map(|it| self.now().time.since(it).as_secs())})
         });
         let restore = lock(&self.shared.files.restore_key)
             .clone()

@@ -292,7 +292,7 @@ pub(super) struct RingZone {
 }
 
 /// Returns the ring's time zone as the owner wrote it.
-pub(super) fn ring_zone(program: &Program) -> Option<String> {
+pub(crate) fn ring_zone(program: &Program) -> Option<String> {
     let (definition, _) = program.get(Namespace::Setting, ZONE)?;
     Some(read::<RingZone>(&definition.text)?.zone)
 }

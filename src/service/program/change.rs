@@ -80,6 +80,9 @@ impl<B: Backend> Service<B> {
         version: Version,
         hops: u8,
     ) {
+        if !removed {
+            self.notifier().note_write(name.bucket().as_str());
+        }
         if self.catalog().is_some_and(|it| it.is_file_watched(name)) {
             let touched = Call::Touched {
                 key: object::key::object(name),

@@ -53,8 +53,8 @@ use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
-pub(crate) use catalog::{HookTarget, Reach, S3Key};
-pub(crate) use define::{flag, slot};
+pub(crate) use catalog::{HookTarget, Reach, S3Key, ring_zone};
+pub(crate) use define::{flag, name as definition_name, slot};
 pub(crate) use method::to_json;
 pub(crate) use route::params_of;
 #[doc(hidden)]

@@ -220,6 +220,9 @@ impl<B: Backend> Service<B> {
         if let Some(answer) = self.council().answer_council_request(&request) {
             return Some(answer);
         }
+        if let Some(answer) = self.notifier().answer(&request).await {
+            return Some(answer);
+        }
         let service = self.charged_as_forwarded(request.len());
         let done = match Message::parse(&request) {
             Ok(Message::Single(request)) => service.0.run_forwarded_request(request).await,
@@ -450,6 +453,7 @@ impl<B: Backend> Service<B> {
             Run::Program(op) => self.run_program_method(op, args, context).await,
             Run::File(op) => self.run_file_method(method, op, args, context).await,
             Run::Site(op) => self.sites().run_method(op, args, context).await,
+            Run::Notify(op) => self.notifier().run_method(op, args, context).await,
             Run::Council(op) => self.council().run_method(op, args, context).await,
             Run::Here(answer) => answer(self.env(), args),
             Run::Later(begin) => begin(self.env(), args)?.await,

@@ -60,6 +60,11 @@ impl<B: Backend> Sites<'_, B> {
         json!({"port": self.site_port(), "restricted": is_restricted, "sites": sites})
     }
 
+    pub(crate) fn unlinked(&self) -> impl Iterator<Item = String> {
+        let name = |it: SiteView<'_>| (!it.pairing.is_linked()).then(|| it.site.name.to_string());
+        self.with_site_views(name).into_iter().flatten()
+    }
+
     /// Returns the problems of all sites. Each has a key that stays the same while it lasts.
     pub(crate) fn problems(&self) -> Vec<(String, String)> {
         self.with_site_views(|view| view.problems()).concat()

@@ -3,6 +3,7 @@
 //! Call errors carry their own text, since boards send them to each other.
 
 pub(crate) mod data;
+pub(crate) mod health;
 
 use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;

@@ -13,7 +13,8 @@ def send(method, url, body=None, **headers):
     parts = urlsplit(url)
     connection = http.client.HTTPConnection(urlsplit(BOARD_URLS[0]).netloc, timeout=60)
     fields = {name.replace("_", "-"): value for name, value in headers.items()}
-    connection.request(method, f"{parts.path}?{parts.query}", body, {"Host": parts.netloc, **fields})
+    target = f"{parts.path}?{parts.query}"
+    connection.request(method, target, body, {"Host": parts.netloc, **fields})
     return connection.getresponse()
 
 
@@ -68,7 +69,8 @@ def television():
         "<BrowseFlag>BrowseDirectChildren</BrowseFlag></u:Browse></s:Body></s:Envelope>"
     )
     control = f"{BOARD_URLS[0]}/media/directory/control"
-    listed = send("POST", control, browse, Content_Type="text/xml", SOAPAction=f'"{service}#Browse"')
+    action = f'"{service}#Browse"'
+    listed = send("POST", control, browse, Content_Type="text/xml", SOAPAction=action)
     text = listed.read().decode()
     assert "2019-05-06T07:08:09" in text and "._a" not in text, text
 

@@ -1,5 +1,6 @@
 //! Files and chunks over plain HTTP, against a real board: what works, and who may do it.
 
+mod archive;
 mod connection;
 mod refusal;
 mod s3;

@@ -31,7 +31,9 @@ enum Needs {
 }
 
 /// Method, target, requirement, and the status for an authorised caller.
-const FILE_ROUTES: [(&str, &str, Needs, u16); 10] = [
+const FILE_ROUTES: [(&str, &str, Needs, u16); 12] = [
+    ("GET", "/files/shown?zip=missing", Needs::Nothing, 404),
+    ("GET", "/files/closed?zip=missing", Needs::Write, 404),
     ("GET", "/files/shown/a.jpg", Needs::Nothing, 200),
     ("PUT", "/files/shown/new", Needs::Write, 400),
     ("DELETE", "/files/shown/missing", Needs::Write, 404),

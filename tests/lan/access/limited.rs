@@ -23,6 +23,9 @@ k--- GET /kv/?prefix=a/
 --b- PUT /files/own/1 1
 --br GET /files/own/1
 ---- GET /files/backup/1
+---- GET /files/backup?zip
+--br RPC sum_objects "params":["own"]
+---- RPC sum_objects "params":["backup"]
 ---- DELETE /files/backup/1
 ---- DELETE /cas/chunks/0000000000000000000000000000000000000000000000000000000000000000
 ---- GET /metrics

@@ -71,7 +71,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
-         get_machine get_data_state",
+         get_machine get_data_state get_health sum_objects",
     ),
     (
         Scope::Write,
@@ -93,11 +93,13 @@ const NEEDS: [(Scope, &str); 3] = [
          export_key set_label raise_ring check_data make_s3_key list_s3_keys remove_s3_key \
          invite_site add_site set_site set_copy restore_copy remove_site \
          found_council join_council leave_council move_council blink_machine restart_machine \
-         shut_down_machine erase_disk use_old_store delete_old_store end_shares",
+         shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
+         get_notifications test_notification remove_notification expect_writes",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 9] = [
+const SECRET: [&str; 10] = [
+    "add_notification",
     "make_join_code",
     "enter_join_code",
     "export_program",

@@ -1,7 +1,9 @@
 //! The life of an off-site backup: copying, pruning, a mass removal, and a restore after a fire.
 
+use roundel_test_support::inbox::Inbox;
 use roundel_test_support::lab::router::Internet;
 use serde_json::{Value, json};
+use std::net::TcpListener;
 
 use super::home::{File, Home};
 use crate::ROUNDEL;
@@ -156,6 +158,16 @@ fn hold_mass_removal(home: &Home, aunt: &Home) {
         let params = json!({"site": "home", "share": "photos", flag: true});
         aunt.call("set_copy", params)
     };
+    let inboxes = [home, aunt].map(|site| {
+        let (host, address) = (site.nodes[0].board(), site.nodes[0].board().address());
+        let inbox = Inbox::serve(
+            host.agent()
+                .run(move || TcpListener::bind((address, 0)).unwrap()),
+        );
+        site.call("add_notification", json!({"url": inbox.url, "after_s": 2}));
+        inbox
+    });
+    let expect = |event, text| inboxes.iter().for_each(|it| drop(it.expect(event, text)));
     start_pass("now");
     aunt.wait_for_copy("home", "photos", |copy| {
         copy["held"] == true && copy["running"] == false
@@ -164,7 +176,9 @@ fn hold_mass_removal(home: &Home, aunt: &Home) {
     assert_eq!(aunt.files("home.photos"), photos);
     assert_eq!(aunt.files("home.photos.old"), []);
 
+    expect("problem", "has removed or replaced 3 files");
     start_pass("accept_removals");
+    expect("resolved", "is incomplete");
     aunt.wait_for_equal_copy(home, "photos");
     aunt.wait_for_copy("home", "photos", |copy| copy["held"] == false);
     assert_eq!(old_files(aunt, "home.photos.old"), photos[..3]);

@@ -173,6 +173,10 @@ impl Client {
         }
     }
 
+    pub(crate) fn credential(&self) -> Credential {
+        self.credential.clone()
+    }
+
     /// Sets the timeout for each reply.
     pub fn with_answer_time_max(mut self, time: Duration) -> Self {
         self.reply_timeout = time;

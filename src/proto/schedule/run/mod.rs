@@ -234,13 +234,16 @@ impl RunState {
 /// Recently finished runs, remembered because other boards may report them late.
 #[derive(Debug, Default)]
 pub(super) struct RecentRuns {
-    causes: BTreeMap<RunKey, Cause>,
+    causes: BTreeMap<RunKey, (Time, Cause)>,
     order: VecDeque<(Time, RunKey)>,
 }
 
 impl RecentRuns {
-    fn get(&self, run_key: &RunKey) -> Option<&Cause> {
-        self.causes.get(run_key)
+    /// An event has no number or version, so only its age tells it from a repetition.
+    fn get(&self, now: Time, run_key: &RunKey) -> Option<&Cause> {
+        let (at, cause) = self.causes.get(run_key)?;
+        let is_event = matches!(run_key.kind, RunKind::Event { .. });
+        (!is_event || now.since(*at) < EVENT_TIME).then_some(cause)
     }
 
     fn record(&mut self, now: Time, run_key: &RunKey, cause: &Cause) {
@@ -254,7 +257,9 @@ impl RecentRuns {
                 self.causes.remove(&run_key);
             }
         }
-        let before = self.causes.insert(run_key.clone(), without_value(cause));
+        let before = self
+            .causes
+            .insert(run_key.clone(), (now, without_value(cause)));
         if before.is_some() {
             self.order.retain(|(_, it)| it != run_key);
         }
@@ -312,7 +317,7 @@ impl Scheduler {
         let sequence = self.next_number();
         let run = self.runs.entry(run_key.clone()).or_default();
         let active = run.active.as_ref().map(|active| &active.request.cause);
-        let recent = self.recent.get(&run_key);
+        let recent = self.recent.get(now.time, &run_key);
         let next = run.next.as_ref().map(|next| &next.cause);
         let mut known = active.into_iter().chain(recent).chain(next);
         if request.is_assigned || !known.any(|known| covers(known, &request.cause)) {

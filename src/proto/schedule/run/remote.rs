@@ -26,7 +26,7 @@ impl Scheduler {
     ) {
         let run_key = RunKey::for_cause(&remote.name, &remote.cause);
         self.on_remote_delay_run(now, from, remote, ring);
-        let is_taken = self.is_taken(&run_key, &from, remote);
+        let is_taken = self.is_taken(now, &run_key, &from, remote);
         if !is_taken && self.adopt_earlier(&run_key) {
             self.send(from, wire::ScheduleMessage::Blocked { number });
             return self.check_run(now, &run_key, ring);
@@ -55,7 +55,13 @@ impl Scheduler {
     }
 
     /// Whether the same run is already active on this board, or has finished.
-    pub(super) fn is_taken(&self, run_key: &RunKey, from: &Id, remote: &wire::Run) -> bool {
+    pub(super) fn is_taken(
+        &self,
+        now: Now,
+        run_key: &RunKey,
+        from: &Id,
+        remote: &wire::Run,
+    ) -> bool {
         if run_key.kind == RunKind::Delay && !self.delays.is_current(run_key, &remote.cause) {
             return true;
         }
@@ -72,7 +78,7 @@ impl Scheduler {
                 _ => {}
             }
         }
-        let recent = self.recent.get(run_key);
+        let recent = self.recent.get(now.time, run_key);
         let is_finished = recent.is_some_and(|cause| covers(cause, &remote.cause));
         let is_seen = match remote.cause {
             Cause::Timer { number } => self.has_seen(&remote.name, number),

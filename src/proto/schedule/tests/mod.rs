@@ -103,6 +103,22 @@ fn idle_scheduler_sets_no_timeout() {
 }
 
 #[test]
+fn second_outage_of_a_board_fires_again() {
+    let alert = Schedule {
+        when: When::Event("node_down".into()),
+        ..timer(0, false)
+    };
+    let mut scheduler = single_board(&[("alert", alert)]);
+    for (time, runs) in [(1.0, 1), (3.0, 0), (60.0, 1)] {
+        scheduler.handle_raised(at(time), "node_down", Some(id(4)), 0, &mut NoReplicas);
+        assert_eq!(
+            run_until(&mut scheduler, time + 1.0, RunOutcome::Done).len(),
+            runs
+        );
+    }
+}
+
+#[test]
 fn timer_fires_after_its_duration_and_repeats() {
     let mut scheduler = single_board(&[("tick", timer(5_000, true))]);
     let ran = run_until(&mut scheduler, 21.0, RunOutcome::Done);

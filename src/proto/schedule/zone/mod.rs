@@ -7,6 +7,7 @@
 use tz::TimeZone;
 
 use roundel_base::program::{TimeOfDay, Weekdays};
+use roundel_base::time::WallTime;
 
 const MINUTE_SECONDS: i64 = 60;
 const DAY_SECONDS: i64 = 86_400;
@@ -60,6 +61,13 @@ pub fn next_firing(time: TimeOfDay<'_>, after: u64) -> Option<u64> {
         }
     }
     None
+}
+
+/// Returns the time that a zone's clocks show, as if it were UTC.
+#[doc(hidden)]
+pub fn to_local(zone: &str, time: WallTime) -> Option<WallTime> {
+    let seconds = offset(&parse_zone(zone)?, i64::try_from(time.0 / 1_000).ok()?)?;
+    time.0.checked_add_signed(seconds * 1_000).map(WallTime)
 }
 
 /// Converts a local time, given in seconds since 1970 as if it were UTC, to UTC.

@@ -32,6 +32,13 @@ const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
 pub(super) const ADDED: &[&str] = &[
+    "get_health",
+    "add_notification",
+    "get_notifications",
+    "test_notification",
+    "remove_notification",
+    "expect_writes",
+    "sum_objects",
     "end_shares",
     "drop_uploads",
     "set_private",
@@ -199,7 +206,7 @@ fn draft(
     })
 }
 
-pub(super) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
+pub(crate) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     let name = args.text_of("name")?.unwrap_or_default();
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(fits) {

@@ -6,6 +6,7 @@ pub(super) mod mask;
 mod pin;
 mod secret;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_script::{BoxFuture, HostCall};
+use roundel_wire::device::request::Request;
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Json;
 
@@ -44,6 +46,44 @@ pub trait DeviceClient: Send + Sync {
     fn locate(&self, _usns: Vec<String>) -> BoxFuture<'static, Vec<Result<IpAddr, Failure>>> {
         Box::pin(async { Vec::new() })
     }
+
+    /// Sends a notification. The error names the cause and the next step.
+    #[doc(hidden)]
+    fn post(&self, _post: Post) -> BoxFuture<'static, Result<Response, String>> {
+        Box::pin(async { Err("this board cannot send requests".to_owned()) })
+    }
+}
+
+/// The request of a notification.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Post {
+    pub url: Url,
+    pub request: Request,
+    /// As in [`Device::certificate`].
+    pub certificate: Option<String>,
+    pub time_max: Duration,
+}
+
+/// The response to a [`Post`].
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Response {
+    pub status: u16,
+    /// The names are in lower case.
+    pub headers: BTreeMap<String, String>,
+    pub body: String,
+}
+
+/// Parses a fingerprint as `set_device` does.
+pub(crate) fn canonical_fingerprint(text: &str) -> Result<String, Failure> {
+    let mut device = Device {
+        url: Some("https://device".to_owned()),
+        certificate: Some(text.to_owned()),
+        ..Device::default()
+    };
+    credential::check(&mut device)?;
+    Ok(device.certificate.unwrap_or_default())
 }
 
 /// A [`DeviceClient`] that refuses every request.

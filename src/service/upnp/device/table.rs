@@ -6,6 +6,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 
 use super::{Action, In, Kind, Out, Owner, Service, Source, Variable};
+use crate::words::health;
 
 const STATES: &[&str] = &["unknown", "stop", "activating", "active", "terminating"];
 
@@ -331,6 +332,16 @@ const CLUSTER: Service = Service {
             count(overview.members.len() as u64)
         }),
         evented("Layout", Kind::Text, layout),
+        one_of(
+            evented("Verdict", Kind::Text, |it| health::verdict(it).to_owned()),
+            &health::VERDICTS,
+        ),
+        evented("Problems", Kind::Json, |it| {
+            health::problems(it).to_string()
+        }),
+        evented("RoomMiB", Kind::Count, |it| {
+            health::room_mib(it).to_string()
+        }),
         ID,
         NAME,
         COUNT,
@@ -366,6 +377,17 @@ const CLUSTER: Service = Service {
                 output("UnplugReason", "A_ARG_TYPE_Text", "unplug_reason"),
                 output("Problems", JSON.name, "problems"),
                 output("Stats", JSON.name, ""),
+            ],
+        },
+        Action {
+            name: "GetHealth",
+            method: "_get_health",
+            doc: None,
+            takes: &[],
+            gives: &[
+                output("Verdict", "Verdict", "verdict"),
+                output("Problems", "Problems", "problems"),
+                output("RoomMiB", "RoomMiB", "room_mib"),
             ],
         },
     ],

@@ -1,17 +1,19 @@
 // The Access view: tokens, S3 keys, webhooks and the cluster key, each with a command to copy.
 
 import { Failure, call, poll } from './wire.js';
-import { duration, keyText, make, moment } from './word.js';
+import { ago, keyText, make, moment } from './word.js';
 import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
+import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 import * as run from './run.js';
 
 const REFRESH_MS = 3000;
 /** @type {import('./dialog.js').Field} */
-const NAME = { name: 'name', label: 'Name', hint: 'Who or what will use it. Letters, digits, - and _.' };
+const NAME = { name: 'name', label: 'Name', spelling: 'name', hint: 'Who or what will use it.' };
 const SCOPES = [['write', 'Read and write'], ['read', 'Read only'], ['admin', 'Everything, like the owner']];
+const PROGRAMS = [['restic', 'restic, or another S3 program'], ['rclone', 'rclone']];
 const REACHES = [['prefix', 'Keys with a prefix, and no files'], ['bucket', 'One bucket'], ['all', 'All keys, files and scripts']];
 /** This board's address and id. A name such as roundel.local may lead to another board next time. */
 let address = location.host;
@@ -53,13 +55,12 @@ export async function load() {
       ...(typeof it.prefix === 'string' ? [`keys ${keyText(it.prefix, 60)}…`] : []), ...(it.bucket ? [`bucket ${it.bucket}`] : []),
       !it.valid ? 'no longer valid' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
     list('hook', hooks.map((/** @type {any} */ it) => {
-      const seconds = Math.min(...uses.filter((use) => use.name === it.name).map((use) => use.last_used_ago_s));
-      const used = seconds === Infinity ? 'not used since the boards started'
-        : seconds < 60 ? 'used just now' : `used ${duration((seconds - (seconds % 60)) * 1000)} ago`;
+      const used = lastUse(uses.filter((use) => use.name === it.name));
       const effect = it.count ? `Counts in ${keyText(it.count, 60)}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`;
       return [it.name, it.method ? `Runs ${it.method}` : effect, used];
     }));
-    listS3Keys((await call('_list_s3_keys', {})).keys);
+    const lists = await run.callEach('_list_s3_keys', {});
+    listS3Keys((lists.find((it) => it.dest === id) ?? lists[0]).result.keys, lists.flatMap((it) => it.result.keys));
     report('access-fault', '');
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
@@ -82,10 +83,19 @@ function list(kind, rows, remove = ([name]) => call(`_revoke_${kind}`, { name })
     button('Revoke…', () => revoke(rows[at]), 'plain', `Revoke ${name}`))));
 }
 
-/** @param {{access_key: string, name: ?string, scope: string, bucket: ?string}[]} keys */
-function listS3Keys(keys) {
+/** @param {{last_used_ago_s: ?number}[]} uses What each board knows about one credential. */
+function lastUse(uses) {
+  const seconds = Math.min(...uses.map((it) => it.last_used_ago_s ?? Infinity));
+  return seconds === Infinity ? 'not used since the boards started' : `used ${ago(Date.now() - seconds * 1000)}`;
+}
+
+/**
+ * @param {{access_key: string, name: ?string, scope: string, bucket: ?string}[]} keys
+ * @param {any[]} uses The keys as every board lists them.
+ */
+function listS3Keys(keys, uses) {
   const rows = keys.map((it) => [it.name || it.access_key, it.scope === 'read' ? 'Read only' : 'Read and write',
-    it.bucket ? `bucket ${it.bucket}` : 'all buckets', it.access_key]);
+    it.bucket ? `bucket ${it.bucket}` : 'all buckets', lastUse(uses.filter((use) => use.access_key === it.access_key)), it.access_key]);
   list('s3', rows, (row) => call('_remove_s3_key', { access_key: row.at(-1) }));
 }
 
@@ -97,36 +107,52 @@ export function newS3Key(proposed) {
   // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
   const isKeyed = owner.current().access === 'keyed';
   const when = () => isKeyed;
+  /** @type {(values: any) => boolean} */
+  const canWatch = (values) => isKeyed && values.bucket !== '' && values.scope === 'write';
   edit({
     title: proposed ? 'Connect a backup program' : 'New S3 key',
     word: isKeyed ? 'Create key' : 'Show commands',
     fields: [{ ...NAME, when },
-      { name: 'bucket', label: 'Bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
-      { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when }],
-    async submit({ name, scope, ...values }) {
-      const bucket = values.bucket.trim() || undefined;
+      { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
+      { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when },
+      { name: 'program', label: 'Program', options: PROGRAMS, hint: 'Give each program a bucket of its own.' },
+      { ...notify.daysField(proposed ? 3 : ''), when: canWatch }],
+    async submit(values) {
+      const { name, scope, program, days } = values;
+      const bucket = values.bucket || undefined;
+      if (bucket && program === 'rclone' && scope === 'write' && await isRestic(bucket)) {
+        throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
+      }
       if (bucket) await call('_set_bucket', { bucket });
+      if (days && canWatch(values)) await notify.expect(bucket, days);
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
-        ...s3Commands(key, bucket ?? 'backup', scope === 'read'),
+        ...s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope === 'read', program),
         'Reserve this board’s address in your router, so that the commands keep working.']);
       load();
     },
   });
 }
 
+/** @param {string} bucket */
+async function isRestic(bucket) {
+  const page = await call('_list_objects', { bucket, prefix: 'keys/', limit: 1 }).catch(() => null);
+  return /^keys\/[\da-f]{64}$/.test(page?.objects[0]?.key);
+}
+
 /**
  * @param {{access_key: string, secret_key: string}} key
  * @param {string} bucket
  * @param {boolean} isRead
+ * @param {string} program
  */
-function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead) {
+function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead, program) {
   const [restic, rclone] = isPrivateRing() ? ['restic --insecure-tls', 'rclone --no-check-certificate'] : ['restic', 'rclone'];
-  return ['With restic. The first line also sets up other S3 programs:',
+  return program === 'restic' ? ['With restic. The first line also sets up other S3 programs:',
     copyable(`export AWS_ACCESS_KEY_ID=${access} AWS_SECRET_ACCESS_KEY=${secret} AWS_DEFAULT_REGION=roundel AWS_ENDPOINT_URL=${origin()}`),
     copyable(`${restic} -r "s3:$AWS_ENDPOINT_URL/${bucket}" ${isRead ? '--no-lock snapshots' : 'init'}`),
-    'With rclone:',
+  ] : ['With rclone:',
     copyable(`rclone config create roundel s3 provider Other endpoint ${origin()} access_key_id ${access} secret_access_key ${secret}`),
     copyable(`${rclone} ${isRead ? `ls roundel:${bucket}` : `copy Documents roundel:${bucket}/Documents`}`)];
 }
@@ -140,7 +166,7 @@ export function newToken() {
     fields: [NAME, { name: 'scope', label: 'Allowed to', options: SCOPES },
       { name: 'reach', label: 'Works for', options: REACHES, when: (values) => values.scope !== 'admin' },
       { name: 'prefix', label: 'Prefix', isOptional: true, hint: 'For example `attic/`. Leave this empty to allow all keys.', when: only('prefix') },
-      { name: 'bucket', label: 'Bucket', when: only('bucket') },
+      { name: 'bucket', label: 'Bucket', spelling: 'bucket', when: only('bucket') },
       { name: 'days', label: 'Expires', options: [['0', 'Never'], ['1', 'After a day'], ['30', 'After 30 days'], ['365', 'After a year']] }],
     async submit(values) {
       const { name, scope, days } = values;
@@ -152,7 +178,8 @@ export function newToken() {
       const path = bucket ? `files/${bucket}/lamp` : `kv/${encodeURIComponent(key).replaceAll('%2F', '/').replace(/[!'()*]/g, '\\$&')}`;
       reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
         'With the command line:', copyable(`roundel ${command} --node ${address} --tls ${id} --token ${token}`),
-        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/${path}`)]);
+        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/${path}`),
+        'To use the command line without these options:', copyable(`roundel login --node ${address} --tls ${id} --token ${token}`)]);
       load();
     },
   });

@@ -1,7 +1,7 @@
 // The dialogs that create, rename, remove and share files, folders and buckets.
 
 import { Failure, call } from './wire.js';
-import { bytes, many, moment, say } from './word.js';
+import { bytes, keyText, many, moment, say } from './word.js';
 import { byId, copyable } from './dom.js';
 import { ask, choose, edit, reveal } from './dialog.js';
 import { each, run } from './job.js';
@@ -13,6 +13,7 @@ import * as router from './router.js';
 /** @typedef {import('./object.js').Place} Place */
 
 const CALLS_AT_ONCE = 4;
+const LAN_ONLY = 'The link works only on your home network, not over the internet.';
 const FINAL = 'This cannot be undone.';
 /** @type {() => void} */
 let reload = () => {};
@@ -32,7 +33,7 @@ export function newBucket() {
   edit({
     title: 'New bucket',
     word: 'Create',
-    fields: [{ name: 'bucket', label: 'Name', hint: '3 to 63 lower-case letters, digits, hyphens and dots, such as `photos`.' }],
+    fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }],
     async submit(values) {
       const bucket = values.bucket.trim();
       await call('_set_bucket', { bucket });
@@ -73,7 +74,7 @@ export function setPublic(bucket, isPublic) {
 export function share(file) {
   if (owner.current().access === 'open') {
     reveal('Share link', ['This ring is open, so anybody who can reach this board can download the file. The link does not expire.',
-      copyable(access.origin() + urlOf(file))]);
+      copyable(access.origin() + urlOf(file)), LAN_ONLY]);
     return;
   }
   edit({
@@ -84,7 +85,7 @@ export function share(file) {
       const { url } = await call('_share_object', { ...file, expires_s: hours * 3600 });
       const until = moment(Date.now() + hours * 3600000).slice(0, -3);
       reveal('Share link', [`Anybody who has this link and can reach this board can download ${titleOf(file)} until ${until}.`,
-        copyable(access.origin() + url), 'The link stops working when the file is changed, renamed or removed.']);
+        copyable(access.origin() + url), LAN_ONLY, 'It stops working when the file is changed, renamed or removed.']);
     },
   });
 }
@@ -133,7 +134,7 @@ export function renameFolder(folder) {
   askForName(folder, async (to) => {
     if (to.key.startsWith(folder.key)) throw new Failure('A folder cannot be moved into itself. Choose another path.');
     if ((await listFirst(to, 1)).objects.length > 0) throw new Failure('A folder with this name exists. Choose another name.');
-    run(`Rename ${titleOf(folder)}`, (job) => forEachFile(folder, job, `moved to ${titleOf(to)}`,
+    run(`Rename ${titleOf(folder)}`, (job) => forEachFile([{ place: folder }], job, `moved to ${titleOf(to)}`,
       (file) => move(file, to.key + file.key.slice(folder.key.length))));
   }, withSlash);
 }
@@ -157,7 +158,7 @@ export async function removeFolder(folder) {
   const text = listing && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${FINAL}`;
   ask(`Remove ${titleOf(folder)}?`, [text], 'Remove', () => {
     run(`Remove ${titleOf(folder)}`, async (job) => {
-      const outcome = await forEachFile(folder, job, 'removed', (file) => call('_remove_object', file));
+      const outcome = await forEachFile([{ place: folder }], job, 'removed', (file) => call('_remove_object', file));
       if (folder.key !== '' || job.signal.aborted) return outcome;
       await call('_remove_bucket', { bucket: folder.bucket });
       return `Removed the bucket ${folder.bucket}.`;
@@ -165,23 +166,56 @@ export async function removeFolder(folder) {
   });
 }
 
+/** @param {import('./listing.js').Row[]} rows */
+export function removeAll(rows) {
+  const title = `Remove ${many(rows.length, 'item')}`;
+  const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
+  ask(`${title}?`, [rows.map((it) => keyText(it.name, 40)).join(', '), `They are removed from every board.${folders} ${FINAL}`], 'Remove', () => {
+    run(title, (job) => forEachFile(rows, job, 'removed', (file) => call('_remove_object', file)));
+  });
+}
+
 /**
- * Calls `work` for each file below a folder. Returns a sentence that describes the outcome.
- * @param {Place} folder
+ * @param {Place} folder The folder that the rows are in.
+ * @param {import('./listing.js').Row[]} rows
+ */
+export function moveAll({ bucket, key: from }, rows) {
+  const title = `Move ${many(rows.length, 'item')}`;
+  edit({
+    title,
+    word: 'Move',
+    fields: [{ name: 'key', label: `Folder in ${bucket}`, value: from, isOptional: true, hint: 'It is created if needed. Empty means the top of the bucket.' }],
+    async submit({ key }) {
+      const to = key && withSlash(key);
+      for (const { kind, name, place } of rows) {
+        if (kind === 'folder' && to.startsWith(place.key)) throw new Failure('A folder cannot be moved into itself. Choose another one.');
+        const found = (await listFirst({ bucket, key: to + name }, 1)).objects[0];
+        if (kind === 'folder' ? found : found?.key === to + name) throw new Failure(`${keyText(name, 60)} exists there already. Choose another folder.`);
+      }
+      run(title, (job) => forEachFile(rows, job, 'moved', (file) => move(file, to + file.key.slice(from.length))));
+    },
+  });
+}
+
+/**
+ * Calls `work` for each file of some files and folders. Returns a sentence that describes the outcome.
+ * @param {{place: Place, kind?: string}[]} items
  * @param {import('./job.js').Job} job
  * @param {string} participle What has happened to a file after `work`.
  * @param {(file: Place) => Promise<unknown>} work
  */
-async function forEachFile(folder, job, participle, work) {
+async function forEachFile(items, job, participle, work) {
   let done = 0;
   const progress = () => `${many(done, 'file')} ${participle}`;
   try {
-    for await (const entries of pagesOf(folder, job.signal)) {
-      await each(entries, CALLS_AT_ONCE, job.signal, async ({ key }) => {
-        await work({ bucket: folder.bucket, key });
-        done += 1;
-        job.report(`${progress()} …`);
-      });
+    for (const { place, kind } of items) {
+      for await (const entries of kind === 'file' ? [[place]] : pagesOf(place, job.signal)) {
+        await each(entries.map((it) => it.key), CALLS_AT_ONCE, job.signal, async (key) => {
+          await work({ bucket: place.bucket, key });
+          done += 1;
+          job.report(`${progress()} …`);
+        });
+      }
     }
   } catch (error) {
     throw error instanceof Failure && done > 0 ? new Failure(`Stopped with ${progress()}. ${error.message}`) : error;

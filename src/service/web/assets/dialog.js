@@ -13,6 +13,7 @@ import { byId, quoted, report } from './dom.js';
  * @property {string[][]} [options] Values and labels. They make the field a list, unless it is a `set`.
  * @property {any} [value]
  * @property {string} [hint]
+ * @property {'name' | 'bucket'} [spelling] The rule to which the typed text is adapted.
  * @property {boolean} [isOptional]
  * @property {boolean} [isFixed]
  * @property {(values: Values) => boolean} [when] Whether the field applies.
@@ -134,11 +135,18 @@ protect('form', () => isFormChanged());
 export function edit({ title, fields, submit, word = 'Save', remove }) {
   const rows = fields.map(rowOf);
   const values = () => Object.fromEntries(fields.map((field, at) => [field.name, valueOf(field, rows[at])]));
-  const update = () => fields.forEach((field, at) => { rows[at].hidden = field.when?.(values()) === false; });
+  const update = () => fields.forEach((field, at) => {
+    rows[at].hidden = field.when?.(values()) === false;
+    const [valid, typed] = [valueOf(field, rows[at]), rows[at].querySelector('input')?.value.trim()];
+    if (field.spelling) say(rows[at].lastElementChild, valid === typed ? '' : `It will be called ${valid}.`);
+  });
   const initial = JSON.stringify(values());
   isFormChanged = () => JSON.stringify(values()) !== initial;
   byId('form-fields').replaceChildren(...rows);
-  byId('form-fields').oninput = update;
+  byId('form-fields').oninput = () => {
+    report('form-fault', '');
+    update();
+  };
   update();
   byId('form-remove').hidden = !remove;
   byId('form-remove').onclick = () => {
@@ -157,7 +165,7 @@ export function edit({ title, fields, submit, word = 'Save', remove }) {
  * @param {Field} field
  * @returns {HTMLElement}
  */
-function rowOf({ name, label, type = 'text', options, value, hint, isFixed }) {
+function rowOf({ name, label, type = 'text', options, value, hint, isFixed, spelling }) {
   const id = `field-${name}`;
   /** @type {(text: string, attributes: object) => HTMLElement} */
   const box = (text, attributes) => make('label', {}, make('input', { type: 'checkbox', ...attributes }), text);
@@ -171,15 +179,27 @@ function rowOf({ name, label, type = 'text', options, value, hint, isFixed }) {
     : type === 'lines' ? make('textarea', attributes) : make('input', { type, ...attributes });
   if (value !== undefined) control.value = value;
   return make('div', { class: 'field' }, make('label', { for: id }, label), control,
-    hint && make('p', { class: 'quiet', id: `${id}-hint` }, ...quoted(hint)));
+    hint && make('p', { class: 'quiet', id: `${id}-hint` }, ...quoted(hint)), spelling && make('p', { class: 'spelling', role: 'status' }));
 }
 
 /**
  * @param {Field} field
  * @param {HTMLElement} row
  */
-function valueOf({ type }, row) {
+function valueOf({ type, spelling }, row) {
   const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
   if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
+  if (spelling) return spelt(controls[0].value.trim(), spelling);
   return type === 'checkbox' ? controls[0].checked : controls[0].value;
+}
+
+/**
+ * Returns the nearest spelling that a board accepts. A text that has none stays, for the board to explain.
+ * @param {string} text
+ * @param {'name' | 'bucket'} rule
+ */
+function spelt(text, rule) {
+  const plain = text.normalize('NFKD').replace(/[\p{M}'’]/gu, '').replaceAll('ß', 'ss');
+  const words = rule === 'bucket' ? plain.toLowerCase().match(/[a-z\d.-]+/g) : plain.match(/[\w-]+/g);
+  return words?.join('-') ?? text;
 }

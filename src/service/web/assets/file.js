@@ -1,9 +1,12 @@
-// The Files tab of the Data view: the buckets, or one folder a page at a time. The route names the folder.
+// The Files view: the buckets, or one folder a page at a time. The route names the folder.
 
 import { Failure, call } from './wire.js';
-import { bytes, count, draw, keyText, make, many, moment, say } from './word.js';
+import { bytes, count, draw, keyText, make, many, minute, moment, say } from './word.js';
 import { button, byId, render, report } from './dom.js';
-import { folderOf, routeOf, titleOf, urlOf } from './object.js';
+import { folderOf, routeOf, titleOf, urlOf, zipUrlOf } from './object.js';
+import { matcher, rowsOf, sort } from './listing.js';
+import { forgetTotal, totalOf } from './total.js';
+import { tagOf, view } from './viewer.js';
 import * as access from './access.js';
 import * as change from './change.js';
 import * as job from './job.js';
@@ -15,17 +18,13 @@ import * as upload from './upload.js';
 /**
  * @typedef {import('./object.js').Place} Place
  * @typedef {{name: string, public: boolean, time_ms: number}} Bucket
- * @typedef {object} Row
- * @property {'bucket' | 'folder' | 'file'} kind
- * @property {Place} place
- * @property {string} name
- * @property {string} [detail] The size of a file, or who may read a bucket.
- * @property {number} [timeMs]
+ * @typedef {import('./listing.js').Row} Row
  */
 
 const PAGE_ROWS = innerWidth < 700 ? 20 : 50;
 /** The folder is loaded again after this time, or later if loading it is slow. */
 const REFRESH_MS = 2000;
+const TYPING_MS = 250;
 /** Only `/cas/chunks` writes to this bucket. */
 const CHUNK_BUCKET = 'cas';
 const NO_NAME = '(no name)';
@@ -38,29 +37,51 @@ const ICONS = {
 let folder = { bucket: '', key: '' };
 /** @type {?Bucket[]} Those that the reader may list. Null until they are known. */
 let buckets = null;
-/** @type {(string | undefined)[]} The names after which the pages up to the current one begin. */
-let starts = [undefined];
-/** @type {?string} */
-let next = null;
+/** @type {?Row[]} The sorted rows. Null until the first ones have arrived. */
+let rows = null;
+let isComplete = false;
+/** The index of the first row that is shown. */
+let first = 0;
+/** @type {Set<string>} The names of the selected rows of this page. */
+const selected = new Set();
+let refreshAtMs = 0;
 /** Counts the loads, so that the answer to an earlier one is dropped. */
 let loads = 0;
 
-export const isOpen = () => /^files(\/|$)/.test(router.subpath());
-const isShown = () => router.isShown('data') && isOpen();
+const [search, order, selectAll] = /** @type {HTMLInputElement[]} */ (['file-search', 'file-order', 'file-all'].map(byId));
+const isShown = () => router.isShown('files');
+const shownRows = () => rows?.slice(first, first + PAGE_ROWS) ?? [];
+const selection = () => shownRows().filter((it) => selected.has(it.name));
 const currentBucket = () => buckets?.find((it) => it.name === folder.bucket);
 const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET;
 const mayUpload = () => mayChange() && folder.bucket !== '' && (buckets === null || currentBucket() !== undefined);
 
 export function start() {
-  const reload = () => isShown() && Promise.all([list(), space.load()]);
+  const reload = () => {
+    forgetTotal(folder.bucket);
+    return isShown() && Promise.all([list(), space.load()]);
+  };
   job.start(reload);
   change.start(reload);
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
   byId('file-connect').onclick = () => access.newS3Key('backup');
-  byId('file-back').onclick = () => turn(starts.slice(0, -1));
-  byId('file-on').onclick = () => turn([...starts, next ?? undefined]);
+  byId('file-back').onclick = () => turn(-1);
+  byId('file-on').onclick = () => turn(1);
+  byId('file-remove').onclick = () => change.removeAll(selection());
+  byId('file-move').onclick = () => change.moveAll(folder, selection());
+  selectAll.onchange = () => select(shownRows(), selectAll.checked);
+  let typing = 0;
+  search.oninput = () => {
+    clearTimeout(typing);
+    typing = setTimeout(() => { reset(); list(); }, TYPING_MS);
+  };
+  order.onchange = () => {
+    first = 0;
+    sort(rows ?? [], order.value);
+    showRows();
+  };
   for (const id of ['file-upload', 'file-upload-folder']) {
     const input = /** @type {HTMLInputElement} */ (byId(`${id}-input`));
     byId(id).onclick = () => input.click();
@@ -70,7 +91,7 @@ export function start() {
     };
   }
   acceptDrops();
-  refresh();
+  setInterval(() => isShown() && performance.now() >= refreshAtMs && list(), REFRESH_MS);
 }
 
 /** The whole window takes drops, because a browser leaves the page to open a file that misses. */
@@ -90,85 +111,103 @@ function acceptDrops() {
   addEventListener('drop', handle);
 }
 
-async function refresh() {
-  const begin = performance.now();
-  if (isShown() && !byId('files').hasAttribute('aria-busy')) await list();
-  setTimeout(refresh, Math.max(REFRESH_MS, 4 * (performance.now() - begin)));
-}
-
 /** Shows the folder that the route names. */
 export async function load() {
-  const wanted = folderOf(router.subpath().slice('files/'.length));
+  const wanted = folderOf(router.subpath());
   if (routeOf(wanted) !== routeOf(folder)) {
-    [folder, starts, next] = [wanted, [undefined], null];
-    say(byId('file-done'), '');
-    report('file-fault', '');
-    showRows(null);
+    [folder, search.value] = [wanted, ''];
+    reset();
   }
   showControls();
   await list();
 }
 
-/** @param {(string | undefined)[]} to */
-async function turn(to) {
-  [starts, next] = [to, null];
-  showControls();
-  await list();
+function reset() {
+  [rows, isComplete, first] = [null, false, 0];
+  selected.clear();
+  say(byId('file-done'), '');
+  report('file-fault', '');
+  showRows();
+}
+
+/** @param {number} pages */
+function turn(pages) {
+  first += pages * PAGE_ROWS;
+  showRows();
   byId('file-path').focus();
 }
 
 async function list() {
   loads += 1;
-  const mine = loads;
+  const [mine, begin, text] = [loads, performance.now(), search.value.trim()];
+  refreshAtMs = Infinity;
   byId('files').setAttribute('aria-busy', 'true');
   try {
     /** @type {{buckets: Bucket[], synced_ms?: number}} */
     const { buckets: all, synced_ms: syncedMs } = await call('_list_objects', { degraded: true });
     if (mine !== loads) return;
     buckets = all;
-    const page = folder.bucket === '' ? bucketPage(all) : currentBucket() ? await folderPage(folder) : { rows: [], next: null };
-    if (mine !== loads) return;
-    if (page.rows.length === 0 && starts.length > 1) {
-      await turn(starts.slice(0, -1));
-      return;
+    const found = folder.bucket === '' ? all.map(bucketRow).filter(matcher(text)) : [];
+    for await (const page of currentBucket() ? rowsOf(folder, text) : []) {
+      if (mine !== loads) return;
+      found.push(...page);
+      // A large folder shows its first rows while the others load.
+      if (!isComplete && found.length > 2 * (rows?.length ?? 0)) {
+        rows = sort([...found], order.value);
+        showRows();
+      }
     }
-    next = page.next;
+    [rows, isComplete] = [sort(found, order.value), true];
     report('file-fault', syncedMs === undefined ? ''
       : `Only this board answers. Files that the others have received since ${moment(syncedMs)} are not listed.`);
-    showRows(page.rows);
+    showRows();
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     if (mine === loads) report('file-fault', error.message);
   } finally {
-    if (mine === loads) byId('files').removeAttribute('aria-busy');
+    if (mine === loads) {
+      byId('files').removeAttribute('aria-busy');
+      refreshAtMs = begin + 10 * (performance.now() - begin);
+    }
     showControls();
   }
 }
 
 /**
- * @param {Bucket[]} all
- * @returns {{rows: Row[], next: ?string}}
+ * @param {Bucket} bucket
+ * @returns {Row}
  */
-function bucketPage(all) {
-  const rest = all.filter((it) => it.name > (starts.at(-1) ?? ''));
-  return {
-    rows: rest.slice(0, PAGE_ROWS).map(({ name, public: isPublic, time_ms: timeMs }) => (
-      { kind: 'bucket', place: { bucket: name, key: '' }, name, detail: isPublic ? 'Public' : 'Private', timeMs })),
-    next: rest.length > PAGE_ROWS ? rest[PAGE_ROWS - 1].name : null,
+function bucketRow({ name, public: isPublic }) {
+  /** @type {Row} */
+  const row = { kind: 'bucket', place: { bucket: name, key: '' }, name, isPublic };
+  const fill = () => {
+    const total = totalOf(name, () => { fill(); showRows(); });
+    [row.size, row.timeMs] = [total?.bytes, total?.writtenMs];
   };
+  fill();
+  return row;
 }
 
 /**
- * @param {Place} place
- * @returns {Promise<{rows: Row[], next: ?string}>}
+ * @param {Row[]} chosen
+ * @param {boolean} isSelected
  */
-async function folderPage({ bucket, key: prefix }) {
-  /** @type {import('./object.js').Listing} */
-  const page = await call('_list_objects', { bucket, prefix, delimiter: '/', after: starts.at(-1), limit: PAGE_ROWS, degraded: true });
-  /** @type {(kind: Row['kind'], key: string) => Row} */
-  const row = (kind, key) => ({ kind, place: { bucket, key }, name: key.slice(prefix.length) });
-  const files = page.objects.map((it) => ({ ...row('file', it.key), detail: bytes(it.size), timeMs: it.time_ms }));
-  return { rows: [...page.folders.map((key) => row('folder', key)), ...files], next: page.next };
+function select(chosen, isSelected) {
+  for (const { name } of chosen) selected[isSelected ? 'add' : 'delete'](name);
+  showSelection();
+}
+
+function showSelection() {
+  const [shown, names] = [shownRows(), selection().map((it) => it.name)];
+  for (const name of selected) if (!names.includes(name)) selected.delete(name);
+  byId('file-rows').querySelectorAll('input').forEach((box, at) => { box.checked = selected.has(shown[at].name); });
+  byId('file-selection').hidden = folder.bucket === '' || shown.length === 0;
+  selectAll.checked = names.length === shown.length;
+  selectAll.indeterminate = names.length > 0 && !selectAll.checked;
+  say(byId('file-selected'), names.length ? `${count(names.length)} selected` : 'Select all on this page');
+  for (const id of ['file-move', 'file-remove']) byId(id).hidden = names.length === 0 || !mayChange();
+  say(byId('file-zip'), names.length ? 'Download as ZIP' : 'Download this folder');
+  byId('file-zip').setAttribute('href', zipUrlOf(folder, names));
 }
 
 function showControls() {
@@ -180,9 +219,6 @@ function showControls() {
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
   byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
   byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
-  byId('file-pager').hidden = starts.length === 1 && next === null;
-  byId('file-back').toggleAttribute('disabled', starts.length === 1);
-  byId('file-on').toggleAttribute('disabled', next === null);
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);
 }
@@ -196,26 +232,29 @@ function crumbs() {
     at === trail.length - 1 ? { 'aria-current': 'location' } : { href: `#/${routeOf(it)}` }, keyText(it.name, 40) || NO_NAME)));
 }
 
-/** @param {?Row[]} rows Null while a folder is loading. */
-function showRows(rows) {
+function showRows() {
+  const total = rows?.length ?? 0;
+  while (first > 0 && first >= total) first -= PAGE_ROWS;
+  const shown = shownRows();
   const body = byId('file-rows');
   const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
-  render(body, [rows, owner.writes()], () => (rows ?? []).map(rowOf));
+  render(body, [shown, owner.writes()], () => shown.map(rowOf));
   if (focused && !body.contains(document.activeElement)) {
-    const same = [...body.querySelectorAll('a, button')].find((it) => it.getAttribute('aria-label') === focused);
+    const same = [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === focused);
     /** @type {HTMLElement} */ (same ?? byId('file-path')).focus({ preventScroll: true });
   }
-  const isRoot = folder.bucket === '';
-  byId('file-table').hidden = !rows?.length;
-  say(byId('file-detail'), isRoot ? 'Access' : 'Size');
-  say(byId('file-time'), isRoot ? 'Created' : 'Modified');
+  byId('file-table').hidden = total === 0;
   report('file-empty', rows?.length === 0 ? emptyText() : '');
-  const from = (starts.length - 1) * PAGE_ROWS;
-  const range = `${count(from + 1)} to ${count(from + (rows?.length ?? 0))}${next === null ? '' : ', more follow'}`;
-  say(byId('file-range'), !rows?.length ? '' : from > 0 || next !== null ? range : many(rows.length, isRoot ? 'bucket' : 'item'));
+  const range = total > PAGE_ROWS ? `${count(first + 1)} to ${count(first + shown.length)} of ` : '';
+  say(byId('file-range'), !isComplete ? 'Loading …' : total ? range + many(total, folder.bucket === '' ? 'bucket' : 'item') : '');
+  byId('file-pager').hidden = total <= PAGE_ROWS;
+  byId('file-back').toggleAttribute('disabled', first === 0);
+  byId('file-on').toggleAttribute('disabled', first + PAGE_ROWS >= total);
+  showSelection();
 }
 
 function emptyText() {
+  if (search.value.trim()) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
   if (!owner.writes()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'
@@ -223,22 +262,27 @@ function emptyText() {
 }
 
 /** @param {Row} row */
-function rowOf({ kind, place, name, detail, timeMs }) {
+function rowOf(row) {
+  const { kind, place, name, size, timeMs } = row;
   const isFile = kind === 'file';
   const text = keyText(name, 100) || NO_NAME;
   /** @type {(label: string, action: (place: Place) => unknown) => HTMLElement} */
   const act = (label, action) => button(label, () => action(place), 'plain', `${label} ${text}`);
   const actions = [
-    isFile && make('a', { href: urlOf(place, true), download: name, 'aria-label': `Download ${text}` }, 'Download'),
+    make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
     isFile && owner.writes() && act('Share link', change.share),
     kind !== 'bucket' && mayChange() && act('Rename', isFile ? change.renameFile : change.renameFolder),
     mayChange(place.bucket) && act('Remove', isFile ? change.removeFile : change.removeFolder),
   ];
+  const box = kind === 'bucket' ? null : make('input', { type: 'checkbox', 'aria-label': `Select ${text}` });
+  box?.addEventListener('change', () => select([row], box.checked));
+  const title = tagOf(row) ? button('', () => view(rows ?? [], name), 'plain', `View ${text}`)
+    : make(isFile ? 'span' : 'a', isFile ? {} : { href: `#/${routeOf(place)}`, 'aria-label': `Open ${text}` });
+  title.append(draw('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, draw('path', { d: ICONS[kind] })), make('bdi', {}, text));
   return make('tr', { role: 'row', class: kind },
     make('th', { role: 'rowheader', scope: 'row', title: titleOf(place) },
-      make(isFile ? 'span' : 'a', isFile ? {} : { href: `#/${routeOf(place)}`, 'aria-label': `Open ${text}` },
-        draw('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, draw('path', { d: ICONS[kind] })), make('bdi', {}, text))),
-    make('td', { role: 'cell', class: 'number' }, detail),
-    make('td', { role: 'cell' }, timeMs ? moment(timeMs).slice(0, -3) : null),
+      make('div', {}, box, title, row.isPublic ? make('small', { class: 'pill' }, 'Public') : null)),
+    make('td', { role: 'cell', class: 'number' }, size === undefined ? null : bytes(size)),
+    make('td', { role: 'cell' }, timeMs ? minute(timeMs) : null),
     make('td', { role: 'cell', class: 'acts' }, ...actions.filter(Boolean)));
 }

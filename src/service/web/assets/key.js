@@ -23,7 +23,7 @@ export function start(onChange) {
 
 /** Whoever may only read is told nothing but whom the ring trusts. */
 export async function look() {
-  const isAlone = owner.rules() && ring.present().length === 0;
+  const isAlone = waiting || (owner.rules() && ring.present().length === 0);
   const [next, network] = await Promise.all([
     (owner.rules() || owner.current().access === 'provisional') && poll('get_key_state'), isAlone && poll('get_network_state')]);
   state = next === null ? state : next || null;
@@ -36,7 +36,7 @@ function others(clusters) {
   // This board's cluster comes first. Its members have a state; boards that are only heard have none.
   const [own] = clusters;
   const members = (own?.nodes ?? []).filter((board) => board.state !== 'unknown');
-  return members.length > 1 ? [] : (own?.nodes ?? []).filter((board) => !members.includes(board));
+  return members.length > 1 && !waiting ? [] : (own?.nodes ?? []).filter((board) => !members.includes(board));
 }
 
 /** The key's name in groups, to be compared by eye. */
@@ -68,7 +68,9 @@ export function findings(node) {
   }
   if (waiting) {
     rows.push(['warn', 'Waiting for approval. This board has found a ring on this network: accept it on the '
-      + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`]);
+      + `page of that ring. Its id starts with ${grouped(node.hash.slice(0, 8))}.`,
+    ...near.slice(0, 1).map(({ addr, port }) => ['Open that ring', () => location.assign(
+      `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
   } else if (session.access === 'provisional') {
     // A process on the board needs no password. Everyone else is guided by the set-up.
     rows.push(['warn', 'This ring trusts everyone on this LAN until you confirm it.',

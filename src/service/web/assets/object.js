@@ -29,13 +29,21 @@ export function urlOf({ bucket, key }, isDownload) {
 }
 
 /**
+ * Returns the URL of a folder as a ZIP archive.
+ * @param {Place} folder
+ * @param {string[]} only The names to include, or none for all.
+ */
+export const zipUrlOf = ({ bucket, key }, only) => `/files/${encodeURIComponent(bucket)}?zip=${encodeURIComponent(key)}`
+  + (only.length ? `&only=${encodeURIComponent(JSON.stringify(only))}` : '');
+
+/**
  * Returns the route at which the page shows a folder.
  * @param {Place} folder
  */
-export const routeOf = ({ bucket, key }) => `data/files${bucket && `/${encode(`${bucket}/${key}`)}`}`;
+export const routeOf = ({ bucket, key }) => `files${bucket && `/${encode(`${bucket}/${key}`)}`}`;
 
 /**
- * Returns the folder that the part of a route after `data/files/` names.
+ * Returns the folder that the part of a route after `files/` names.
  * @param {string} text
  * @returns {Place}
  */

@@ -14,6 +14,8 @@ import * as image from './image.js';
 import * as key from './key.js';
 import * as lookup from './lookup.js';
 import * as message from './message.js';
+import * as notify from './notify.js';
+import * as summary from './summary.js';
 import * as owner from './owner.js';
 import * as privacy from './privacy.js';
 import * as ring from './ring.js';
@@ -29,8 +31,9 @@ import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: setup.load, data: loadData, automations: script.load, boards: board.ask, sites: site.load,
-  access: access.load, settings: zone.load,
+  overview: () => [setup, summary, notify].map((it) => it.load()), files: file.load, data: bucket.load,
+  automations: script.load, boards: board.ask, sites: site.load,
+  access: access.load, settings: () => [zone, notify].map((it) => it.load()),
 };
 const state = { node: null, cluster: null, stats: null };
 let clusterAt = 0;
@@ -46,14 +49,9 @@ function showAll() {
   say(find('name'), called(state.node));
   document.title = `${view.title} · ${called(state.node)} · roundel`;
   health.show({ ...state, age: performance.now() - clusterAt });
-  cards.show(state);
+  cards.show(state, Date.now() - (performance.now() - clusterAt));
+  summary.show();
   setup.show();
-}
-
-function loadData() {
-  find('bucket').hidden = file.isOpen();
-  find('file-tab').hidden = !file.isOpen();
-  (file.isOpen() ? file : bucket).load();
 }
 
 function choose(hash) {
@@ -79,7 +77,8 @@ if (!owner.isLocked) {
   key.start(showAll);
   check.start();
   space.start(showAll);
-  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access]) part.start();
+  notify.start(summary.show);
+  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

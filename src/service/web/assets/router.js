@@ -1,5 +1,5 @@
 // Shows one view at a time. The URL's fragment names it, as in #/data, and may continue with a
-// path within the view, as in #/data/files/photos/.
+// path within the view, as in #/files/photos/.
 
 import { byId } from './dom.js';
 
@@ -30,11 +30,13 @@ export function start(onShow) {
   const show = () => {
     // The link that skips to the content changes the fragment too.
     if (current && location.hash === '#content') return;
-    const [view, ...segments] = (ANCHORS[location.hash] ?? location.hash.slice(2)).split('/');
+    const [view, ...segments] = (ANCHORS[location.hash] ?? location.hash.slice(2).replace(/^data\/files/, 'files')).split('/');
     const wanted = `#/${view}`;
     rest = segments.join('/');
     const active = links.find((link) => link.getAttribute('href') === wanted) ?? links[0];
     const isFirst = current === '';
+    // What was done in another view is no news when the user returns.
+    if (active.getAttribute('href') !== `#/${current}`) for (const it of document.querySelectorAll('.done:not(#image-done)')) it.replaceChildren();
     for (const link of links) {
       const name = String(link.getAttribute('href')).slice(2);
       byId(`view-${name}`).classList.toggle('shown', link === active);

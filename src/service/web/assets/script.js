@@ -27,11 +27,14 @@ const WHEN = {
     if (!it.loop) return `once, ${days ? `on ${days} ` : ''}${at}`;
     return it.at ? `every ${days ?? 'day'} ${at}` : `every ${duration(it.duration)}`;
   },
-  trigger: (it) => (it.event ? `on ${it.event}` : `when ${it.prefix}… changes`),
+  trigger: (it) => (it.event ? eventText(it.event) : `when ${it.prefix}… changes`),
   route: (it) => `after ${it.src}`,
   alias: (it) => `as ${it.method}`,
   device: (it) => it.url ?? it.usn,
 };
+/** @param {string} event */
+const eventText = (event) => ({ node_down: 'when a board goes offline', node_up: 'when a board is back online' })[event]
+  ?? `on ${event.replace('node_', 'board_').replaceAll('_', ' ')}`;
 const START = 'function NAME(params, event) {\n  return ring.me.name\n}\n';
 /** Code to start from, for each device. */
 const NOTIFY = "function NAME(params, event) {\n  const text = event.key ? event.key + ' is ' + JSON.stringify(event.value) : 'Hello from roundel'\n"
@@ -146,7 +149,7 @@ function openForm(old, kind) {
   const choices = { methods: program.methods.map((it) => it.name), zone: program.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone };
   edit({
     title: `${old.name ? 'Edit' : 'New'} ${kind}`,
-    fields: [{ name: 'name', label: 'Name', value: old.name, isFixed: Boolean(old.name) }, ...form.fields(old, choices),
+    fields: [{ name: 'name', label: 'Name', spelling: 'name', value: old.name, isFixed: Boolean(old.name) }, ...form.fields(old, choices),
       ...(old.name ? [{ name: 'paused', label: 'Paused', type: 'checkbox', value: old.paused }] : [])],
     remove: old.name && (() => remove(old.name, kind)),
     async submit(values) {

@@ -5,13 +5,14 @@ import { make } from './word.js';
 import { button, byId, render } from './dom.js';
 import * as access from './access.js';
 import * as key from './key.js';
+import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as router from './router.js';
 import * as zone from './zone.js';
 
 /** Remembers in this browser that the optional steps were done or skipped. */
 const FINISHED = 'roundel-set-up';
-/** @type {?{hasZone: boolean, hasClient: boolean}} Known only to the owner. */
+/** @type {?{hasZone: boolean, hasTarget: boolean, hasClient: boolean}} Known only to the owner. */
 let optional = null;
 
 /** Whether the optional steps were done or skipped. */
@@ -25,9 +26,10 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program, made] = await Promise.all([poll('get_program'), poll('_get_credentials')]);
-    if (program && made) optional = { hasZone: Boolean(program.zone), hasClient: made.tokens.length + made.hooks.length > 0 };
-    if (optional?.hasZone && optional.hasClient) finish();
+    const [program, made] = await Promise.all([poll('get_program'), poll('_get_credentials'), notify.load()]);
+    const hasTarget = Boolean(notify.targets()?.length);
+    if (program && made) optional = { hasZone: Boolean(program.zone), hasTarget, hasClient: made.tokens.length + made.hooks.length > 0 };
+    if (optional?.hasZone && hasTarget && optional.hasClient) finish();
   }
   show();
 }
@@ -51,6 +53,7 @@ export function show() {
     [session.access === 'keyed', 'Confirm your boards', `From then on, writing needs your permission.${key.fingerprint()}`,
       isOwner ? 'Confirm this ring' : 'Log in to confirm', isOwner ? key.confirm : owner.enter],
     [optional?.hasZone === true, 'Set the time zone', 'Timers and scripts then follow your clock.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
+    [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', notify.add],
     [optional?.hasClient === true, 'Connect a computer or a sensor', 'Programs use a token, and simple devices a webhook.', 'Create a token',
       () => { router.go('access'); access.newToken(); }],
   ];

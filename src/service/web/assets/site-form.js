@@ -87,7 +87,7 @@ export function invite({ port, sites }, site) {
     title: site ? `Invite ${site.name} again` : 'Invite a site',
     word: 'Create invitation',
     fields: [
-      { name: 'name', label: 'Your name for the other ring', value: site?.name, isFixed: Boolean(site),
+      { name: 'name', label: 'Your name for the other ring', spelling: 'bucket', value: site?.name, isFixed: Boolean(site),
         hint: site ? 'Its rights and copies are kept.' : NAME_HINT },
       { name: 'through', label: 'It connects', value: servers.find((it) => it.name === site?.through)?.name ?? '',
         isOptional: true, when: () => servers.length > 0,
@@ -95,7 +95,7 @@ export function invite({ port, sites }, site) {
       { name: 'reach', label: 'Address of your home on the internet', value: site?.reach.join(', '), when: (values) => !values.through,
         hint: `Such as \`home.example.net\`, with \`:PORT\` if needed. Your router must forward it to TCP port ${port} of this board.` },
       mapping(site, (values) => !values.through),
-      { name: 'as', label: 'This ring’s name at the other side', isOptional: true, hint: 'If empty, the cluster name or `home`.' }],
+      { name: 'as', label: 'This ring’s name at the other side', spelling: 'bucket', isOptional: true, hint: 'If empty, the cluster name or `home`.' }],
     async submit({ name, through, reach, as, isMapped }) {
       if (!site && sites.some((it) => it.paired && it.name === name.trim())) {
         throw new Failure('A site has this name already. Choose another, or use “Pair again” beside that site.');
@@ -118,7 +118,7 @@ export function add(site) {
     word: 'Pair',
     fields: [
       { name: 'invitation', label: 'Invitation', type: 'lines', hint: 'It begins with `roundel-site-1:`. Pairing can take 20 seconds.' },
-      { name: 'name', label: 'Your name for the other ring', value: site?.name, isFixed: Boolean(site), isOptional: true,
+      { name: 'name', label: 'Your name for the other ring', spelling: 'bucket', value: site?.name, isFixed: Boolean(site), isOptional: true,
         hint: site ? 'The ring that made the invitation gets this site’s rights, and can read its copies.'
           : 'If empty, the name in the invitation. With the name of an existing site, it replaces that site.' }],
     submit: ({ invitation, name }) => call('_add_site', { invitation, name: name.trim() || undefined }),
@@ -189,7 +189,7 @@ export function keep(site, share, copy) {
       { name: 'max', label: 'Size limit, in GB', value: copy && copy.max_bytes / GIGABYTE, hint: 'Copying pauses at this size. Old files count too.' },
       { name: 'days', label: 'Days to keep removed and replaced files', value: copy?.keep_days ?? 30,
         hint: copy && `Saving also continues a copy that stopped because ${site} is now a new ring.` },
-      { name: 'bucket', label: 'Bucket for the copy', isOptional: true, when: () => !copy, hint: 'If empty, it is named after the site and the share.' }],
+      { name: 'bucket', label: 'Bucket for the copy', spelling: 'bucket', isOptional: true, when: () => !copy, hint: 'If empty, it is named after the site and the share.' }],
     submit: ({ max, days, bucket }) => call('_set_copy', {
       site, share, max_bytes: Math.round(positive(max, 'the size limit') * GIGABYTE),
       keep_days: Math.round(positive(days, 'the days')), bucket: bucket.trim() || undefined,
@@ -223,7 +223,7 @@ export function restore(site, proposed) {
     word: 'Restore',
     fields: [
       { name: 'share', label: 'What this ring shared', value: proposed, hint: 'The name of a bucket, or `keys:PREFIX`.' },
-      { name: 'to', label: 'Into the bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
+      { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
       { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox' }],
     submit: ({ share: name, to, old }) => call('_restore_copy', { site, share: name, to: to.trim() || undefined, old: old || undefined }),
   });

@@ -1,4 +1,4 @@
-// The space that files take and the state of their replicas, for the Files tab and the verdict.
+// The space that files take and the state of their replicas, for the Files view and the verdict.
 
 import { call, poll } from './wire.js';
 import { bytes, icon, make } from './word.js';
@@ -26,7 +26,7 @@ const ROOM_SHARE_MIN = 0.05;
 /** During uploads, the last replica lags by up to this many bytes. */
 const LAG_BYTES_MAX = 32e6;
 /** @type {import('./dom.js').Action[]} */
-const SHOW_FILES = [['Show files', () => router.go('data/files')]];
+const SHOW_FILES = [['Show files', () => router.go('files')]];
 /** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
 let state = null;
 /** Whether the missing replicas are only those of uploads in progress. */
@@ -51,6 +51,8 @@ export async function load() {
 
 /** Returns the number of bytes that can still be stored with all their replicas. */
 export const roomBytes = () => state?.room_bytes ?? Infinity;
+export const storedBytes = () => state?.bytes ?? 0;
+export const isLow = () => roomBytes() < ROOM_SHARE_MIN * (storedBytes() + roomBytes());
 
 /** @returns {import('./verdict.js').Finding[]} */
 export function findings() {
@@ -65,7 +67,7 @@ export function findings() {
   if (state.bytes > 0 && owner.current().access === 'provisional') {
     all.push({ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' });
   }
-  if (room < ROOM_SHARE_MIN * (state.bytes + room)) {
+  if (isLow()) {
     const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`
       + (state.unfinished_bytes > 0 ? ` Unfinished uploads take ${bytes(state.unfinished_bytes)}.` : '');
     all.push({ tone: 'warn', text, actions: SHOW_FILES });

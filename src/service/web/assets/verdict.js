@@ -68,7 +68,7 @@ export function show(state, isConnected) {
   byId('strip').dataset.tone = tone;
   render(byId('verdict-word'), [word, tone], () => [icon({ good: 'circle', warn: 'diamond', bad: 'cross' }[tone], tone), word]);
   say(byId('verdict-text'), all.length ? ''
-    : `All ${boards} boards are online, and every key has ${many(Math.min(state.cluster.copies, boards), 'replica')}.`);
+    : `All ${boards} boards are online, and every file and key has ${many(Math.min(state.cluster.copies, boards), 'replica')}.`);
   byId('strip').hidden = all.length === 0;
   say(byId('strip-text'), all.length ? `${word}: ${all[0].text.split('. ')[0].replace(/\.$/, '')}.` : '');
   byId('banner').hidden = all.length === 0;

@@ -161,3 +161,14 @@ export function moment(ms) {
   if (at.toDateString() === new Date().toDateString()) return clock(ms);
   return `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${clock(ms)}`;
 }
+
+/** @param {number} ms A time, which is shown without its seconds. */
+export const minute = (ms) => moment(ms).slice(0, -3);
+
+/** @param {number} ms A past time, which is shown as in "3 days ago". */
+export function ago(ms) {
+  const minutes = Math.floor((Date.now() - ms) / 60000);
+  if (minutes < 1) return 'just now';
+  const [size, unit] = minutes < 120 ? [1, 'minute'] : minutes < 2880 ? [60, 'hour'] : [1440, 'day'];
+  return `${many(Math.floor(minutes / size), unit)} ago`;
+}

@@ -1,0 +1,163 @@
+//! The stored login: a token, and the ids and addresses of the boards that may receive it.
+//!
+//! It applies only to a command without credentials of its own. The token travels only over TLS to
+//! a stored id, and only such a board can change the list.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::args::ClientArgs;
+use super::credential::Credential;
+use super::rpc::Client;
+use super::shape::ClusterState;
+use super::tls::Tls;
+use crate::failure::{Failure, Kind};
+use roundel_base::id::Id;
+use roundel_runtime::datadir::write_atomically;
+use roundel_runtime::tls::Pin;
+
+/// The next board is tried if the earlier ones have not answered within this time.
+const STAGGER: Duration = Duration::from_millis(300);
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const TRIED_MAX: usize = 8;
+pub(crate) const LOG_IN_AGAIN: &str = "run `roundel login` again, or `roundel logout`";
+
+/// A board of the ring.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Board {
+    pub(crate) id: Id,
+    pub(crate) address: SocketAddr,
+}
+
+/// The contents of the file.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Login {
+    /// The board that answered last comes first.
+    pub(crate) boards: Vec<Board>,
+    pub(crate) token: Option<String>,
+    /// The token's name, if it was created for this login.
+    pub(crate) name: Option<String>,
+}
+
+impl Login {
+    /// Relative paths are ignored, as the XDG Base Directory Specification requires.
+    pub(crate) fn path() -> Option<PathBuf> {
+        let folder = |name| {
+            std::env::var_os(name)
+                .map(PathBuf::from)
+                .filter(|it| it.is_absolute())
+        };
+        let config = folder("XDG_CONFIG_HOME").or(folder("HOME").map(|it| it.join(".config")));
+        Some(config?.join("roundel/login.json"))
+    }
+
+    /// Returns the login, if there is one and the arguments have no credentials.
+    pub(crate) fn load(args: &ClientArgs) -> Result<Option<Login>, Failure> {
+        let has_token = args.token.as_ref().is_some_and(|it| !it.is_empty());
+        let applies = args.key_file.is_none() && !has_token && args.tls == Tls::Off;
+        let Some(path) = Login::path().filter(|it| applies && it.exists()) else {
+            return Ok(None);
+        };
+        let parse = |it: Vec<u8>| {
+            Ok(serde_json::from_slice(roundel_base::text::without_mark(
+                &it,
+            ))?)
+        };
+        std::fs::read(&path).and_then(parse).map_err(|error| {
+            Failure::usage(
+                format!("cannot read {}: {error}", path.display()),
+                LOG_IN_AGAIN,
+            )
+        })
+    }
+
+    /// Writes the file with the mode 0600, and returns its path.
+    pub(crate) fn save(&self) -> std::io::Result<PathBuf> {
+        let path = Login::path().ok_or(ErrorKind::NotFound)?;
+        let folder = path.parent().ok_or(ErrorKind::NotFound)?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder)?;
+        // Several commands may save at once.
+        let own = path.with_extension(std::process::id().to_string());
+        write_atomically(&own, &serde_json::to_vec_pretty(self)?)?;
+        std::fs::rename(own, &path).map(|()| path)
+    }
+
+    pub(crate) fn client(&self, board: Board) -> Result<Client, Failure> {
+        let args = ClientArgs {
+            token: self.token.clone(),
+            ..ClientArgs::default()
+        };
+        let client = Client::new(board.address).with_tls(Tls::Pinned(Pin(board.id)));
+        Ok(client.with_credential(Credential::of(&args)?))
+    }
+
+    /// Connects to the first of `boards` that answers, and saves the ring's current boards.
+    pub(crate) async fn connect(&self, boards: &[Board]) -> Result<Client, Failure> {
+        let mut attempts = JoinSet::new();
+        for (index, &board) in boards.iter().take(TRIED_MAX).enumerate() {
+            let mut client = self.client(board)?;
+            attempts.spawn(async move {
+                sleep(STAGGER * index as u32).await;
+                let no_params = json!({});
+                let state = client.call_as::<ClusterState, _>("get_cluster_state", &no_params);
+                Some((timeout(ANSWER_TIME_MAX, state).await.ok()?, board, client))
+            });
+        }
+        let what = "no board of the ring that you logged in to answers";
+        let next = "check that you are on its network, or choose a board with --node HOST:PORT";
+        let mut failure = Failure::new(Kind::Unavailable, what, next);
+        while let Some(attempt) = attempts.join_next().await {
+            match attempt.ok().flatten() {
+                // A board that has left knows no others.
+                Some((Ok(state), board, client)) if !state.cluster.nodes.is_empty() => {
+                    let boards = self.updated(board, &state);
+                    if boards != self.boards {
+                        // The old list still works, so a read-only file is no error.
+                        let _ = Login {
+                            boards,
+                            ..self.clone()
+                        }
+                        .save();
+                    }
+                    return Ok(client);
+                }
+                Some((Err(error @ super::rpc::RpcError::Answer(_)), ..)) => {
+                    failure = Failure::from(error).with_next(LOG_IN_AGAIN);
+                }
+                _ => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Returns the boards of a ring. An address that has worked stays beside the announced one,
+    /// because it may be the only one that works from elsewhere.
+    fn updated(&self, first: Board, state: &ClusterState) -> Vec<Board> {
+        let announced = Vec::from_iter(state.cluster.nodes.iter().filter_map(|node| {
+            Some(Board {
+                id: node.hash.parse().ok()?,
+                address: node.address()?.parse().ok()?,
+            })
+        }));
+        let is_member = |board: &&Board| announced.iter().any(|it| it.id == board.id);
+        let mut boards = vec![first];
+        for board in announced.iter().chain(self.boards.iter().filter(is_member)) {
+            let count = boards.iter().filter(|it| it.id == board.id).count();
+            if count < 2 && !boards.contains(board) {
+                boards.push(*board);
+            }
+        }
+        boards
+    }
+}

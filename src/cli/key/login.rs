@@ -1,0 +1,128 @@
+//! `roundel login` and `roundel logout`.
+
+use std::io::Write;
+
+use serde_json::{Value, json};
+
+use crate::client::args::ClientArgs;
+use crate::client::login::{Board, Login};
+use crate::client::rpc::Client;
+use crate::client::target;
+use crate::failure::{Failure, Kind};
+use crate::output::out::{Out, note};
+
+/// Arguments of `roundel login`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Stores a token and the ring's boards in ~/.config/roundel/login.json. Later commands need no \
+options, and use any board that is online. With --key, a token is created for this computer, and \
+the cluster key is not stored. The web page shows the command for each new token.
+
+Examples:
+  roundel login --key cluster.key
+  roundel login --node 192.168.1.7 --tls ID --token TOKEN")]
+pub(crate) struct Args {
+    /// The permissions of the token that is created.
+    #[arg(long, default_value = "admin", value_parser = ["read", "write", "admin"])]
+    scope: String,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Verifies the credentials, and stores the login.
+pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let mut client = target::connect_anew(&args.client).await?;
+    let own: Value = client.call_as("get_node_state", &json!({})).await?;
+    let id = own["hash"].as_str().and_then(|it| it.parse().ok());
+    let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;
+    let mut login = Login {
+        boards: vec![Board {
+            id,
+            address: client.address(),
+        }],
+        token: args.client.token.clone().filter(|it| !it.is_empty()),
+        name: None,
+    };
+    if login.token.is_none() && own["access"] == "keyed" {
+        create_token(&mut client, &args.scope, &mut login).await?;
+    } else if login.token.is_none() {
+        note("this ring is not confirmed, so it needs no token; log in again once it is");
+    }
+    let earlier = Login::load(&ClientArgs::default()).ok().flatten();
+    if let Some(earlier) = earlier.filter(|it| it.token != login.token) {
+        revoke(&earlier).await;
+    }
+    let path = login.save().map_err(|error| {
+        let what = format!("cannot store the login: {error}");
+        Failure::new(
+            Kind::Failed,
+            what,
+            "set XDG_CONFIG_HOME to a folder that you may write",
+        )
+    })?;
+    login.connect(&login.boards).await?;
+    Ok(match args.client.json {
+        true => writeln!(
+            out,
+            "{}",
+            json!({"file": path.to_string_lossy(), "name": login.name})
+        ),
+        false => writeln!(out, "logged in; stored in {}", path.display()),
+    }?)
+}
+
+async fn create_token(client: &mut Client, scope: &str, login: &mut Login) -> Result<(), Failure> {
+    let host = nix::unistd::gethostname().unwrap_or_default();
+    let host = host
+        .to_string_lossy()
+        .replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let name = format!(
+        "login-{host:.40}-{:04x}",
+        getrandom::u32().unwrap_or(0) as u16
+    );
+    let params = json!({"name": name, "scope": scope});
+    let created = client
+        .confidential()
+        .await?
+        .call_as("_create_token", &params)
+        .await;
+    let created: Value =
+        created.map_err(Failure::from).map_err(|it| {
+            match it.kind() {
+        Kind::Unauthorised => it.with_next(
+            "add --key FILE, or create a token under Access on the web page and run its command",
+        ),
+        _ => it,
+    }
+        })?;
+    (login.token, login.name) = (created["token"].as_str().map(str::to_owned), Some(name));
+    Ok(())
+}
+
+/// Revokes the token that the login has created, and removes the file.
+pub(crate) async fn log_out(out: &mut Out) -> Result<(), Failure> {
+    let Some(path) = Login::path().filter(|it| it.exists()) else {
+        return Ok(writeln!(out, "not logged in")?);
+    };
+    if let Ok(Some(login)) = Login::load(&ClientArgs::default()) {
+        revoke(&login).await;
+    }
+    let failed = |error| Failure::failed(format!("cannot remove {}: {error}", path.display()));
+    std::fs::remove_file(&path).map_err(failed)?;
+    Ok(writeln!(out, "logged out")?)
+}
+
+async fn revoke(login: &Login) {
+    let Some(name) = &login.name else {
+        return;
+    };
+    let revoked = async {
+        let mut client = login.connect(&login.boards).await.ok()?;
+        client.call("_revoke_token", &json!([name])).await.ok()
+    };
+    if revoked.await.is_none() {
+        note(&format!(
+            "cannot revoke the token {name}; do that under Access on the web page"
+        ));
+    }
+}

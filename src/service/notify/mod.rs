@@ -1,0 +1,128 @@
+//! Notifications: tells the owner when a problem of `status` begins and when it ends.
+//!
+//! Nothing here needs a quorum, the store or the wall clock, because those fail when it matters.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `definition` | targets and expected writes, as they are stored in the program |
+//! | `format` | the request for each service, and the meaning of its response |
+//! | `problem` | names and describes the problems of one board |
+//! | `outbox` | decides what one target is told, and when |
+//! | `ledger` | the outboxes, as boards store, exchange and merge them |
+//! | `round` | chooses the sender, collects the problems and delivers |
+//! | `stale` | finds the buckets whose backup has stopped |
+//! | `method` | the JSON-RPC methods |
+
+mod definition;
+mod format;
+mod ledger;
+mod method;
+mod outbox;
+mod problem;
+mod round;
+mod stale;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use roundel_base::call::Overview;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+use roundel_script::BoxFuture;
+
+use crate::host::Host;
+use crate::{Backend, Service, race};
+use definition::{Definitions, Target};
+use ledger::Ledger;
+
+/// The place where a board keeps its ledger across restarts. Its errors are ignored.
+pub trait LedgerStore: Send + Sync {
+    /// Returns the bytes that were saved last, or none.
+    fn load(&self) -> BoxFuture<'_, Vec<u8>>;
+    /// Replaces the saved bytes.
+    fn save(&self, bytes: Vec<u8>) -> BoxFuture<'_, ()>;
+}
+
+/// The targets that a board uses after it has lost its disk, and with it the program.
+#[derive(Clone, Default)]
+pub struct FallbackTargets(Arc<Mutex<Vec<Target>>>);
+
+/// The state of notifications on one board.
+#[derive(Default)]
+pub(crate) struct NotifyState {
+    ledger: Mutex<Ledger>,
+    /// The stale buckets that were written since the sender last heard of it.
+    written: Mutex<BTreeSet<String>>,
+    /// Whether this board takes part in rounds.
+    is_active: AtomicBool,
+    is_sender: AtomicBool,
+    /// The last known room for files in bytes, and the time of the last query.
+    room: Mutex<(Option<u64>, Option<Time>)>,
+    /// Signals that the ledger may need saving.
+    changed: tokio::sync::Notify,
+}
+
+/// The notifications of a service.
+pub(crate) struct Notifier<'a, B> {
+    host: Host<'a, B>,
+    state: &'a NotifyState,
+}
+
+impl<'a, B: Backend> Notifier<'a, B> {
+    pub(crate) fn new(host: Host<'a, B>, state: &'a NotifyState) -> Self {
+        Notifier { host, state }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        lock(&self.state.ledger)
+    }
+
+    fn definitions(&self) -> Definitions {
+        Definitions::read(&self.host.env().program.borrow())
+    }
+
+    /// Runs beside the rounds, so that a disk that hangs delays no alarm.
+    async fn keep_saved(&self, store: &dyn LedgerStore) {
+        let mut saved = self.ledger().version();
+        loop {
+            self.state.changed.notified().await;
+            let ledger = self.ledger().clone();
+            if std::mem::replace(&mut saved, ledger.version()) != saved {
+                store
+                    .save(serde_json::to_vec(&ledger).unwrap_or_default())
+                    .await;
+            }
+        }
+    }
+}
+
+/// Sends the notifications of a board. Sets no timer while the ring has none.
+pub async fn run<B: Backend>(
+    service: Service<B>,
+    store: impl LedgerStore,
+    fallback: FallbackTargets,
+) {
+    let (notifier, mut program) = (service.notifier(), service.env().program.clone());
+    loop {
+        while notifier.definitions().is_empty() && lock(&fallback.0).is_empty() {
+            if program.changed().await.is_err() {
+                return;
+            }
+        }
+        let saved = serde_json::from_slice(&store.load().await);
+        *notifier.ledger() = saved.unwrap_or_default();
+        notifier.state.is_active.store(true, Ordering::Relaxed);
+        let beside = async {
+            tokio::join!(notifier.watch_buckets(), notifier.keep_saved(&store));
+        };
+        Box::pin(race(notifier.run_rounds(&fallback), beside)).await;
+        notifier.state.is_active.store(false, Ordering::Relaxed);
+        *notifier.ledger() = Ledger::default();
+    }
+}
+
+/// Returns the overview with every problem of `status`, and with the room for files.
+pub async fn health<B: Backend>(service: &Service<B>) -> Option<Box<Overview>> {
+    service.notifier().health().await.ok()
+}

@@ -1,0 +1,312 @@
+//! Decides what one target is told, and when. Times are seconds of the ledger's clock.
+//!
+//! A problem *opens* when it has been present for the target's delay, and *closes* when it has been
+//! absent for as long. One that keeps coming back is *flapping*: it opens at once, and closes only
+//! after a quiet hour. No messages are queued. Each attempt describes the difference between the
+//! problems and what the owner was last told, so an outage of the receiver takes no memory.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::format::{Event, Undelivered};
+use super::problem::{OUTAGE, Problems};
+
+const REPEAT_S: u64 = 7 * 86_400;
+const QUIET_S: u64 = 3_600;
+/// Each appearance counts one, and each opening one more.
+const FLAPPING_SCORE: u32 = 6;
+/// Closed problems stay too, so that an older ledger cannot bring them back.
+const ENTRIES_MAX: usize = 48;
+/// Discord takes 2,000 characters.
+const MESSAGE_BYTES_MAX: usize = 1_700;
+const RETRY_S_MAX: u64 = 900;
+const RETRY_AFTER_S_MAX: u64 = 86_400;
+
+/// The history of one problem.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    text: String,
+    is_present: bool,
+    /// The last change of `is_present`.
+    changed_s: u64,
+    is_open: bool,
+    /// The problem has opened since the last message about it.
+    is_unsent: bool,
+    /// The last message said that it is open.
+    is_reported: bool,
+    sent_s: Option<u64>,
+    /// The score towards [`FLAPPING_SCORE`] since the last quiet hour.
+    score: u32,
+}
+
+impl Entry {
+    fn is_due(&self, now_s: u64, after_s: u64) -> bool {
+        let delay_s = match (self.score >= FLAPPING_SCORE, self.is_present) {
+            (false, _) => after_s,
+            (true, true) => 0,
+            (true, false) => QUIET_S,
+        };
+        self.is_present != self.is_open && now_s.saturating_sub(self.changed_s) >= delay_s
+    }
+
+    fn line(&self, now_s: u64, ending: Option<String>) -> Option<String> {
+        let text = &self.text;
+        let first = text.split_inclusive(". ").next().unwrap_or(text).trim_end();
+        let is_old = self
+            .sent_s
+            .is_some_and(|it| now_s.saturating_sub(it) >= REPEAT_S);
+        Some(match (self.is_open, self.is_unsent) {
+            (true, true) if self.score >= FLAPPING_SCORE => format!(
+                "{text} This keeps coming and going, so it counts as resolved only after a quiet \
+                 hour."
+            ),
+            (true, true) => text.clone(),
+            (true, false) if is_old => format!("Still open: {text}"),
+            (false, true) => format!("Resolved before it could be sent: {first}"),
+            (false, false) if self.is_reported => ending.unwrap_or(format!("Resolved: {first}")),
+            _ => return None,
+        })
+    }
+}
+
+/// A message, and the problems that it covers.
+pub(super) struct Message {
+    pub(super) event: Event,
+    pub(super) text: String,
+    /// The keys, and whether each is described as open.
+    covered: Vec<(String, bool)>,
+}
+
+/// The state of one target.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Outbox {
+    entries: BTreeMap<String, Entry>,
+    /// Consecutive failed attempts, and the reason for the last one.
+    pub(super) failures: u32,
+    pub(super) error: Option<String>,
+    /// No attempt is made before this time.
+    pub(super) next_s: u64,
+    /// The wall time of the last delivery.
+    pub(super) delivered_ms: Option<u64>,
+}
+
+impl Outbox {
+    /// Records the current problems. Returns whether one has opened or closed.
+    pub(super) fn observe(&mut self, now_s: u64, after_s: u64, problems: &Problems) -> bool {
+        for (key, text) in &problems.texts {
+            if self.entries.contains_key(key) || self.make_room() {
+                let new = Entry {
+                    is_present: true,
+                    changed_s: now_s,
+                    score: 1,
+                    ..Entry::default()
+                };
+                self.entries
+                    .entry(key.clone())
+                    .or_insert(new)
+                    .text
+                    .clone_from(text);
+            }
+        }
+        let mut known = Vec::new();
+        for (key, entry) in self.entries.iter_mut().filter(|it| problems.is_known(it.0)) {
+            if entry.is_present != problems.texts.contains_key(key) {
+                let was_steady = now_s.saturating_sub(entry.changed_s) >= QUIET_S;
+                (entry.is_present, entry.changed_s) = (!entry.is_present, now_s);
+                let score = if was_steady {
+                    0
+                } else {
+                    entry.score.min(FLAPPING_SCORE)
+                };
+                entry.score = score + u32::from(entry.is_present);
+            }
+            known.push(entry);
+        }
+        // The problems of one fault appear moments apart. They wait for each other briefly, so
+        // that they share a message.
+        let is_near = |it: &Entry| it.is_due(now_s, after_s / 2) && !it.is_due(now_s, after_s);
+        let wait_s = if known.iter().any(|it| is_near(it)) {
+            after_s / 2
+        } else {
+            0
+        };
+        let has_changed = known.iter().any(|it| it.is_due(now_s, after_s + wait_s));
+        for entry in known
+            .into_iter()
+            .filter(|it| has_changed && it.is_due(now_s, after_s))
+        {
+            entry.is_open = entry.is_present;
+            entry.is_unsent |= entry.is_open;
+            entry.score = entry.score.saturating_add(entry.is_open.into());
+        }
+        has_changed
+    }
+
+    /// Drops the oldest finished entry of a full outbox. Returns whether there is room.
+    fn make_room(&mut self) -> bool {
+        let is_finished = |it: &Entry| !(it.is_present || it.is_unsent || it.is_reported);
+        let finished = self.entries.iter().filter(|it| is_finished(it.1));
+        let oldest = finished
+            .min_by_key(|it| it.1.changed_s)
+            .map(|it| it.0.clone());
+        self.entries.len() < ENTRIES_MAX || oldest.and_then(|it| self.entries.remove(&it)).is_some()
+    }
+
+    pub(super) fn has_open_problem(&self) -> bool {
+        self.entries.values().any(|it| it.is_open)
+    }
+
+    /// Returns what the owner has yet to learn. `ending` may describe the end of a problem.
+    pub(super) fn message(&self, now_s: u64, ending: impl Fn(&str) -> Option<String>) -> Message {
+        let (mut text, mut covered) = (String::new(), Vec::new());
+        let mut entries = Vec::from_iter(&self.entries);
+        entries.sort_by_key(|it| !it.1.is_open);
+        for (key, entry) in entries {
+            if let Some(line) = entry.line(now_s, ending(key))
+                && (text.is_empty() || text.len() + line.len() <= MESSAGE_BYTES_MAX)
+            {
+                text.extend([if text.is_empty() { "" } else { "\n\n" }, &line]);
+                covered.push((key.clone(), entry.is_open));
+            }
+        }
+        let is_alarm = covered.iter().any(|it| it.1);
+        let event = if is_alarm {
+            Event::Problem
+        } else {
+            Event::Resolved
+        };
+        Message {
+            event,
+            text,
+            covered,
+        }
+    }
+
+    pub(super) fn note_delivered(&mut self, now_s: u64, message: &Message) {
+        (self.failures, self.error) = (0, None);
+        for (key, is_open) in &message.covered {
+            if let Some(entry) = self.entries.get_mut(key) {
+                entry.is_unsent = entry.is_open && !is_open;
+                (entry.is_reported, entry.sent_s) = (*is_open, Some(now_s));
+            }
+        }
+    }
+
+    /// Records a failure. The wait doubles with each, beginning with `period_s`.
+    pub(super) fn note_failed(&mut self, now_s: u64, period_s: u64, failure: Undelivered) {
+        let wait_s = (period_s << self.failures.min(10)).min(RETRY_S_MAX);
+        let wait_s = failure
+            .retry_after_s
+            .saturating_add(1)
+            .clamp(wait_s, RETRY_AFTER_S_MAX);
+        self.next_s = now_s.saturating_add(wait_s);
+        (self.failures, self.error) = (self.failures.saturating_add(1), Some(failure.reason));
+    }
+
+    /// Adopts what the other side of a split has sent or has yet to send. Its unsent outages are
+    /// dropped: a board whose own cable was pulled takes all others for offline.
+    pub(super) fn absorb(&mut self, other: Outbox) {
+        for (key, entry) in other.entries {
+            let rank = |it: &Entry| (it.sent_s, it.is_unsent && !key.starts_with(OUTAGE));
+            let own = self.entries.get(&key).map(rank);
+            if rank(&entry) > own.unwrap_or_default() && (own.is_some() || self.make_room()) {
+                self.entries.insert(key, entry);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_S: u64 = 86_400;
+
+    fn problems(keys: &[String]) -> Problems {
+        let texts = keys
+            .iter()
+            .map(|it| (it.clone(), format!("{it} fails. Fix it.")));
+        Problems {
+            texts: texts.collect(),
+            undecided: Vec::new(),
+        }
+    }
+
+    /// Returns the messages of eight days. `state` says whether a problem is present, if known.
+    fn messages(state: impl Fn(u64) -> Option<bool>, receives_from_s: u64) -> Vec<String> {
+        let (mut outbox, mut sent) = (Outbox::default(), Vec::new());
+        for now_s in (0..8 * DAY_S).step_by(10) {
+            let mut now = problems(state(now_s).filter(|it| *it).map(|_| "a".into()).as_slice());
+            now.undecided
+                .extend(state(now_s).is_none().then(|| "a".into()));
+            outbox.observe(now_s, 120, &now);
+            let message = outbox.message(now_s, |_| None);
+            if !message.text.is_empty() && now_s >= receives_from_s {
+                outbox.note_delivered(now_s, &message);
+                sent.push(format!("{now_s} {:.27}", message.text));
+            }
+        }
+        sent
+    }
+
+    #[test]
+    fn week_of_reboots_sends_nothing() {
+        let is_down = |it| Some(it % (DAY_S / 4) < 900 && it % 300 < 110);
+        assert_eq!(messages(is_down, 0), [""; 0]);
+    }
+
+    #[test]
+    fn problem_is_sent_once_repeated_weekly_and_resolved_only_on_evidence() {
+        let state = |it| (!(500..5_000).contains(&it)).then_some(it < 650_000);
+        let expected = [
+            "120 a fails. Fix it.",
+            "604920 Still open: a fails. Fix it",
+            "650120 Resolved: a fails.",
+        ];
+        assert_eq!(messages(state, 0), expected);
+    }
+
+    #[test]
+    fn flapping_is_summarised() {
+        let flaps = |period| messages(|it| Some(it < DAY_S && it % period < period / 2), 0);
+        assert_eq!(
+            flaps(60),
+            [
+                "300 a fails. Fix it. This keeps",
+                "89970 Resolved: a fails."
+            ]
+        );
+        assert_eq!(
+            flaps(600)[4..],
+            [
+                "1320 a fails. Fix it. This keeps",
+                "89700 Resolved: a fails."
+            ]
+        );
+    }
+
+    #[test]
+    fn problem_that_ends_while_the_receiver_is_down_is_not_lost() {
+        assert_eq!(
+            messages(|it| Some(it < 300), 900),
+            ["900 Resolved before it could be"]
+        );
+    }
+
+    #[test]
+    fn many_problems_take_several_messages() {
+        let all = problems(&Vec::from_iter((0..100).map(|it| format!("{it:100}"))));
+        let (mut outbox, mut count) = (Outbox::default(), 0);
+        outbox.observe(0, 0, &all);
+        for _ in 0..10 {
+            let message = outbox.message(0, |_| None);
+            assert!(message.text.len() < 1_800);
+            outbox.note_delivered(0, &message);
+            count += message.covered.len();
+        }
+        assert_eq!(count, ENTRIES_MAX);
+    }
+}

@@ -1,0 +1,286 @@
+//! One round: choose the sender, collect the problems of all boards, and deliver.
+//!
+//! The sender is the first online board that answers, in the order of their ids, rotated by the
+//! ledger's turn. Each request and each answer carries the ledger, and the sender passes it on
+//! after a delivery. Each side of a split therefore has a sender. Older releases do not answer.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use roundel_base::call::{Call, MemberView, Overview, Reply};
+use roundel_base::id::Id;
+use roundel_base::limit;
+use roundel_base::sync::lock;
+
+use super::definition::{Definitions, Target};
+use super::format::{Event, Format, Undelivered};
+use super::ledger::Ledger;
+use super::problem::{OUTAGE, Problems, UNDELIVERED, name_of, prefix_of};
+use super::{FallbackTargets, Notifier};
+use crate::program::device::Post;
+use crate::rpc::join_all;
+use crate::{Backend, race};
+
+/// The first byte of a relayed request of this module. No JSON text begins with it.
+const MARK: u8 = 1;
+/// Leaves room for a resolver that needs its second server.
+const DELIVERY_TIME_MAX: Duration = Duration::from_secs(30);
+/// With the time between rounds, this stays below Uptime Kuma's default of a minute.
+const HEARTBEAT_S: u64 = 40;
+/// A board that has lost its disk leaves the first alarm to the rest of its ring.
+const FALLBACK_AFTER_S: u64 = 3_600;
+/// A larger ring has the own problems of only this many boards collected.
+const BOARDS_MAX: usize = 64;
+
+/// A board's answer to a request, which is a ledger and whether it comes from the sender.
+#[derive(Serialize, Deserialize)]
+struct Report {
+    ledger: Ledger,
+    problems: Problems,
+    written: BTreeSet<String>,
+}
+
+impl<B: Backend> Notifier<'_, B> {
+    /// Runs rounds until there is nothing left to watch.
+    pub(super) async fn run_rounds(&self, fallback: &FallbackTargets) {
+        let mut last = self.host.now().time;
+        let mut pause = Duration::ZERO;
+        loop {
+            self.host.sleep(pause).await;
+            let mut definitions = self.definitions();
+            pause = definitions.period();
+            let Ok(overview) = self.host.overview().await else {
+                continue;
+            };
+            use_fallback(&mut lock(&fallback.0), &mut definitions, &overview);
+            if definitions.is_empty() {
+                return;
+            }
+            pause = definitions.period();
+            // A board that has just started must first meet the others, who know what was sent.
+            if overview.uptime < 3 * pause {
+                continue;
+            }
+            let surveyed = self.survey(&overview).await;
+            let was_sender = self
+                .state
+                .is_sender
+                .swap(surveyed.is_some(), Ordering::Relaxed);
+            let now = self.host.now().time;
+            let elapsed = now.since(std::mem::replace(&mut last, now));
+            // A new sender waits for one round, in which its predecessor may still deliver.
+            if let Some((problems, peers)) = surveyed.filter(|_| was_sender) {
+                let before = self.ledger().version();
+                self.observe(&definitions, &problems, elapsed, peers.len());
+                let deliver = |target| self.deliver(target, &overview, pause);
+                let failures = join_all(definitions.targets.iter().map(deliver)).await;
+                if failures.contains(&true) {
+                    let mut ledger = self.ledger();
+                    ledger.turn = ledger.turn.wrapping_add(1);
+                    ledger.note_change();
+                }
+                if self.ledger().version() != before {
+                    self.state.changed.notify_one();
+                    join_all(peers.into_iter().map(|it| self.ask(it, false))).await;
+                }
+            }
+        }
+    }
+
+    /// Returns the ring's problems and the boards that have answered, if this board is the sender.
+    async fn survey(&self, overview: &Overview) -> Option<(Problems, Vec<Id>)> {
+        let turn = self.ledger().turn;
+        let mut order = Vec::from_iter(
+            overview
+                .members
+                .iter()
+                .filter(|it| it.alive)
+                .map(|it| it.id),
+        );
+        let first = turn % order.len().max(1) as u64;
+        order.rotate_left(first as usize);
+        let position = order.iter().position(|it| *it == overview.id).unwrap_or(0);
+        for id in &order[..position] {
+            if self.ask(*id, false).await.is_some() {
+                return None;
+            }
+        }
+        let later = order.into_iter().skip(position + 1).take(BOARDS_MAX);
+        let ask = |id| async move { Some((id, self.ask(id, true).await?)) };
+        let reports = join_all(later.map(ask)).await;
+        let (mut problems, mut peers) = (self.collect(overview), Vec::new());
+        for (id, theirs) in reports.into_iter().flatten() {
+            theirs
+                .texts
+                .into_iter()
+                .for_each(|(key, text)| problems.add(key, &text));
+            peers.push(id);
+        }
+        let is_silent = |it: &&MemberView| it.id != overview.id && !peers.contains(&it.id);
+        let silent = overview.members.iter().filter(is_silent).map(name_of);
+        let removed = problems
+            .texts
+            .keys()
+            .filter_map(|it| it.strip_prefix(OUTAGE));
+        problems.undecided.extend(
+            silent
+                .map(|it| prefix_of(&it))
+                .chain(removed.map(prefix_of)),
+        );
+        // A board outside its ring knows nothing about the ring's problems.
+        problems
+            .undecided
+            .extend(overview.members.is_empty().then(String::new));
+        (self.ledger().turn == turn).then_some((problems, peers))
+    }
+
+    /// Exchanges ledgers with a board, and returns its problems if they are wanted.
+    async fn ask(&self, dest: Id, wants_problems: bool) -> Option<Problems> {
+        let mut request = vec![MARK];
+        serde_json::to_writer(&mut request, &(&*self.ledger(), wants_problems)).ok()?;
+        let call = self.host.call(Call::Relay {
+            dest,
+            request: request.into(),
+        });
+        let reply = race(call, self.host.sleep(limit::RELAY_TIME_MAX)).await?;
+        let Ok(Reply::Relayed(Some(answer))) = reply else {
+            return None;
+        };
+        let report: Report = serde_json::from_slice(&answer).ok()?;
+        self.merge(report.ledger);
+        report
+            .written
+            .iter()
+            .for_each(|bucket| self.note_write(bucket));
+        Some(report.problems)
+    }
+
+    /// Answers a relayed request, if it is one of [`Self::ask`].
+    pub(crate) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        let request = request.strip_prefix(&[MARK])?;
+        self.state.is_active.load(Ordering::Relaxed).then_some(())?;
+        let (ledger, wants_problems) = serde_json::from_slice(request).ok()?;
+        self.merge(ledger);
+        let (mut problems, mut written) = Default::default();
+        if wants_problems {
+            problems = self.collect(&*Box::pin(self.host.overview()).await.ok()?);
+            written = std::mem::take(&mut *lock(&self.state.written));
+        }
+        let ledger = self.ledger().clone();
+        Some(
+            serde_json::to_vec(&Report {
+                ledger,
+                problems,
+                written,
+            })
+            .ok()?
+            .into(),
+        )
+    }
+
+    fn merge(&self, other: Ledger) {
+        self.ledger().merge(other);
+        self.state.changed.notify_one();
+    }
+
+    fn observe(
+        &self,
+        definitions: &Definitions,
+        problems: &Problems,
+        elapsed: Duration,
+        peers: usize,
+    ) {
+        let (mut ledger, targets) = (self.ledger(), &definitions.targets);
+        ledger.clock_ms = ledger.clock_ms.saturating_add(elapsed.as_millis() as u64);
+        ledger.weight = ledger.weight.saturating_add(1 + 4 * peers as u64);
+        ledger
+            .outboxes
+            .retain(|id, _| targets.iter().any(|it| it.id == *id));
+        for target in targets {
+            let (now_s, mut problems) = (ledger.now_s(), problems.clone());
+            problems
+                .texts
+                .remove(&format!("{UNDELIVERED}{}", target.id));
+            if ledger
+                .outbox(&target.id)
+                .observe(now_s, target.after_s, &problems)
+            {
+                ledger.note_change();
+                self.state.changed.notify_one();
+            }
+        }
+    }
+
+    /// Sends what is due for a target. Returns whether an attempt has failed.
+    async fn deliver(&self, target: &Target, overview: &Overview, period: Duration) -> bool {
+        let (now_s, began) = (self.ledger().now_s(), self.host.now().time);
+        let outbox = self.ledger().outbox(&target.id).clone();
+        let message = outbox.message(now_s, |key| self.ending(overview, key));
+        let is_heartbeat = target.service == Format::Heartbeat;
+        let is_idle = if is_heartbeat {
+            outbox.has_open_problem()
+        } else {
+            message.text.is_empty()
+        };
+        if is_idle || now_s < outbox.next_s {
+            return false;
+        }
+        let sent = self
+            .send(target, message.event, &message.text, DELIVERY_TIME_MAX)
+            .await;
+        let (now, mut ledger) = (self.host.now(), self.ledger());
+        let outbox = ledger.outbox(&target.id);
+        if let Err(failure) = sent {
+            let now_s = now_s.saturating_add(now.time.since(began).as_secs());
+            outbox.note_failed(now_s, period.as_secs(), failure);
+            return true;
+        }
+        outbox.note_delivered(now_s, &message);
+        outbox.delivered_ms = (self.host.env().entrance.is_clock_set)().then_some(now.wall.0);
+        match is_heartbeat {
+            true => outbox.next_s = now_s.saturating_add(HEARTBEAT_S),
+            false => ledger.deliveries = ledger.deliveries.saturating_add(1),
+        }
+        false
+    }
+
+    pub(super) async fn send(
+        &self,
+        target: &Target,
+        event: Event,
+        text: &str,
+        time_max: Duration,
+    ) -> Result<(), Undelivered> {
+        let (url, request) = target.service.request(&target.url, event, text)?;
+        let certificate = target.certificate.clone();
+        let post = Post {
+            url,
+            request,
+            certificate,
+            time_max,
+        };
+        target
+            .service
+            .check(&self.host.env().devices.post(post).await?)
+    }
+}
+
+/// Remembers the targets while the board has them, and supplies them once its disk has failed.
+fn use_fallback(kept: &mut Vec<Target>, definitions: &mut Definitions, overview: &Overview) {
+    let has_peer = overview
+        .members
+        .iter()
+        .any(|it| it.alive && it.id != overview.id);
+    if overview.health.store == "diskless" && !has_peer && definitions.is_empty() {
+        return definitions.targets.clone_from(kept);
+    }
+    kept.clone_from(&definitions.targets);
+    kept.retain(|it| it.service != Format::Heartbeat);
+    for target in kept.iter_mut().filter(|_| has_peer) {
+        target.after_s = target.after_s.max(FALLBACK_AFTER_S);
+    }
+}

@@ -1,0 +1,77 @@
+//! Finds the buckets that lack an expected write.
+//!
+//! The evidence is the newest file, so it takes a listing. The sender lists a bucket when its time
+//! has run out, after a write to a stale one, and otherwise once a day.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use roundel_base::object::BucketName;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+
+use super::Notifier;
+use super::definition::Expectation;
+use crate::Backend;
+use crate::file::Total;
+
+const LIST_PERIOD: Duration = Duration::from_secs(86_400);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
+impl<B: Backend> Notifier<'_, B> {
+    /// Records that a file was written to a bucket.
+    pub(crate) fn note_write(&self, bucket: &str) {
+        if self.ledger().stale.contains_key(bucket) {
+            lock(&self.state.written).insert(bucket.to_owned());
+        }
+    }
+
+    pub(super) async fn watch_buckets(&self) {
+        // The next listing of each definition.
+        let mut due = BTreeMap::<(String, u64), Time>::new();
+        loop {
+            self.host.sleep(self.definitions().period()).await;
+            if !self.state.is_sender.load(Ordering::Relaxed) {
+                continue;
+            }
+            let (all, before) = (self.definitions().expectations, std::mem::take(&mut due));
+            self.ledger()
+                .stale
+                .retain(|bucket, _| all.iter().any(|it| it.bucket == *bucket));
+            for expectation in all {
+                let key = (expectation.bucket.clone(), expectation.time_ms);
+                let is_written = lock(&self.state.written).remove(&key.0);
+                let now = self.host.now().time;
+                let next = match before.get(&key) {
+                    Some(next) if now < *next && !is_written => *next,
+                    _ => now + self.judge(&expectation).await.unwrap_or(RETRY_DELAY),
+                };
+                due.insert(key, next);
+            }
+        }
+    }
+
+    /// Lists a bucket, and returns the time until it must be listed again. Without a clock or a
+    /// complete listing, the last verdict stands.
+    async fn judge(&self, expectation: &Expectation) -> Option<Duration> {
+        let (bucket, objects) = (
+            BucketName::new(&expectation.bucket).ok()?,
+            self.host.objects(),
+        );
+        let (now_ms, mut total) = (self.host.ring_time_ms().await?, Total::default());
+        while total.add_page(&objects, &bucket, "", now_ms).await.ok()? {}
+        let written_ms = total.written_ms.unwrap_or(expectation.time_ms);
+        let age = Duration::from_millis(now_ms.saturating_sub(written_ms));
+        let left = Duration::from_secs(expectation.every_s).checked_sub(age);
+        let mut ledger = self.ledger();
+        let before = match left {
+            Some(_) => ledger.stale.remove(&expectation.bucket),
+            None => ledger.stale.insert(expectation.bucket.clone(), written_ms),
+        };
+        if before.is_some() == left.is_some() {
+            ledger.note_change();
+        }
+        Some(left.map_or(LIST_PERIOD, |left| left.min(LIST_PERIOD)))
+    }
+}

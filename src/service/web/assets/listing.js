@@ -1,0 +1,61 @@
+// Loads, searches and sorts the rows of a folder. A board lists in byte order, so the page needs all of them.
+
+import { call } from './wire.js';
+import { LIST_ENTRIES_MAX } from './object.js';
+
+/**
+ * @typedef {import('./object.js').Place} Place
+ * @typedef {object} Row
+ * @property {'bucket' | 'folder' | 'file'} kind
+ * @property {Place} place
+ * @property {string} name
+ * @property {number} [size]
+ * @property {number} [timeMs]
+ * @property {boolean} [isPublic]
+ */
+
+const { compare } = new Intl.Collator(undefined, { numeric: true });
+
+/** @param {string} text */
+const folded = (text) => text.normalize('NFD').replace(/\p{M}/gu, '').toLowerCase();
+
+/**
+ * Returns a test for names that have all words of a search, whatever their case and accents.
+ * @param {string} search
+ * @returns {(row: Row) => boolean}
+ */
+export function matcher(search) {
+  const words = folded(search).split(/[\s*]+/).filter(Boolean);
+  return (row) => words.every((word) => folded(row.name).includes(word));
+}
+
+/**
+ * Yields a folder's rows, a page at a time. A search also covers its subfolders.
+ * @param {Place} folder
+ * @param {string} search
+ * @returns {AsyncGenerator<Row[]>}
+ */
+export async function* rowsOf({ bucket, key: prefix }, search) {
+  /** @type {(kind: Row['kind'], key: string) => Row} */
+  const row = (kind, key) => ({ kind, place: { bucket, key }, name: key.slice(prefix.length) });
+  /** @type {string | undefined} */
+  let after;
+  do {
+    /** @type {import('./object.js').Listing} */
+    const page = await call('_list_objects', { bucket, prefix, delimiter: search ? '' : '/', after, limit: LIST_ENTRIES_MAX, degraded: true });
+    const files = page.objects.map((it) => ({ ...row('file', it.key), size: it.size, timeMs: it.time_ms }));
+    yield [...page.folders.map((key) => row('folder', key)), ...files].filter(matcher(search));
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}
+
+/**
+ * Sorts rows in place: folders first, then the largest, the newest, or `2.jpg` before `10.jpg`.
+ * @param {Row[]} rows
+ * @param {string} order `name`, `size` or `timeMs`.
+ */
+export function sort(rows, order) {
+  /** @type {(row: Row) => number} */
+  const rank = (row) => (order === 'size' || order === 'timeMs' ? row[order] ?? 0 : 0);
+  return rows.sort((a, b) => Number(a.kind === 'file') - Number(b.kind === 'file') || rank(b) - rank(a) || compare(a.name, b.name));
+}

@@ -1,0 +1,115 @@
+// Settings → Notify me: the targets of notifications, and the buckets that expect writes.
+
+import { Failure, call, poll } from './wire.js';
+import { duration, make, minute, say } from './word.js';
+import { button, byId, render, report } from './dom.js';
+import { ask, edit } from './dialog.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
+
+/**
+ * @typedef {{name: string, service: string, host: string, after_s: number, delivered_ms: ?number, error: ?string}} Target
+ * @typedef {{bucket: string, every_s: number, stale: boolean}} Expectation
+ */
+
+const REFRESH_MS = 5000;
+const DAY_S = 86400;
+const SERVICES = [['', 'Recognise it from the URL'], ['ntfy', 'ntfy'], ['gotify', 'Gotify'], ['home-assistant', 'Home Assistant'],
+  ['discord', 'Discord'], ['slack', 'Slack'], ['telegram', 'Telegram'], ['webhook', 'JSON webhook'], ['heartbeat', 'Heartbeat']];
+/** @type {?{targets: Target[], buckets: Expectation[]}} Known only to the owner. */
+let state = null;
+let onChange = () => {};
+
+/** @param {() => void} showAll */
+export function start(showAll) {
+  onChange = showAll;
+  byId('notify-new').onclick = add;
+  setInterval(() => (router.isShown('settings') || router.isShown('overview')) && load(), REFRESH_MS);
+}
+
+export const targets = () => state?.targets;
+
+/** @param {string} bucket */
+export const expectationOf = (bucket) => state?.buckets.find((it) => it.bucket === bucket);
+
+export const expectedBuckets = () => state?.buckets.map((it) => it.bucket) ?? [];
+
+export async function load() {
+  state = owner.rules() && owner.current().access === 'keyed' ? await poll('_get_notifications') ?? state : null;
+  byId('notify-new').hidden = !state;
+  report('notify-empty', !state ? 'The owner of a confirmed ring can set this up.'
+    : state.targets.length ? '' : 'Nobody is told yet when a board or a disk fails, the ring is full or a backup stops.');
+  render(byId('notify-rows'), targets() ?? null, () => (targets() ?? []).map(rowOf));
+  onChange();
+}
+
+/** @param {Target} target */
+function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs, error }) {
+  const details = [SERVICES.find(([it]) => it === service)?.[1], host, `after ${duration(afterS * 1000)}`, deliveredMs && `last sent ${minute(deliveredMs)}`];
+  const remove = () => ask(`Remove ${name}?`, ['Nothing more is sent to it.'], 'Remove',
+    () => call('_remove_notification', { name }).then(() => showResult('', '')).then(load));
+  return make('li', {},
+    make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.filter(Boolean).join(' · ')),
+      error && make('p', { class: 'fault' }, `Delivery failed, and is retried: ${error}.`)),
+    button('Send a test', () => test(name), null, `Send a test to ${name}`), button('Remove…', remove, 'plain', `Remove ${name}`));
+}
+
+/**
+ * @param {string} done
+ * @param {string} fault
+ */
+function showResult(done, fault) {
+  say(byId('notify-done'), done);
+  report('notify-fault', fault);
+}
+
+/** @param {string} name */
+async function test(name) {
+  showResult('Sending a test …', '');
+  try {
+    showResult(`A test was sent to ${name}. ${(await call('_test_notification', { name })).next}`, '');
+  } catch (error) {
+    if (!(error instanceof Failure)) throw error;
+    showResult('', `The test of ${name} failed. ${error.message}`);
+  }
+}
+
+export function add() {
+  const topic = [...crypto.getRandomValues(new Uint32Array(3))].map((it) => it.toString(36)).join('');
+  edit({
+    title: 'Notify me',
+    word: 'Send a test',
+    fields: [{ name: 'url', label: 'URL', hint: `For a phone, subscribe to a secret topic in the ntfy app, such as \`https://ntfy.sh/roundel-${topic}\`.` },
+      { name: 'service', label: 'Service', options: SERVICES, isOptional: true,
+        hint: 'A heartbeat (healthchecks.io, Uptime Kuma) is pinged while all is well, so it also notices a ring without power.' }],
+    async submit({ url, service }) {
+      const { name } = await call('_add_notification', { url: url.trim(), service: service || undefined });
+      router.go('settings');
+      test(name);
+    },
+  });
+}
+
+/**
+ * Returns the form field for the days within which a bucket must be written.
+ * @param {number | ''} value
+ * @returns {import('./dialog.js').Field}
+ */
+export const daysField = (value) => ({ name: 'days', label: 'Warn me after this many days without a write', type: 'number', value,
+  isOptional: true, hint: 'Leave this empty for no warning.' });
+
+/**
+ * @param {string} bucket
+ * @param {string} days The value of `daysField`.
+ */
+export async function expect(bucket, days) {
+  if (Number(days) < 0 || Number(days) > 400) throw new Failure('Give a number of days up to 400.');
+  await call('_expect_writes', { bucket, every_s: Math.ceil(Number(days) * DAY_S) });
+  await load();
+}
+
+/** @param {string} bucket */
+export function askForDays(bucket) {
+  const days = (expectationOf(bucket)?.every_s ?? 3 * DAY_S) / DAY_S;
+  edit({ title: `Watch ${bucket}`, fields: [daysField(days)], submit: (values) => expect(bucket, values.days) });
+}

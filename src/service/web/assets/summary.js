@@ -1,0 +1,93 @@
+// "Your data" on the Overview: the room, the last check, the off-site copies, and the last write to each bucket.
+
+import { poll } from './wire.js';
+import { ago, bytes, duration, icon, keyText, make, many } from './word.js';
+import { button, byId, render } from './dom.js';
+import { routeOf } from './object.js';
+import { totalOf } from './total.js';
+import * as notify from './notify.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
+import * as space from './space.js';
+
+/** @typedef {[tone: 'good' | 'warn' | 'bad' | '', text: string]} Fact */
+
+/** Each refresh reads from every disk. */
+const REFRESH_MS = 30000;
+const BUCKETS_MAX = 8;
+/** An off-site copy is current if it was complete within this time. */
+const COPY_AGE_MS_MAX = 86400000;
+const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
+/** @type {any[]} The results of the calls in `load`. Each is null while it is unknown. */
+let [listing, data, sites] = [null, null, null];
+
+export function start() {
+  setInterval(() => router.isShown('overview') && load(), REFRESH_MS);
+}
+
+export async function load() {
+  [listing, data, sites] = await Promise.all([poll('_list_objects'), poll('_get_data_state'), poll('_get_sites')]);
+  show();
+}
+
+/** @returns {Fact[]} */
+function room() {
+  const left = space.roomBytes();
+  if (left === Infinity) return [['', 'No files are stored yet.']];
+  return [[space.isLow() ? 'warn' : 'good', `${bytes(left)} left, ${bytes(space.storedBytes())} stored`]];
+}
+
+/** @returns {Fact[]} */
+function verified() {
+  /** @type {string[]} */
+  const states = data?.boards.map((/** @type {any} */ it) => it.state) ?? ['unknown'];
+  if (states.includes('damaged') || states.includes('failed')) return [['bad', 'Damage was found. See Boards.']];
+  if (states.includes('unknown')) return [['', 'Not known while a board does not answer.']];
+  if (!data.verified_ms) return [['', 'Not yet. The boards check their data by themselves.']];
+  return [[states.every((it) => it === 'verified') ? 'good' : 'warn', `Every replica was checked ${ago(data.verified_ms)}`]];
+}
+
+/** @returns {Fact[]} */
+function copies() {
+  /** @type {any[]} */
+  const all = sites?.sites ?? [];
+  if (!sites || (sites.restricted && all.length)) return [['', sites ? 'Log in to see it.' : '–']];
+  /** @type {Fact[]} */
+  const facts = all.flatMap((site) => site.shares.map((/** @type {string} */ share) => {
+    const copy = site.remote_copies.find((/** @type {any} */ it) => it.share === share);
+    const isCurrent = copy && !copy.problem && Date.now() - copy.whole_at < COPY_AGE_MS_MAX;
+    const state = copy?.whole_at ? `${isCurrent ? '' : 'last '}complete ${ago(copy.whole_at)}` : 'not known to be complete';
+    return [isCurrent ? 'good' : 'warn', `${keyText(share, 40)} at ${site.name}: ${state}`];
+  }));
+  return facts.length ? facts : [['', 'None. You can set one up under Sites.']];
+}
+
+/** @returns {Fact[]} */
+function alerts() {
+  const targets = notify.targets();
+  if (targets?.length === 0) return [['warn', 'Off. Switch them on under Settings.']];
+  return (targets ?? []).map((it) => (it.error ? ['bad', `Sending to ${it.name} fails. See Settings.`] : ['good', `Problems go to ${it.name}`]));
+}
+
+/** @param {Fact} fact */
+const factOf = ([tone, text]) => (tone ? make('div', { class: 'fact' }, icon(SHAPES[tone], tone), make('p', {}, text)) : make('p', {}, text));
+
+export function show() {
+  if (!router.isShown('overview')) return;
+  const facts = Object.entries({ Room: room(), Verified: verified(), 'Off-site copy': copies(), Notifications: alerts() });
+  render(byId('summary-facts'), facts, () => facts.map(([title, lines]) => lines.length > 0
+    && make('div', {}, make('dt', {}, title), make('dd', {}, ...lines.map(factOf)))));
+  const names = [...new Set([...notify.expectedBuckets(), ...listing?.buckets.map((/** @type {any} */ it) => it.name) ?? []])];
+  const rows = names.slice(0, BUCKETS_MAX).map((bucket) => {
+    const [total, expected] = [totalOf(bucket, show), notify.expectationOf(bucket)];
+    const parts = [total?.writtenMs && `Written ${ago(total.writtenMs)}`, expected && `expected every ${duration(expected.every_s * 1000)}`,
+      total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
+    return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: expected?.stale, mayWatch: notify.targets() !== undefined };
+  });
+  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Connect a backup program under Files.' : 'Log in to see them.';
+  render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
+    make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: isStale ? 'fault' : 'quiet' }, text)),
+    mayWatch ? button('Watch…', () => notify.askForDays(bucket), 'plain', `Watch ${bucket}`) : null)),
+  names.length > rows.length && make('li', {}, make('a', { href: '#/files' }, `${names.length - rows.length} more`)),
+  rows.length === 0 && make('li', { class: 'quiet' }, empty)]);
+}

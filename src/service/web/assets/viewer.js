@@ -1,0 +1,83 @@
+// Shows photos, videos, sound and text. A file is only ever the source of a media element or the
+// text of a `pre`, so no stored HTML or SVG can run.
+
+import { bytes, count, keyText, make, say } from './word.js';
+import { byId, report } from './dom.js';
+import { urlOf } from './object.js';
+
+/** @typedef {import('./listing.js').Row} Row */
+
+const TEXT_BYTES_MAX = 256000;
+const TAGS = Object.entries({
+  img: /\.(jpe?g|png|gif|webp|avif|bmp|svg|heic)$/i,
+  video: /\.(mp4|m4v|mov|webm|mkv|ogv)$/i,
+  audio: /\.(mp3|m4a|aac|flac|ogg|opus|wav)$/i,
+  pre: /\.(txt|md|log|csv|tsv|jsonl?|xml|ya?ml|toml|ini|conf|html?|css|js|py|sh|srt)$/i,
+});
+const UNREADABLE = 'This browser cannot show the file. Download it instead.';
+const dialog = /** @type {HTMLDialogElement} */ (byId('viewer'));
+
+/**
+ * Returns the element that shows a row, if there is one.
+ * @param {Row} row
+ */
+export const tagOf = ({ kind, name }) => (kind === 'file' ? TAGS.find(([, pattern]) => pattern.test(name))?.[0] : undefined);
+
+/**
+ * @param {Row[]} rows The listing, whose order *Next* follows.
+ * @param {string} name
+ */
+export function view(rows, name) {
+  const files = rows.filter(tagOf);
+  let at = files.findIndex((it) => it.name === name);
+  /** @param {number} by */
+  const step = (by) => {
+    at = (at + by + files.length) % files.length;
+    say(byId('viewer-place'), `${count(at + 1)} of ${count(files.length)}`);
+    show(files[at]);
+  };
+  byId('viewer-back').onclick = () => step(-1);
+  byId('viewer-on').onclick = () => step(1);
+  byId('viewer-close').onclick = () => dialog.close();
+  dialog.onkeydown = ({ key, target }) => {
+    const by = { ArrowLeft: -1, ArrowRight: 1 }[key];
+    if (by && !(target instanceof HTMLMediaElement)) step(by);
+  };
+  dialog.onclose = () => dialog.open || clear();
+  step(0);
+  dialog.showModal();
+}
+
+/** A player that is only removed keeps its connection. */
+function clear() {
+  const shown = byId('viewer-content').firstElementChild;
+  shown?.remove();
+  shown?.removeAttribute('src');
+  if (shown instanceof HTMLMediaElement) shown.load();
+}
+
+/** @param {Row} row */
+function show(row) {
+  const [tag, src, title, size] = [tagOf(row), urlOf(row.place), keyText(row.name, 100), row.size ?? 0];
+  const element = make(tag, tag === 'pre' ? { class: 'mono result' } : tag === 'img' ? { src, alt: title } : { src, controls: true });
+  element.onerror = () => element.isConnected && report('viewer-fault', UNREADABLE);
+  clear();
+  byId('viewer-content').append(element);
+  say(byId('viewer-title'), title);
+  byId('viewer-download').setAttribute('href', urlOf(row.place, true));
+  report('viewer-fault', tag === 'pre' && size > TEXT_BYTES_MAX ? `Only the first ${bytes(TEXT_BYTES_MAX)} are shown.` : '');
+  if (tag === 'pre' && size > 0) textOf(src).then((text) => say(element, text), element.onerror);
+}
+
+/** @param {string} url */
+async function textOf(url) {
+  const response = await fetch(url, { headers: { Range: `bytes=0-${TEXT_BYTES_MAX - 1}` } });
+  if (!response.ok) throw new Error(UNREADABLE);
+  const content = new Uint8Array(await response.arrayBuffer());
+  const marked = { '255,254': 'utf-16le', '254,255': 'utf-16be' }[content.slice(0, 2).join()];
+  try {
+    return new TextDecoder(marked, { fatal: true }).decode(content, { stream: content.length === TEXT_BYTES_MAX });
+  } catch {
+    return new TextDecoder('windows-1252').decode(content);
+  }
+}

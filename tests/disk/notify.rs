@@ -1,0 +1,133 @@
+//! Each fault gives one alarm and one all-clear. `tests/service` has the timing and the splits.
+
+use std::fs;
+use std::net::TcpListener;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use nix::sys::signal::Signal::SIGKILL;
+use roundel_test_support::inbox::Inbox;
+use roundel_test_support::namespace::{self, isolated};
+use roundel_test_support::wait::until_true;
+use serde_json::json;
+
+use crate::card::Card;
+use crate::home::{DEADLINE, Home};
+
+const BYTES: usize = 700_000;
+
+/// Runs a test in rings of these sizes at once. The first board's data is on the card.
+fn in_rings(sizes: &[usize], test: fn(&mut Home, &Card, &Inbox)) {
+    let run = |size| {
+        let (card, mut home) = (Card::new(600), Home::new(size));
+        home.data[0] = card.data();
+        home.start_all();
+        home.upload(0, "private-name", BYTES);
+        home.settle();
+        let inbox = Inbox::serve(TcpListener::bind("127.0.0.1:0").unwrap());
+        notify(&home, 0, &["add", &inbox.url, "--after", "8s"]);
+        notify(&home, 0, &["test"]);
+        inbox.expect("test", "a test from board");
+        test(&mut home, &card, &inbox);
+        inbox.expect_silence(Duration::from_secs(5));
+    };
+    std::thread::scope(|scope| {
+        for &size in sizes {
+            scope.spawn(move || isolated(|| run(size)));
+        }
+    });
+}
+
+fn notify(home: &Home, at: usize, arguments: &[&str]) -> String {
+    let (code, text) = home.cli(at, &[&["notify"], arguments].concat());
+    assert!(code == Some(0) && !text.contains("secret"), "{text}");
+    text
+}
+
+#[test]
+fn killed_sender_is_reported_although_the_receiver_is_down_at_first() {
+    in_rings(&[2, 3], |home, _, inbox| {
+        let mut boards = home.running();
+        boards.sort_by_key(|at| home.board(*at).ready_field("id"));
+        home.call(boards[0], "set_label", json!(["Küche"]));
+        inbox.refusals.store(2, Ordering::SeqCst);
+        home.stop(boards[0], SIGKILL);
+        until_true("the failure shows", DEADLINE, || {
+            notify(home, boards[1], &["list"]).contains("answers 503")
+        });
+        let text = inbox.expect("problem", "Küche (board) ");
+        assert!(text.contains(&format!("instead of {}. Check its power", boards.len())));
+        home.start(boards[0]);
+        inbox.expect("resolved", "Küche (board) is back online.");
+    });
+}
+
+#[test]
+fn dead_disk_is_reported() {
+    in_rings(&[2, 3], |home, card, inbox| {
+        card.cut_power();
+        home.cli(1, &["put", "k", "v"]);
+        inbox.expect("problem", "has failed");
+        home.stop(0, SIGKILL);
+        card.remount();
+        home.start(0);
+        inbox.expect("resolved", "back online");
+    });
+}
+
+#[test]
+fn only_board_reports_its_own_dead_disk() {
+    in_rings(&[1], |home, card, inbox| {
+        card.cut_power();
+        home.cli(0, &["put", "k", "v"]);
+        inbox.expect("problem", "no data partition");
+    });
+}
+
+#[test]
+fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
+    in_rings(&[2, 3], |home, card, inbox| {
+        let filler = card.path().join("filler");
+        namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
+        home.cli(1, &["status"]);
+        inbox.expect("problem", "no room for more files");
+        until_true("a board has saved the delivery", DEADLINE, || {
+            let saved = fs::read_to_string(home.data[1].join("notifications"));
+            saved.is_ok_and(|it| it.contains("\"deliveries\":1"))
+        });
+        home.kill_all();
+        for at in 0..home.boards.len() {
+            fs::remove_file(home.first_block(at, "private-name")).unwrap();
+            home.spawn(at);
+        }
+        home.boards
+            .iter_mut()
+            .flatten()
+            .for_each(|it| _ = it.wait_ready());
+        let text = inbox.expect("problem", "Parts of 1 file are damaged");
+        assert!(
+            !text.contains("private-name") && !text.contains("room"),
+            "{text}"
+        );
+        fs::remove_file(filler).unwrap();
+        inbox.expect("resolved", "no room for more files");
+        home.upload(0, "private-name", BYTES);
+        inbox.expect("resolved", "Parts of 1 file");
+    });
+}
+
+#[test]
+fn stopped_backup_is_reported_until_more_than_a_lock_is_written() {
+    in_rings(&[2, 3], |home, _, inbox| {
+        notify(home, 0, &["expect", "ring:album", "20s"]);
+        home.wait_for_status(1, "Nothing has been written to the bucket album");
+        home.upload(0, "locks/1", 10);
+        inbox.expect("problem", "the bucket album since");
+        home.upload(1, "snapshots/1", 10);
+        until_true("the write counts", DEADLINE, || {
+            !notify(home, 0, &["list"]).contains("overdue")
+        });
+        notify(home, 0, &["expect", "album", "3d"]);
+        inbox.expect("resolved", "the bucket album");
+    });
+}
