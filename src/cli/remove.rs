@@ -122,7 +122,7 @@ async fn remove_one(
     Err(Failure::new(
         Kind::NotFound,
         format!("the key '{}' does not exist", escaped(key)),
-        match key.starts_with(crate::file::location::SCHEME) {
+        match key.starts_with("ring:") {
             true => "`remove` removes keys; for a file, use `roundel rm ring:BUCKET/KEY`",
             false => "list the keys with `roundel scan`; to remove several, use --prefix",
         },

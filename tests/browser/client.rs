@@ -91,7 +91,12 @@ fn set_up(browser: &Browser) {
     browser.fill("#field-url", &inbox.url);
     browser.capture_viewport("notify-form");
     browser.save_form();
-    browser.wait_for_text("#notify-fault", "answers 503");
+    browser.wait_for_text("#notify-rows", "answers 503");
+    assert_eq!(
+        browser.console_errors().len(),
+        1,
+        "the browser logs the status"
+    );
     browser.wait_for_text("#notify-rows", "JSON webhook");
     browser.click("#notify-rows button");
     inbox.expect("test", "from attic");

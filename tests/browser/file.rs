@@ -264,6 +264,42 @@ fn files_are_searched_viewed_and_changed_together() {
     });
 }
 
+#[test]
+#[ignore = "stores 100,000 files: ./tests/run --long"]
+fn folder_with_100_000_files_is_sorted_searched_and_downloaded() {
+    exclusive(|| {
+        let ring = Ring::open("calm-heron");
+        let board = &ring.boards()[0];
+        put(board, "IMG_0.jpg");
+        std::thread::scope(|scope| {
+            for first in 1..=16 {
+                let (client, numbers) = (board.client(), (first..100_000).step_by(16));
+                let file = |it| json!(["photos", format!("IMG_{it}.jpg"), "aGk="]);
+                scope.spawn(move || {
+                    numbers.for_each(|it| drop(client.try_call("put_object", file(it))))
+                });
+            }
+        });
+        let browser = Browser::start();
+        let began = std::time::Instant::now();
+        browser.open(&board.view("files/photos/"));
+        for text in ["IMG_0.jpg", "of 100,000 items", "IMG_49.jpg"] {
+            browser.wait_for_text("#files", text);
+            println!("{text} after {:?}", began.elapsed());
+        }
+        browser.fill("#file-search", "98765");
+        wait_for_rows(&browser, &["IMG_98765.jpg"]);
+        println!("found after {:?}", began.elapsed());
+        let (zip, at) = (board.data_dir().join("all.zip"), board.address());
+        let count = format!("python3 -m zipfile -l {zip:?} | grep -c IMG");
+        let (_, printed) = shell(&format!(
+            "curl -so {zip:?} {at}/files/photos?zip && {count}"
+        ));
+        assert_eq!(printed, "100000\n");
+        println!("downloaded after {:?}", began.elapsed());
+    });
+}
+
 /// Sends a GET without credentials to the remote board.
 fn get_as_visitor(target: &str) -> Response {
     RemoteBoard::client().get(target).unwrap()

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::inbox::Inbox;
 use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
@@ -293,17 +294,28 @@ fn readme_screenshot_is_generated_and_committed_one_is_small() {
             let state = ring.board(0).call("get_data_state", json!({})).unwrap();
             state["verified_ms"].as_u64().ok_or(state.to_string())
         });
+        let inbox = Inbox::serve(std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        ring.board(0)
+            .call("add_notification", json!([inbox.url, "phone"]))
+            .unwrap();
+        ring.board(0)
+            .call("test_notification", json!(["phone"]))
+            .unwrap();
         browser.command("POST", "/refresh", &json!({}));
+        browser.wait(
+            "the cards",
+            "document.getElementById('cards').innerText.split('MB used').length === 4",
+        );
         for text in [
             "Healthy",
             "60 files",
             "was checked",
             "42 MB stored",
-            "MB used",
+            "go to phone",
         ] {
             browser.wait_for_text("#view-overview", text);
         }
-        browser.capture_page("readme", Some(700));
+        browser.capture_page("readme", Some(584));
     });
 }
 

@@ -140,12 +140,17 @@ fn every_action_succeeds_with_valid_arguments() {
         (text(&got, "ValueBytes"), &got["IsBytes"]),
         ("AAEC/w==", &Value::Bool(true))
     );
+    let health = call(board, &url, &format!("{CLUSTER}/GetHealth"), &[]).unwrap();
+    assert!(
+        health["Verdict"] != "needs_you" && health["RoomMiB"].as_u64() > Some(0),
+        "{health:?}"
+    );
     check_round_service(&lab, &url);
     check_changes(&lab, &url);
     let all: usize = SERVICES.iter().map(|service| service.actions.len()).sum();
     assert_eq!(
         all,
-        steps.len() + 2 + CHANGES.len(),
+        steps.len() + 3 + CHANGES.len(),
         "every action was called"
     );
 }

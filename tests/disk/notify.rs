@@ -93,7 +93,7 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
         inbox.expect("problem", "no room for more files");
         until_true("a board has saved the delivery", DEADLINE, || {
             let saved = fs::read_to_string(home.data[1].join("notifications"));
-            saved.is_ok_and(|it| it.contains("\"deliveries\":1"))
+            saved.is_ok_and(|it| it.contains("\"is_reported\":true"))
         });
         home.kill_all();
         for at in 0..home.boards.len() {
@@ -103,7 +103,7 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
         home.boards
             .iter_mut()
             .flatten()
-            .for_each(|it| _ = it.wait_ready());
+            .for_each(|it| it.wait_ready());
         let text = inbox.expect("problem", "Parts of 1 file are damaged");
         assert!(
             !text.contains("private-name") && !text.contains("room"),

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 35] = [
+const PAGES: [(&str, &str); 36] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -53,6 +53,7 @@ const PAGES: [(&str, &str); 35] = [
     page!("files"),
     page!("s3"),
     page!("recovery"),
+    page!("notifications"),
     page!("sites"),
     page!("council"),
     page!("recipes"),

@@ -31,10 +31,16 @@ const REPEATED_SEEDS: u64 = 2;
 
 /// Runs the seeds of a workload, or the one in `ROUNDEL_SEED`.
 fn run_seeds<F: Future<Output = ()> + 'static>(name: &str, workload: fn() -> F) {
+    // A world of notifications lasts half an hour.
+    let few = if name == "notify" {
+        SEEDS.0 / 3
+    } else {
+        SEEDS.0
+    };
     let seeds = match std::env::var("ROUNDEL_SEED").map(|it| it.parse().unwrap()) {
         Ok(seed) => seed..seed + 1,
         Err(_) if std::env::var_os("ROUNDEL_LONG").is_some() => 0..SEEDS.1,
-        Err(_) => 0..SEEDS.0,
+        Err(_) => 0..few,
     };
     for seed in seeds {
         let replay = format!("ROUNDEL_SEED={seed} cargo test --test service {name} -- --nocapture");

@@ -15,7 +15,7 @@ const CLOCK_SAVE_MS: u64 = 6 * 3_600_000;
 pub(super) struct Ledger {
     /// The time for which some board has been the sender.
     pub(super) clock_ms: u64,
-    /// The number of delivered messages.
+    /// The number of delivered messages and of tests.
     pub(super) deliveries: u64,
     /// Each step adds the number of boards that took part, so the larger side of a split leads.
     pub(super) weight: u64,
@@ -42,6 +42,16 @@ impl Ledger {
     pub(super) fn note_change(&mut self) {
         self.changes = self.changes.wrapping_add(1);
         self.weight = self.weight.saturating_add(1);
+    }
+
+    /// Records the result of a test. After a success, whatever is waiting is sent at once.
+    pub(super) fn note_test(&mut self, id: &str, wall_ms: u64, error: Option<String>) {
+        self.deliveries = self.deliveries.saturating_add(1);
+        let outbox = self.outbox(id);
+        if error.is_none() {
+            (outbox.delivered_ms, outbox.next_s) = (Some(wall_ms), 0);
+        }
+        outbox.error = error;
     }
 
     /// Returns a value that changes whenever the ledger should be saved.

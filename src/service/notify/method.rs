@@ -28,7 +28,7 @@ const AFTER_S_DEFAULT: u64 = 120;
 const DAY_S: u64 = 86_400;
 /// Ends before the clients' own timeouts.
 const TEST_TIME_MAX: Duration = Duration::from_secs(12);
-/// The room is asked of every board, so it is reused, and a board that has just died is not awaited.
+/// Every board is asked for its room, so the result is reused, and a dead board is not awaited.
 const ROOM_AGE_MAX: Duration = Duration::from_secs(10);
 const ROOM_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -137,7 +137,11 @@ impl<'a, B: Backend> Notifier<'a, B> {
         if context.dry.is_none() {
             let sent = self.send(target, Event::Test, &text, TEST_TIME_MAX);
             let sent = self.host.without_permit(sent).await;
-            sent.map_err(|it| Failure::new(Code::Unavailable, it.reason))?;
+            let error = sent.err().map(|it| it.reason);
+            self.ledger()
+                .note_test(&target.id, self.host.now().wall.0, error.clone());
+            self.state.changed.notify_one();
+            error.map_or(Ok(()), |it| Err(Failure::new(Code::Unavailable, it)))?;
         }
         let next = match target.service {
             Format::HomeAssistant => {

@@ -111,7 +111,7 @@ pub async fn run<B: Backend>(
             }
         }
         let saved = serde_json::from_slice(&store.load().await);
-        *notifier.ledger() = saved.unwrap_or_default();
+        notifier.ledger().merge(saved.unwrap_or_default());
         notifier.state.is_active.store(true, Ordering::Relaxed);
         let beside = async {
             tokio::join!(notifier.watch_buckets(), notifier.keep_saved(&store));
@@ -125,4 +125,27 @@ pub async fn run<B: Backend>(
 /// Returns the overview with every problem of `status`, and with the room for files.
 pub async fn health<B: Backend>(service: &Service<B>) -> Option<Box<Overview>> {
     service.notifier().health().await.ok()
+}
+
+/// The entry of the fuzz target: reads the texts as a URL, a response and a ledger.
+pub fn parse_all(line: &str, body: &str) {
+    use format::{Event, Format};
+    let headers = [
+        ("retry-after".into(), line.into()),
+        ("date".into(), body.into()),
+    ]
+    .into();
+    let response = crate::program::device::Response {
+        status: 429,
+        headers,
+        body: body.into(),
+    };
+    let mut ledger = Ledger::default();
+    ledger.merge(serde_json::from_str(body).unwrap_or_default());
+    for format in [Format::Ntfy, Format::Discord, Format::Telegram] {
+        let _ = format.request(line, Event::Problem, body);
+        let _ = format
+            .check(&response)
+            .map_err(|it| ledger.outbox(line).note_failed(0, 1, it));
+    }
 }

@@ -107,7 +107,12 @@ impl<B: Backend> Notifier<'_, B> {
         let me = &format!("{} ({})", overview.name, overview.id.short());
         let mut named = self.host.site_problems();
         named.extend(self.problems());
-        for member in overview.members.iter().filter(|it| !it.alive) {
+        // A board without a disk has a temporary identity, which ends when it is repaired.
+        for member in overview
+            .members
+            .iter()
+            .filter(|it| !it.alive && it.standing.is_storage_member())
+        {
             let text = self.describe_outage(overview, member);
             problems.add(format!("{OUTAGE}{}", name_of(member)), &text);
         }
@@ -116,10 +121,14 @@ impl<B: Backend> Notifier<'_, B> {
         for problem in &overview.health.troubles {
             let text = match problem {
                 HealthProblem::Site(text) if named.iter().any(|it| it.1 == *text) => continue,
+                HealthProblem::Absent { .. } | HealthProblem::NoRingToFound => continue,
                 _ if has_outage && follows_from_outage(problem) => continue,
                 HealthProblem::Data { board, finding } => {
                     let board = self.label(overview, board.as_deref().unwrap_or(me));
                     describe_finding(Some(&board), finding)
+                }
+                HealthProblem::DisklessMember(_) | HealthProblem::Replaced { .. } => {
+                    describe_problem(problem)
                 }
                 other => own(&describe_problem(other)),
             };
@@ -165,12 +174,10 @@ impl<B: Backend> Notifier<'_, B> {
             true => format!(" has been offline since {}.", self.local_time(began_ms)),
             false => " is offline.".to_owned(),
         };
-        if left < wanted {
-            text += &format!(
-                " {data} has {} instead of {wanted}.",
-                counted(left, "replica")
-            );
-        }
+        text += &format!(
+            " {data} has {} instead of {wanted}.",
+            counted(left, "replica")
+        );
         text += " Check its power and cable.";
         use HealthProblem::{LogsAbsent, VotersAbsent};
         if overview
@@ -214,11 +221,8 @@ impl<B: Backend> Notifier<'_, B> {
 }
 
 fn follows_from_outage(problem: &HealthProblem) -> bool {
-    use HealthProblem::{Absent, Lacking, LogsAbsent, VotersAbsent};
-    matches!(
-        problem,
-        Absent { .. } | Lacking(_) | VotersAbsent { .. } | LogsAbsent(_)
-    )
+    use HealthProblem::{Lacking, LogsAbsent, VotersAbsent};
+    matches!(problem, Lacking(_) | VotersAbsent { .. } | LogsAbsent(_))
 }
 
 /// Returns the key of a problem that the board `me` sees. Boards agree on it.

@@ -120,7 +120,9 @@ impl<B: Backend> Notifier<'_, B> {
                 .for_each(|(key, text)| problems.add(key, &text));
             peers.push(id);
         }
-        let is_silent = |it: &&MemberView| it.id != overview.id && !peers.contains(&it.id);
+        let is_silent = |it: &&MemberView| {
+            it.id != overview.id && !peers.contains(&it.id) && it.standing.is_storage_member()
+        };
         let silent = overview.members.iter().filter(is_silent).map(name_of);
         let removed = problems
             .texts

@@ -252,7 +252,10 @@ async fn subscriber_gets_all_variables_first_and_then_changes() {
         ("0", sid.as_str())
     );
     let names: Vec<_> = first.values.iter().map(|(name, _)| name.as_str()).collect();
-    assert_eq!(names, ["MemberCount", "Layout"]);
+    assert_eq!(
+        names,
+        ["MemberCount", "Layout", "Verdict", "Problems", "RoomMiB"]
+    );
     assert_eq!(first.values[0].1, "1");
     let member = served.board.state().members[0].clone();
     served.board.state().members.push(member);

@@ -1,7 +1,7 @@
 // The scrub of every board and the damaged files, as `roundel check` shows them.
 
 import { call, poll } from './wire.js';
-import { icon, make, many, moment } from './word.js';
+import { icon, make, many, moment, named } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask } from './dialog.js';
 import * as owner from './owner.js';
@@ -74,7 +74,7 @@ function build() {
   const worstFirst = [...boards].sort((a, b) => Number(a.state === 'verified') - Number(b.state === 'verified'));
   const parts = worstFirst.slice(0, BOARDS_SHOWN_MAX).map((board) => {
     const [shape, tone] = MARKS[board.state] ?? ['diamond', 'warn'];
-    return make('div', { class: 'fact' }, icon(shape, tone), make('p', {}, make('b', {}, board.name), `: ${describe(board)}`));
+    return make('div', { class: 'fact' }, icon(shape, tone), make('p', {}, make('b', {}, named(board.name)), `: ${describe(board)}`));
   });
   if (files.length) {
     const more = files.length > FILES_SHOWN_MAX ? [make('li', {}, `and ${files.length - FILES_SHOWN_MAX} more`)] : [];

@@ -186,10 +186,10 @@ function rowOf({ name, label, type = 'text', options, value, hint, isFixed, spel
  * @param {Field} field
  * @param {HTMLElement} row
  */
-function valueOf({ type, spelling }, row) {
+function valueOf({ type, spelling, isFixed }, row) {
   const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
   if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
-  if (spelling) return spelt(controls[0].value.trim(), spelling);
+  if (spelling && !isFixed) return spelt(controls[0].value.trim(), spelling);
   return type === 'checkbox' ? controls[0].checked : controls[0].value;
 }
 

@@ -50,7 +50,7 @@ function rowOf({ name, service, host, after_s: afterS, delivered_ms: deliveredMs
     () => call('_remove_notification', { name }).then(() => showResult('', '')).then(load));
   return make('li', {},
     make('div', {}, make('b', {}, name), make('p', { class: 'quiet' }, details.filter(Boolean).join(' · ')),
-      error && make('p', { class: 'fault' }, `Delivery failed, and is retried: ${error}.`)),
+      error && make('p', { class: 'fault', role: 'alert' }, `The last attempt failed: ${error}.`)),
     button('Send a test', () => test(name), null, `Send a test to ${name}`), button('Remove…', remove, 'plain', `Remove ${name}`));
 }
 
@@ -72,6 +72,9 @@ async function test(name) {
     if (!(error instanceof Failure)) throw error;
     showResult('', `The test of ${name} failed. ${error.message}`);
   }
+  await load();
+  // The row shows the failure of a delivery.
+  if (targets()?.some((it) => it.name === name && it.error)) showResult('', '');
 }
 
 export function add() {

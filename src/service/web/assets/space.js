@@ -1,7 +1,7 @@
 // The space that files take and the state of their replicas, for the Files view and the verdict.
 
 import { call, poll } from './wire.js';
-import { bytes, icon, make } from './word.js';
+import { bytes, icon, make, named } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask } from './dialog.js';
 import * as key from './key.js';
@@ -93,7 +93,7 @@ function show() {
   const now = state;
   render(byId('space-state'), [now, isLagging, owner.current().access, owner.writes()], () => {
     if (now === null) return [make('p', {}, 'No files are stored yet.')];
-    const limit = now.limited_by ? `, limited by ${now.limited_by}` : '';
+    const limit = now.limited_by ? `, limited by ${named(now.limited_by)}` : '';
     return [
       make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`),
       make('progress', { value: now.bytes / (now.bytes + now.room_bytes) || 0, 'aria-label': 'Space used by files' }),
@@ -101,7 +101,7 @@ function show() {
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
-        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, text))),
+        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, named(text)))),
     ];
   });
 }

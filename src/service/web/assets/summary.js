@@ -66,7 +66,8 @@ function copies() {
 function alerts() {
   const targets = notify.targets();
   if (targets?.length === 0) return [['warn', 'Off. Switch them on under Settings.']];
-  return (targets ?? []).map((it) => (it.error ? ['bad', `Sending to ${it.name} fails. See Settings.`] : ['good', `Problems go to ${it.name}`]));
+  return (targets ?? []).map((it) => (it.error ? ['bad', `Sending to ${it.name} fails. See Settings.`]
+    : it.delivered_ms ? ['good', `Problems go to ${it.name}`] : ['warn', `${it.name} is not tested yet. See Settings.`]));
 }
 
 /** @param {Fact} fact */

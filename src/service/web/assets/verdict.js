@@ -1,6 +1,6 @@
 // The verdict on the Overview: healthy, degraded or needs you, with each cause and its button.
 
-import { called, icon, make, many, say } from './word.js';
+import { called, icon, make, many, named, say } from './word.js';
 import { button, byId, quoted, render } from './dom.js';
 import * as key from './key.js';
 import * as router from './router.js';
@@ -70,8 +70,8 @@ export function show(state, isConnected) {
   say(byId('verdict-text'), all.length ? ''
     : `All ${boards} boards are online, and every file and key has ${many(Math.min(state.cluster.copies, boards), 'replica')}.`);
   byId('strip').hidden = all.length === 0;
-  say(byId('strip-text'), all.length ? `${word}: ${all[0].text.split('. ')[0].replace(/\.$/, '')}.` : '');
+  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].text).split('. ')[0].replace(/\.$/, '')}.` : '');
   byId('banner').hidden = all.length === 0;
-  render(byId('banner'), all, () => all.map((it, row) => make('div', { 'data-tone': it.tone }, make('p', {}, ...quoted(it.text)),
+  render(byId('banner'), all, () => all.map((it, row) => make('div', { 'data-tone': it.tone }, make('p', {}, ...quoted(named(it.text))),
     ...(it.actions ?? []).map(([label, action], at) => button(label, action, at || row ? null : 'strong')))));
 }

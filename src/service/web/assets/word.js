@@ -172,3 +172,7 @@ export function ago(ms) {
   const [size, unit] = minutes < 120 ? [1, 'minute'] : minutes < 2880 ? [60, 'hour'] : [1440, 'day'];
   return `${many(Math.floor(minutes / size), unit)} ago`;
 }
+
+/** @param {string} text A board's message. Each "name (id)" in it becomes the label or the name. */
+export const named = (text) => text.replace(/([\w.-]+) \(([\da-f]{8})\)/g,
+  (_, name, id) => [...labels].find(([hash]) => hash.startsWith(id))?.[1] ?? name);

@@ -96,14 +96,10 @@ fn copies_take_a_range_or_a_new_checksum() {
 #[test]
 fn full_ring_names_the_bytes_of_unfinished_uploads() {
     crate::file::connection::with_disk(600, |board, _| {
-        let (access_key, secret) = ("roundel".into(), "roundel".into());
-        let s3 = S3Client {
-            board,
-            access_key,
-            secret,
-            skew_s: 0,
-        };
-        s3.expect("200", "PUT /box", &[], b"");
+        board
+            .call("confirm_cluster", serde_json::json!({}))
+            .unwrap();
+        let s3 = S3Client::new(board);
         let id = element(
             &s3.expect("200", "POST /box/a?uploads", &[], b""),
             "UploadId",
