@@ -140,7 +140,13 @@ fn every_action_succeeds_with_valid_arguments() {
         (text(&got, "ValueBytes"), &got["IsBytes"]),
         ("AAEC/w==", &Value::Bool(true))
     );
-    let health = call(board, &url, &format!("{CLUSTER}/GetHealth"), &[]).unwrap();
+    let health = call(
+        board,
+        &url,
+        &format!("{}/GetHealth", BUCKET.replace("Bucket", "Cluster")),
+        &[],
+    )
+    .unwrap();
     assert!(
         health["Verdict"] != "needs_you" && health["RoomMiB"].as_u64() > Some(0),
         "{health:?}"

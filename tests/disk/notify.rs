@@ -44,6 +44,14 @@ fn notify(home: &Home, at: usize, arguments: &[&str]) -> String {
     text
 }
 
+/// A sender that is killed before this may cause a duplicate.
+fn wait_until_saved(home: &Home) {
+    until_true("a board has saved the delivery", DEADLINE, || {
+        let saved = fs::read_to_string(home.data[1].join("notifications"));
+        saved.is_ok_and(|it| it.contains("\"is_reported\":true"))
+    });
+}
+
 #[test]
 fn killed_sender_is_reported_although_the_receiver_is_down_at_first() {
     in_rings(&[2, 3], |home, _, inbox| {
@@ -68,6 +76,7 @@ fn dead_disk_is_reported() {
         card.cut_power();
         home.cli(1, &["put", "k", "v"]);
         inbox.expect("problem", "has failed");
+        wait_until_saved(home);
         home.stop(0, SIGKILL);
         card.remount();
         home.start(0);
@@ -91,10 +100,7 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
         namespace::run("fallocate", &["-l", "300M", filler.to_str().unwrap()]);
         home.cli(1, &["status"]);
         inbox.expect("problem", "no room for more files");
-        until_true("a board has saved the delivery", DEADLINE, || {
-            let saved = fs::read_to_string(home.data[1].join("notifications"));
-            saved.is_ok_and(|it| it.contains("\"is_reported\":true"))
-        });
+        wait_until_saved(home);
         home.kill_all();
         for at in 0..home.boards.len() {
             fs::remove_file(home.first_block(at, "private-name")).unwrap();

@@ -23,6 +23,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 struct Outside {
     files: BTreeMap<Board, Vec<u8>>,
     messages: Vec<String>,
+    sender: Option<Board>,
     pings: usize,
     /// A board that cannot reach the receiver.
     unrouted: Option<Board>,
@@ -70,6 +71,7 @@ impl DeviceClient for Board {
             }
             Ok(body) => {
                 assert!(it.retry_at <= Some(now()), "Retry-After is ignored");
+                it.sender = Some(*self);
                 it.messages.push(body["message"].as_str().unwrap().into());
             }
         });
@@ -122,12 +124,29 @@ async fn cut_power() {
     }
 }
 
+/// The sender dies with its disk before the receiver's response arrives.
+async fn lose_sender(victim: Board) {
+    victim.kill();
+    let sender = loop {
+        pause(5..10).await;
+        if let Some(sender) = outside(|it| it.sender) {
+            break sender;
+        }
+    };
+    sender.kill();
+    outside(|it| it.files.remove(&sender));
+    [victim, sender].into_iter().for_each(Board::start);
+    expect(5, &["offline", "offline", "is back online"]).await;
+}
+
 pub async fn run() {
     set_up(random(2..4)).await;
     reboot_each().await;
     expect(1, &[]).await;
     let victim = any_board(0).await;
-    if random(0..3) == 0 {
+    if boards(0).len() == 3 && random(0..3) == 0 {
+        return lose_sender(victim).await;
+    } else if random(0..3) == 0 {
         outside(|it| it.unrouted = Some(victim));
         victim.unplug();
         expect(4, &["has been offline since"]).await;

@@ -2,7 +2,7 @@
 //!
 //! The sender is the first online board that answers, in the order of their ids, rotated by the
 //! ledger's turn. Each request and each answer carries the ledger, and the sender passes it on
-//! after a delivery. Each side of a split therefore has a sender. Older releases do not answer.
+//! before and after a delivery. Each side of a split has a sender. Older releases do not answer.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -76,6 +76,8 @@ impl<B: Backend> Notifier<'_, B> {
             if let Some((problems, peers)) = surveyed.filter(|_| was_sender) {
                 let before = self.ledger().version();
                 self.observe(&definitions, &problems, elapsed, peers.len());
+                // If this board dies while it sends, the next must know that there was an alarm.
+                let before = self.share(&peers, before).await;
                 let deliver = |target| self.deliver(target, &overview, pause);
                 let failures = join_all(definitions.targets.iter().map(deliver)).await;
                 if failures.contains(&true) {
@@ -83,12 +85,19 @@ impl<B: Backend> Notifier<'_, B> {
                     ledger.turn = ledger.turn.wrapping_add(1);
                     ledger.note_change();
                 }
-                if self.ledger().version() != before {
-                    self.state.changed.notify_one();
-                    join_all(peers.into_iter().map(|it| self.ask(it, false))).await;
-                }
+                self.share(&peers, before).await;
             }
         }
+    }
+
+    /// Saves the ledger and passes it on if it has changed since `before`. Returns its version.
+    async fn share(&self, peers: &[Id], before: [u64; 3]) -> [u64; 3] {
+        let version = self.ledger().version();
+        if version != before {
+            self.state.changed.notify_one();
+            join_all(peers.iter().map(|it| self.ask(*it, false))).await;
+        }
+        version
     }
 
     /// Returns the ring's problems and the boards that have answered, if this board is the sender.
@@ -212,7 +221,6 @@ impl<B: Backend> Notifier<'_, B> {
                 .observe(now_s, target.after_s, &problems)
             {
                 ledger.note_change();
-                self.state.changed.notify_one();
             }
         }
     }
