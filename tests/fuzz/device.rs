@@ -27,7 +27,7 @@ pub fn device(bytes: &[u8]) {
     let _ = control::services(text.as_bytes());
     let _ = control::url_base(text.as_bytes());
     let _ = control::answer(text.as_bytes());
-    roundel::service::notify::parse_all(&line, &text);
+    roundel_service::notify::parse_all(&line, &text);
     let _ = Url::parse_strict(&line);
     let Ok(url) = Url::parse(&line) else {
         return;
