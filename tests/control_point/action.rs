@@ -140,17 +140,7 @@ fn every_action_succeeds_with_valid_arguments() {
         (text(&got, "ValueBytes"), &got["IsBytes"]),
         ("AAEC/w==", &Value::Bool(true))
     );
-    let health = call(
-        board,
-        &url,
-        &format!("{}/GetHealth", BUCKET.replace("Bucket", "Cluster")),
-        &[],
-    )
-    .unwrap();
-    assert!(
-        health["Verdict"] != "needs_you" && health["RoomMiB"].as_u64() > Some(0),
-        "{health:?}"
-    );
+    check_health(&lab, &url);
     check_round_service(&lab, &url);
     check_changes(&lab, &url);
     let all: usize = SERVICES.iter().map(|service| service.actions.len()).sum();
@@ -225,4 +215,11 @@ fn invalid_calls_get_standard_upnp_errors() {
         let output = call(board, &url, &action, &arguments).expect_err(&action);
         assert!(output.contains("UpnpValueError"), "{action}: {output}");
     }
+}
+
+fn check_health(lab: &Lab, url: &str) {
+    let action = "urn:roundel-org:service:Cluster:1/GetHealth";
+    let health = call(lab.board(0), url, action, &[]).unwrap();
+    assert_ne!(health["Verdict"], "needs_you");
+    assert!(health["RoomMiB"].as_u64() > Some(0));
 }

@@ -109,12 +109,13 @@ fn second_outage_of_a_board_fires_again() {
         ..timer(0, false)
     };
     let mut scheduler = single_board(&[("alert", alert)]);
-    for (time, runs) in [(1.0, 1), (3.0, 0), (60.0, 1)] {
+    for (time, fires) in [(60.0, true), (62.0, false), (120.0, true)] {
         scheduler.handle_raised(at(time), "node_down", Some(id(4)), 0, &mut NoReplicas);
-        assert_eq!(
-            run_until(&mut scheduler, time + 1.0, RunOutcome::Done).len(),
-            runs
-        );
+        let firing = scheduler.poll_due();
+        assert_eq!(firing.is_some(), fires, "at {time}");
+        if let Some(firing) = firing {
+            scheduler.handle_ran(at(time), firing.number, RunOutcome::Done, &mut NoReplicas);
+        }
     }
 }
 

@@ -61,7 +61,8 @@ fn blank_boards_are_no_witnesses_even_if_their_rings_merge_during_the_review() {
         }
         world.run_for(SECOND * 5);
         // A ring without files would yield in the merge.
-        put_file(&mut world, second, 9).unwrap();
+        let raise = Call::File(FileCall::Raise);
+        world.request(second, raise).unwrap();
         world.delays.load = SECOND / 2;
         world.start(0);
         assert!((0..100).any(|_| {
