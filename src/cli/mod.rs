@@ -70,7 +70,7 @@ const AFTER_HELP: &str = "\
 Run `roundel COMMAND --help` for the options of a command.
 
 Commands connect to the board given by --node or ROUNDEL_NODE. Without either, they use the \
-ring of `roundel login`, the board on this machine (127.0.0.1:38400), or else search the LAN.
+board on this machine (127.0.0.1:38400), the ring of `roundel login`, or else search the LAN.
 
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable (retry later), 5 \
 unauthorised, 6 condition not met or lock lost.";

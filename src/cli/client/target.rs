@@ -1,5 +1,5 @@
-//! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the stored login, the
-//! board on this machine, or one found over SSDP.
+//! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the board on this machine,
+//! the stored login, or one found over SSDP.
 //!
 //! The network is only searched if no board responds on this machine. If boards of several clusters
 //! reply, the user has to choose.
@@ -25,6 +25,7 @@ use roundel_runtime::discovery::search;
 use roundel_wire::description::RING_NODE;
 use roundel_wire::ssdp::Target;
 
+const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT);
 /// Timeout for connecting to a board on this machine.
 const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -53,6 +54,10 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     if args.cluster.is_some() || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
         return client(args, connect_anew(args).await?.address());
     }
+    // On a board, a command such as `leave` means that board.
+    if has_local_board().await {
+        return client(args, LOCAL);
+    }
     match login.connect(&login.boards).await {
         // A new router gives every board a new address.
         Err(failure) if failure.kind() == Kind::Unavailable => {
@@ -68,6 +73,13 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     }
 }
 
+async fn has_local_board() -> bool {
+    matches!(
+        tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(LOCAL)).await,
+        Ok(Ok(_))
+    )
+}
+
 /// Like [`connect`], but ignores the stored login.
 pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
     if let Some(node) = args.node.as_deref().filter(|node| !node.is_empty()) {
@@ -80,10 +92,8 @@ pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
         }
         return Ok(client);
     }
-    let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT);
-    let attempt = tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(local)).await;
-    if let Ok(Ok(_)) = attempt {
-        return client_anew(args, local);
+    if has_local_board().await {
+        return client_anew(args, LOCAL);
     }
     let cluster = args.cluster.as_ref().map(|name| name.as_str());
     let found = discover(&args.interfaces, cluster).await;
@@ -91,7 +101,7 @@ pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
         true => Failure::new(
             Kind::Unavailable,
             format!(
-                "no board is running on this machine ({local}), and roundel {}",
+                "no board is running on this machine ({LOCAL}), and roundel {}",
                 failure.what()
             ),
             "start a board with `roundel run`, or specify one with --node HOST:PORT",

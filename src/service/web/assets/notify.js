@@ -82,7 +82,7 @@ export function add() {
   edit({
     title: 'Notify me',
     word: 'Send a test',
-    fields: [{ name: 'url', label: 'URL', hint: `For a phone, subscribe to a secret topic in the ntfy app, such as \`https://ntfy.sh/roundel-${topic}\`.` },
+    fields: [{ name: 'url', label: 'URL', hint: `For a phone, subscribe to a secret topic in the ntfy app, such as \`ntfy.sh/roundel-${topic}\`.` },
       { name: 'service', label: 'Service', options: SERVICES, isOptional: true,
         hint: 'A heartbeat (healthchecks.io, Uptime Kuma) is pinged while all is well, so it also notices a ring without power.' }],
     async submit({ url, service }) {
