@@ -175,7 +175,11 @@ enum Verb {
     /// Remember a ring and a token, so that commands need no options.
     Login(key::login::Args),
     /// Remove the stored login.
-    Logout,
+    Logout {
+        /// Print the result as JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Send the ring's problems to a phone, a chat or a monitor.
     Notify(notify::Args),
     /// Print a shell completion script.
@@ -290,7 +294,7 @@ impl Verb {
                 Verb::Cp(args) => file::copy::run(args, out).await,
                 Verb::Mv(args) => file::copy::run_move(args, out).await,
                 Verb::Login(args) => key::login::log_in(&args, out).await,
-                Verb::Logout => key::login::log_out(out).await,
+                Verb::Logout { json } => key::login::log_out(json, out).await,
                 Verb::Notify(args) => notify::run(args, out).await,
                 Verb::Ls(args) => file::list::run(args, out).await,
                 Verb::Rm(args) => file::remove::run(args, out).await,

@@ -49,6 +49,15 @@ const COMMANDS: &[(&str, Outcome)] = &[
     ("import backup.jsonl", Outcome::Prints),
     ("remove --prefix lamp --yes", Outcome::Prints),
     ("cp backup.jsonl ring:saved/", Outcome::Prints),
+    ("login", Outcome::Prints),
+    ("cp items.jsonl ring:saved/", Outcome::Prints),
+    ("mv ring:saved/items.jsonl ring:saved/a/", Outcome::Prints),
+    ("notify add http://127.0.0.1:9/", Outcome::Prints),
+    ("notify expect saved 3d", Outcome::Prints),
+    ("notify list", Outcome::Prints),
+    ("notify remove webhook", Outcome::Prints),
+    ("key token --list", Outcome::Prints),
+    ("logout", Outcome::Prints),
     ("ls ring:saved", Outcome::Prints),
     ("share ring:saved/backup.jsonl", Outcome::Prints),
     ("site", Outcome::Prints),
@@ -110,6 +119,7 @@ fn non_json_output(board: &Daemon, dir: &Path, line: &str, outcome: Outcome) -> 
         .args(line.split(' '))
         .args((!line.contains("--json")).then_some("--json"))
         .env("ROUNDEL_NODE", board.address.to_string())
+        .env("XDG_CONFIG_HOME", dir)
         .current_dir(dir);
     let mut child = Process::spawn(&mut command);
     let has_succeeded = if outcome == Outcome::Streams {

@@ -100,16 +100,20 @@ async fn create_token(client: &mut Client, scope: &str, login: &mut Login) -> Re
 }
 
 /// Revokes the token that the login has created, and removes the file.
-pub(crate) async fn log_out(out: &mut Out) -> Result<(), Failure> {
-    let Some(path) = Login::path().filter(|it| it.exists()) else {
-        return Ok(writeln!(out, "not logged in")?);
-    };
+pub(crate) async fn log_out(json: bool, out: &mut Out) -> Result<(), Failure> {
     if let Ok(Some(login)) = Login::load(&ClientArgs::default()) {
         revoke(&login).await;
     }
-    let failed = |error| Failure::failed(format!("cannot remove {}: {error}", path.display()));
-    std::fs::remove_file(&path).map_err(failed)?;
-    Ok(writeln!(out, "logged out")?)
+    let path = Login::path().filter(|it| it.exists());
+    if let Some(path) = &path {
+        let failed = |error| Failure::failed(format!("cannot remove {}: {error}", path.display()));
+        std::fs::remove_file(path).map_err(failed)?;
+    }
+    Ok(match path {
+        _ if json => writeln!(out, "{}", json!({"removed": path.is_some()})),
+        Some(_) => writeln!(out, "logged out"),
+        None => writeln!(out, "not logged in"),
+    }?)
 }
 
 async fn revoke(login: &Login) {
