@@ -57,9 +57,9 @@ class Comparison:
         self.counts: Counter[str] = Counter()
         # The request of each open watch, by its id.
         self.watches: dict[int, Fields] = {}
-        # The history of etcd ends by Compact, and that of a ring by exceeding 2 MiB.
+        # The history of etcd ends by Compact, and that of a ring by exceeding 10 MiB.
         for server in self.servers:
-            for _ in range(7):
+            for _ in range(23):
                 server.call("Put", MARKER | {"value": b"x" * 500_000})
             server.call("Compact", {"revision": server.header_revision})
 

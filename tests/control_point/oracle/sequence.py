@@ -219,6 +219,9 @@ class Generator:
             request["start_revision"] = self.revision(1)
         elif self.chance(0.3):
             request["start_revision"] = self.random.choice([Header(1), FUTURE, COMPACTED])
+            if request["start_revision"] == COMPACTED:
+                # A ring cancels such a watch only if it has missed a change of its own keys.
+                request |= EVERYTHING
         if self.chance(0.3):
             request["filters"] = self.random.choice([[0], [1], [0, 1], [1, 1], [9]])
         if self.chance(0.25):
