@@ -73,6 +73,9 @@ fn killed_sender_is_reported_although_the_receiver_is_down_at_first() {
 #[test]
 fn dead_disk_is_reported() {
     in_rings(&[2, 3], |home, card, inbox| {
+        // The board tries its disk for some seconds before it goes offline. Both problems share a
+        // message only if they begin within half the delay.
+        notify(home, 0, &["add", &inbox.url, "--after", "32s"]);
         card.cut_power();
         home.cli(1, &["put", "k", "v"]);
         inbox.expect("problem", "has failed");
