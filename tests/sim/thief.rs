@@ -289,19 +289,25 @@ pub fn check_removed(world: &World, id: &Id) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that no board but the sleeper has an authenticated link with the thief, or signs with a
-/// key that the thief has. A board that was offline may still have the thief in its roster.
+/// Checks that no board but the sleeper has an authenticated link with the thief, signs with a
+/// key that the thief has, or forgets a revocation that it has stored. A board that was offline may
+/// still have the thief in its roster.
 pub fn check_thief(world: &World) -> Result<(), String> {
     if !matches!(world.keying.thief, Thief::Running) {
         return Ok(());
     }
     let spare = world.nodes.len() - 1;
+    let thief = world.nodes[spare].card.id();
     let sleeper = world.keying.sleeper;
     for node in world.up().into_iter().filter(|node| Some(*node) != sleeper) {
         let Some(running) = &world.nodes[node].running else {
             continue;
         };
         let keys = running.process.board.keys();
+        let is_stored = world.nodes[node].card.keyring.has_revoked(&thief);
+        if is_stored && !keys.revoked().any(|id| *id == thief) {
+            return Err(format!("board {node} forgot that the thief is revoked"));
+        }
         let kid = keys.keyring().current.kid();
         let stolen = world.keys_of(spare).and_then(|it| it.keyring().find(&kid));
         if stolen.is_some() && keys.revoked().next().is_some() {
