@@ -550,3 +550,39 @@ fn entry_and_contact_of_a_member_may_come_separately() {
     assert!(!send_roster(&[entry(unknown, 1, Standing::Member)], &[]).contains(&unknown));
     assert!(send_roster(&[], &[contact(unknown)]).contains(&unknown));
 }
+
+/// A process runs on for a moment after it has decided to stop.
+#[test]
+fn ring_recovers_whenever_the_yielding_clone_stops() {
+    let step = SECOND / 1000;
+    for has_roster in [false, true] {
+        for steps_after_yielding in 0..30 {
+            let mut world = World::new(4);
+            if !has_roster {
+                world.clone_card(1, 3);
+            }
+            for index in 0..3 {
+                world.start(index);
+            }
+            world.converge(&[0, 1, 2], SECOND * 2);
+            if has_roster {
+                world.clone_card(1, 3);
+            }
+            world.run_for(SECOND);
+            world.start(3);
+            let has_yielded = (0..5000).any(|_| {
+                world.run_for(step);
+                let mut events = world.events.iter();
+                events.any(|it| matches!(it, (3, Event::ClonedCard { yields: true, .. })))
+            });
+            assert!(has_yielded);
+            world.run_for(step * steps_after_yielding);
+            world.kill(3);
+            world.run_for(SECOND * 15);
+            assert!(
+                world.is_converged(&[0, 1, 2]),
+                "has_roster: {has_roster}, stopped after {steps_after_yielding} ms"
+            );
+        }
+    }
+}

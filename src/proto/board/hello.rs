@@ -332,6 +332,7 @@ impl Board {
         let yields = (mine.established_ms, ours) < (hello.established_ms, other);
         let event = Event::ClonedCard { endpoint, yields };
         self.cx.out.events.push_back(event);
+        self.member.membership.has_yielded |= yields;
         if !yields {
             let at = SocketAddr::new(endpoint.ip(), hello.contact.endpoint.port());
             self.cx.counters.clone_seen(self.cx.now.time, at);

@@ -103,6 +103,9 @@ pub(in crate::board) struct Membership {
     leave_deadline: Time,
     /// This board's previous address, which is probed for a clone first.
     clone_probe: Option<SocketAddr>,
+    /// This board has yielded to a clone and is about to stop. It must not raise its boot count:
+    /// the failure detectors of its peers would then ignore the board that stays.
+    pub(in crate::board) has_yielded: bool,
     absence: Absence,
     census: Option<census::Census>,
     /// The sponsor to retry and when. In mode `partial` this is set if another board was joining at
@@ -155,6 +158,7 @@ impl Default for Membership {
             range_request: 0,
             leave_deadline: Time::ZERO,
             clone_probe: None,
+            has_yielded: false,
             absence: Absence::default(),
             census: None,
             join_retry: None,
@@ -273,7 +277,9 @@ impl Member {
         };
         let mine = (cx.settings.boot, cx.detector.me().renewal);
         let ours = seen.life == cx.settings.life;
-        if (seen.boot, seen.renewal, !ours) <= (mine.0, mine.1, false) {
+        if self.membership.has_yielded
+            || (seen.boot, seen.renewal, !ours) <= (mine.0, mine.1, false)
+        {
             return;
         }
         cx.settings.boot = seen.boot + 1;
@@ -286,7 +292,8 @@ impl Member {
     pub(in crate::board) fn supersede_clone(&mut self, cx: &mut Context, clone: &Contact) {
         let mine = (cx.settings.boot, cx.detector.me().renewal);
         let other = clone.life != cx.settings.life;
-        if (mine.0, mine.1, false) < (clone.boot, clone.renewal, other) {
+        let is_behind = (mine.0, mine.1, false) < (clone.boot, clone.renewal, other);
+        if is_behind && !self.membership.has_yielded {
             cx.settings.boot = clone.boot + 1;
             cx.detector.set_boot(cx.now.time, cx.settings.boot);
             self.contact_changed(cx);
