@@ -23,7 +23,7 @@ pub(super) struct Principal {
     pub(super) token: TokenLifetime,
 }
 
-/// What ends the token of a request. The default is for a request without a token.
+/// The id and expiry of a request's token. The default is for a request without a token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct TokenLifetime {
     /// The id of a revocable token.

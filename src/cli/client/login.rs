@@ -1,6 +1,6 @@
 //! The stored login: a token, and the ids and addresses of the boards that may receive it.
 //!
-//! It applies only to a command without credentials of its own. The token travels only over TLS to
+//! A command uses the login only if it is given no credentials. The token travels only over TLS to
 //! a stored id, and only such a board can change the list.
 
 use std::io::ErrorKind;

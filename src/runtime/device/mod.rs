@@ -76,7 +76,7 @@ enum DeviceError {
     /// The device or this board refused the request: the script or the definition is wrong.
     #[error("{0}")]
     Refused(String),
-    /// It rejected an action with this UPnP error.
+    /// The device rejected an action, with this UPnP error code and message.
     #[error("{1}")]
     Fault(u16, String),
 }

@@ -1,4 +1,4 @@
-//! What the owner has been told. Every board has a copy, so that any can take over as the sender.
+//! The record of notifications. Every board has a copy, so that any can take over as the sender.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,8 @@ use super::{Caller, NEEDS, Route, Transport};
 use crate::ROUNDEL;
 use crate::keys::give_key;
 
-/// Who may make each request: `k` has the prefix `a/`, `s` has `strong/a/`, `b` has the bucket
+/// Each row lists the tokens that may make a request, then the request.
+/// Token `k` is limited to the prefix `a/`, `s` to `strong/a/`, `b` to the bucket
 /// `own`, and `r` only reads that bucket. In base64, `YS8=` is `a/`, `YTA=` is `a0`, `Yg==` is `b`.
 const REQUESTS: &str = r#"
 k--- PUT /kv/a/1 1

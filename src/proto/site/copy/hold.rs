@@ -44,7 +44,7 @@ struct Losses {
     largest: u64,
 }
 
-/// What the copy held at one time.
+/// An earlier state of the copy, against which later changes are measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Baseline {
     /// The keeper's wall clock then.
