@@ -71,7 +71,7 @@ pub struct FileArgs {
     /// An earlier roundel, for rows 43 and 48.
     #[arg(long, value_name = "FILE")]
     pub previous_binary: Option<PathBuf>,
-    /// The size of the large object in rows 31, 32, 37 to 39 and 41.
+    /// The size of the large object in rows 31, 32, 37 to 39, 41, 56 and 59.
     #[arg(long, value_name = "MB", default_value_t = 100,
         value_parser = clap::value_parser!(u64).range(1..=5_000))]
     pub object_mb: u64,
@@ -79,7 +79,7 @@ pub struct FileArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000,
         value_parser = clap::value_parser!(u64).range(1..))]
     pub listed_objects: u64,
-    /// The size of the backup in row 35.
+    /// The size of the backup in rows 35 and 57, and of the files in row 58.
     #[arg(long, value_name = "MB", default_value_t = 1_000,
         value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub backup_mb: u64,
@@ -95,6 +95,10 @@ pub struct FileArgs {
     #[arg(long, value_name = "N", default_value_t = 100_000,
         value_parser = clap::value_parser!(u64).range(10..))]
     pub small_objects: u64,
+    /// The number of blocks in row 62. Eight million are 4 TB, and their records need 3 GB.
+    #[arg(long, value_name = "N", default_value_t = 8_000_000,
+        value_parser = clap::value_parser!(u64).range(40_000..))]
+    pub blocks: u64,
     /// The boards' setting of this name, for which row 38 waits.
     #[arg(long, value_name = "S", default_value_t = 600,
         value_parser = clap::value_parser!(u64).range(30..=86_400))]

@@ -42,7 +42,16 @@ impl Ring {
         ports: &[u16],
         settings: &str,
     ) -> Result<Self, Fault> {
-        let dir = context.temp_dir("roundel-")?;
+        Ring::start_in(context.temp_dir("roundel-")?, program, ports, settings)
+    }
+
+    /// Like [`Ring::start_program`], with the data directories `node-1`, `node-2`, … of `dir`.
+    pub fn start_in(
+        dir: TempDir,
+        program: &Path,
+        ports: &[u16],
+        settings: &str,
+    ) -> Result<Self, Fault> {
         let key = ClusterKey::new(0, random()?);
         fs::write(
             dir.path().join("roundel.toml"),
@@ -84,8 +93,9 @@ impl Ring {
         self.spawn_nodes()
     }
 
-    fn spawn_nodes(&mut self) -> Result<(), Fault> {
-        for (name, launch) in &self.launches {
+    /// Starts the nodes that were taken from the end of `processes`, without waiting for them.
+    pub fn spawn_nodes(&mut self) -> Result<(), Fault> {
+        for (name, launch) in &self.launches[self.processes.len()..] {
             let process = Process::start(self.dir.path(), name, &self.program, launch.arguments());
             self.processes.push(process?);
         }

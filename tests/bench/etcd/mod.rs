@@ -126,6 +126,10 @@ impl Etcd {
 
     /// Creates gRPC clients that share one connection to each member.
     pub async fn clients(&self, count: usize, call: Call) -> Result<Vec<Client>, Fault> {
+        if std::env::var_os("X_LEADER").is_some() {
+            let leader = Etcd::leader(&self.addresses)?;
+            return grpc_clients(&self.addresses[leader..=leader], count, call).await;
+        }
         grpc_clients(&self.addresses, count, call).await
     }
 }

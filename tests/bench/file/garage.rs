@@ -29,7 +29,7 @@ pub struct Garage {
 }
 
 impl Garage {
-    pub fn start(context: &Context) -> Result<Self, Fault> {
+    pub fn start(context: &Context, dir: TempDir) -> Result<Self, Fault> {
         let program = context.files.garage.as_ref().ok_or_else(|| {
             Fault::new("name Garage with --garage; docs/performance.md says how to install it")
         })?;
@@ -42,7 +42,7 @@ impl Garage {
             },
             program: (program.canonicalize())
                 .map_err(|error| Fault::from(error).context(program.display()))?,
-            dir: context.temp_dir("garage-")?,
+            dir,
         };
         let secret = hex(&random::<32>()?);
         for (name, ports) in NODES.iter().zip(free_ports::<6>()?.chunks(2)) {

@@ -1,12 +1,13 @@
 //! The systems that store files, roundel and Garage, behind one interface.
 
 mod cgroup;
+mod disk;
 mod garage;
 mod s3;
 
 use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use roundel_test_support::wait;
 use serde_json::json;
 
 pub use cgroup::MemoryLimit;
+pub use disk::Disk;
 pub use s3::{BUCKET, Credentials, REGION, S3Client, fill};
 
 use crate::fault::Fault;
@@ -50,13 +52,24 @@ pub struct Cluster {
 impl Cluster {
     /// Starts [`ROUNDEL`] or [`GARAGE`].
     pub fn start(context: &Context, system: &str) -> Result<Self, Fault> {
+        Cluster::start_on(context, system, &[])
+    }
+
+    /// Like [`Cluster::start`], with the first nodes on these disks.
+    pub fn start_on(context: &Context, system: &str, disks: &[Disk]) -> Result<Self, Fault> {
+        let dir = context.temp_dir(system)?;
+        for (index, disk) in disks.iter().enumerate() {
+            let data = disk.path().join("data");
+            fs::create_dir(&data)?;
+            symlink(data, dir.path().join(format!("node-{}", index + 1)))?;
+        }
         if system == ROUNDEL {
             let settings = format!("tombstone_age_s = {}\n", context.files.tombstone_age_s);
             let (program, ports) = (&context.binary, free_ports::<3>()?);
-            let ring = Ring::start_program(context, program, &ports, &settings)?;
+            let ring = Ring::start_in(dir, program, &ports, &settings)?;
             return Cluster::of_ring(ring);
         }
-        let garage = Garage::start(context)?;
+        let garage = Garage::start(context, dir)?;
         let (addresses, credentials) = (garage.addresses.clone(), garage.credentials.clone());
         Cluster::with_bucket(Servers::Garage(garage), addresses, credentials)
     }
@@ -85,6 +98,14 @@ impl Cluster {
     pub fn client(&self, number: usize) -> Result<S3Client, Fault> {
         let address = self.addresses[number % self.addresses.len()];
         S3Client::connect(address, &self.credentials)
+    }
+
+    /// Returns the boards of a cluster of [`ROUNDEL`].
+    pub fn ring(&mut self) -> Result<&mut Ring, Fault> {
+        match &mut self.servers {
+            Servers::Roundel(ring) => Ok(ring),
+            Servers::Garage(_) => Err(Fault::new("Garage has no ring")),
+        }
     }
 
     pub fn processes(&self) -> &[Process] {

@@ -107,14 +107,14 @@ fn measure(context: &Context, name: &str, keys: usize, figures: &mut Figures) ->
 }
 
 /// Returns the seconds that `work` takes.
-fn timed(work: impl FnOnce() -> Result<(), Fault>) -> Result<f64, Fault> {
+pub(super) fn timed(work: impl FnOnce() -> Result<(), Fault>) -> Result<f64, Fault> {
     let start = Instant::now();
     work()?;
     Ok(start.elapsed().as_secs_f64())
 }
 
 /// Runs a client command against the first board, with its standard output in the file `output`.
-fn run_command(
+pub(super) fn run_command(
     context: &Context,
     ring: &Ring,
     command: &str,

@@ -17,6 +17,7 @@ use crate::slow_storage;
 const PUTS: (&str, &str) = ("puts", "/s");
 const P50: (&str, &str) = ("put p50", "ms");
 const P99: (&str, &str) = ("put p99", "ms");
+const P99_WORST: (&str, &str) = ("put p99 against etcd's, worst repetition", "×");
 const CPU: (&str, &str) = ("CPU of 1,000 puts", "s");
 const MEMORY: (&str, &str) = ("memory of all three", "MB");
 const ANONYMOUS: (&str, &str) = ("anonymous memory of all three", "MB");
@@ -67,6 +68,7 @@ pub const SLOW_MANY_CLIENTS: Row = Row {
         Goal::at_least(SLOW_MANY, PUTS.0, 3.0, "etcd").when_quiet(),
         Goal::at_least(SLOW_MANY, PUTS.0, 0.7, SYNC_BOUND).when_quiet(),
         Goal::at_most(SLOW_MANY, P99.0, 0.5, "etcd").when_quiet(),
+        Goal::within(SLOW_MANY, P99_WORST.0, 1.0).when_quiet(),
         Goal::compare(SLOW_MANY, PUTS_PER_SYNC.0, "etcd"),
     ],
 };
@@ -169,8 +171,9 @@ fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
 fn on_slow_storage(context: &Context, row: u32, count: usize) -> Result<Vec<Figure>, Fault> {
     let systems = [System::Roundel, System::Etcd];
     let delay_s = slow_storage::DELAY.as_secs_f64();
-    let mut figures = Figures::default();
+    let (mut figures, mut worst_ratio) = (Figures::default(), 0.0_f64);
     for rep in context.repetitions() {
+        let mut ratio = 1.0;
         for system in rotated(&systems, rep) {
             let measure = || system.measure(context, count);
             let measured = slow_storage::run(&context.delayed_syncs, measure)?;
@@ -189,8 +192,14 @@ fn on_slow_storage(context: &Context, row: u32, count: usize) -> Result<Vec<Figu
             add(ANONYMOUS, measured.anon_mb);
             add(SYNCS, syncs_per_put * measured.per_second);
             add(PUTS_PER_SYNC, 1.0 / syncs_per_put);
+            match system {
+                System::Roundel => ratio *= measured.p99_ms,
+                _ => ratio /= measured.p99_ms,
+            }
         }
+        worst_ratio = worst_ratio.max(ratio);
     }
+    figures.add(row, System::Roundel.name(), P99_WORST, worst_ratio);
     figures.add(row, SYNC_BOUND, PUTS, count as f64 / delay_s);
     Ok(figures.into_vec())
 }

@@ -1,9 +1,11 @@
-//! Rows 31 to 43: files, compared with Garage on three nodes where it has the same feature.
+//! Rows 31 to 43, 56 to 59 and 62: files, compared with Garage where it has the same feature.
 
 pub mod absent;
 pub mod disk;
 pub mod memory;
+pub mod slow;
 pub mod small;
+pub mod terabyte;
 pub mod transfer;
 
 use std::sync::atomic::{AtomicU64, Ordering};

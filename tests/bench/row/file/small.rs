@@ -24,9 +24,11 @@ const BESIDE: u32 = 39;
 const CONDITIONAL: u32 = 40;
 const PUTS: (&str, &str) = ("puts", "/s");
 const LISTED: (&str, &str) = ("objects listed", "/s");
-const OBJECT_P99: (&str, &str) = ("p99 of objects", "ms");
-const KEY_P99: (&str, &str) = ("p99 of keys", "ms");
-const ALONE: &str = "roundel alone";
+const OBJECT_P50: (&str, &str) = ("p50 of objects", "ms");
+const KEY_P50: (&str, &str) = ("p50 of keys", "ms");
+pub(super) const OBJECT_P99: (&str, &str) = ("p99 of objects", "ms");
+pub(super) const KEY_P99: (&str, &str) = ("p99 of keys", "ms");
+pub(super) const ALONE: &str = "roundel alone";
 const PLAIN: &str = "roundel plain";
 /// Unmeasured load at the start.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -112,28 +114,42 @@ fn run_list(context: &Context) -> Result<Vec<Figure>, Fault> {
 fn run_beside(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, alone) in rotated(&[(ROUNDEL, ALONE), (GARAGE, "garage alone")], rep) {
-            let cluster = Cluster::start(context, system)?;
-            let has_keys = *system == ROUNDEL;
-            let without = latencies(&cluster, "alone-", has_keys, context.time)?;
-            let is_done = AtomicBool::new(false);
-            let beside = thread::scope(|scope| {
-                let uploads = scope.spawn(|| upload_until(context, &cluster, &is_done));
-                let beside = latencies(&cluster, "beside-", has_keys, context.time);
-                is_done.store(true, Ordering::Relaxed);
-                uploads.join().expect("a client does not panic").and(beside)
-            })?;
-            for (name, latencies) in [(system, beside), (alone, without)] {
-                for (measure, times) in [OBJECT_P99, KEY_P99].into_iter().zip(latencies) {
-                    if !times.is_empty() {
-                        let (_, p99) = wait::median_and_p99(times);
-                        figures.add(BESIDE, name, measure, p99.as_secs_f64() * 1e3);
-                    }
-                }
-            }
+        for names in rotated(&[(ROUNDEL, ALONE), (GARAGE, "garage alone")], rep) {
+            let cluster = Cluster::start(context, names.0)?;
+            measure_beside(context, &cluster, BESIDE, *names, &mut figures)?;
         }
     }
     Ok(figures.into_vec())
+}
+
+/// Adds the latencies beside an upload to the figures of `system`, and those at rest to `alone`.
+pub(super) fn measure_beside(
+    context: &Context,
+    cluster: &Cluster,
+    row: u32,
+    (system, alone): (&str, &str),
+    figures: &mut Figures,
+) -> Result<(), Fault> {
+    let has_keys = system == ROUNDEL;
+    let without = latencies(cluster, "alone-", has_keys, context.time)?;
+    let is_done = AtomicBool::new(false);
+    let beside = thread::scope(|scope| {
+        let uploads = scope.spawn(|| upload_until(context, cluster, &is_done));
+        let beside = latencies(cluster, "beside-", has_keys, context.time);
+        is_done.store(true, Ordering::Relaxed);
+        uploads.join().expect("a client does not panic").and(beside)
+    })?;
+    for (name, latencies) in [(system, beside), (alone, without)] {
+        let measures = [(OBJECT_P50, OBJECT_P99), (KEY_P50, KEY_P99)];
+        for ((p50, p99), times) in measures.into_iter().zip(latencies) {
+            if !times.is_empty() {
+                let (median, slow) = wait::median_and_p99(times);
+                figures.add(row, name, p50, median.as_secs_f64() * 1e3);
+                figures.add(row, name, p99, slow.as_secs_f64() * 1e3);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn upload_until(context: &Context, cluster: &Cluster, is_done: &AtomicBool) -> Result<(), Fault> {

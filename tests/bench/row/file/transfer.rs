@@ -18,10 +18,10 @@ use crate::row::{Context, Row, rotated};
 const PUT: u32 = 31;
 const GET: u32 = 32;
 const BACKUP: u32 = 35;
-const RATE: (&str, &str) = ("rate", "MB/s");
-const CPU: (&str, &str) = ("processor per GB", "s");
+pub(super) const RATE: (&str, &str) = ("rate", "MB/s");
+pub(super) const CPU: (&str, &str) = ("processor per GB", "s");
 /// The size of each file in a backup.
-const SOURCE_FILE_MB: u64 = 10;
+pub(super) const SOURCE_FILE_MB: u64 = 10;
 
 pub const LARGE: Row = Row {
     numbers: &[PUT, GET],
@@ -67,25 +67,34 @@ fn run_restic(context: &Context) -> Result<Vec<Figure>, Fault> {
     let (mut figures, mb) = (Figures::default(), context.files.backup_mb);
     require_room(context, (REPLICAS + 1) * mb * MB)?;
     let source = context.temp_dir("source-")?;
-    for start_mb in (0..mb).step_by(SOURCE_FILE_MB as usize) {
-        // Random bytes, which restic can neither compress nor deduplicate.
-        let mut bytes = vec![0; (SOURCE_FILE_MB.min(mb - start_mb) * MB) as usize];
-        getrandom::fill(&mut bytes)?;
-        let mut file = File::create(source.path().join(start_mb.to_string()))?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-    }
+    write_source(source.path(), mb)?;
     for rep in context.repetitions() {
         for system in rotated(&[ROUNDEL, GARAGE], rep) {
-            let cluster = Cluster::start(context, system)?;
-            restic(&cluster, source.path(), &["init"])?;
-            let start = Instant::now();
-            restic(&cluster, source.path(), &["backup", "."])?;
-            let rate = mb as f64 / start.elapsed().as_secs_f64();
-            figures.add(BACKUP, system, RATE, rate);
+            let seconds = back_up(&Cluster::start(context, system)?, source.path())?;
+            figures.add(BACKUP, system, RATE, mb as f64 / seconds);
         }
     }
     Ok(figures.into_vec())
+}
+
+/// Fills a directory with files of random bytes, which restic can neither compress nor deduplicate.
+pub(super) fn write_source(directory: &Path, mb: u64) -> Result<(), Fault> {
+    for start_mb in (0..mb).step_by(SOURCE_FILE_MB as usize) {
+        let mut bytes = vec![0; (SOURCE_FILE_MB.min(mb - start_mb) * MB) as usize];
+        getrandom::fill(&mut bytes)?;
+        let mut file = File::create(directory.join(start_mb.to_string()))?;
+        file.write_all(&bytes)?;
+        file.sync_all()?;
+    }
+    Ok(())
+}
+
+/// Returns the seconds that the first backup of a directory takes.
+pub(super) fn back_up(cluster: &Cluster, source: &Path) -> Result<f64, Fault> {
+    restic(cluster, source, &["init"])?;
+    let start = Instant::now();
+    restic(cluster, source, &["backup", "."])?;
+    Ok(start.elapsed().as_secs_f64())
 }
 
 fn restic(cluster: &Cluster, directory: &Path, args: &[&str]) -> Result<(), Fault> {
