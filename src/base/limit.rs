@@ -417,8 +417,8 @@ pub const DEFINES_WAITING_MAX: usize = 64;
 /// The longest time that the committer waits for more writes to join a group commit.
 pub const COMMIT_WAIT_MAX: Duration = Duration::from_millis(5);
 /// Writes of one group commit.
-pub const COMMIT_WRITES_MAX: usize = 64;
-/// Bytes of one group commit.
+pub const COMMIT_WRITES_MAX: usize = 256;
+/// Bytes of one group commit, without the blocks that are stored as files.
 pub const COMMIT_BYTES_MAX: usize = 64 * 1_024;
 /// Free bytes below which puts are refused (or 5 % of the disk, if that is more).
 pub const FREE_BYTES_PUT_MIN: u64 = 96 * 1_024 * 1_024;

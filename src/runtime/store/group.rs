@@ -39,6 +39,14 @@ pub(super) fn size(batch: &Batch) -> (usize, usize) {
     (batch.changes.len(), batch.changes.iter().map(bytes).sum())
 }
 
+/// Like [`size`], but counts only what goes into the journal: of a large block, its record.
+pub(super) fn journal_size(batch: &Batch) -> (usize, usize) {
+    let (writes, bytes) = size(batch);
+    let files = batch.changes.iter().filter_map(large::merged_by);
+    let file_bytes: usize = files.map(|(_, value)| value.len()).sum();
+    (writes, bytes - file_bytes)
+}
+
 /// Classifies a batch by whether it stores values.
 pub(super) fn kind(batch: &Batch) -> Kind {
     let puts =

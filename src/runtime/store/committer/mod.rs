@@ -1,24 +1,25 @@
 //! The writer thread: opens the database, commits groups of batches with one fsync each, and
 //! recovers the store after a failed commit (`failure`).
 //!
-//! `group` computes the effect of a group, and `space` decides how full the disk may be.
+//! `gathering` collects a group, `group` computes its effect, and `space` decides how full the
+//! disk may be.
 
 mod failure;
+mod gathering;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
-use roundel_base::limit;
 use roundel_base::store::{Batch, Change, META_OTHERS, META_RAISED, Outcome, StoreError, StoreId};
 use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
 
+use self::gathering::Expected;
 use super::block_writer::{INTERNAL, Job};
 use super::db::{Db, OpenError};
 use super::format::{self, Counts};
@@ -29,10 +30,6 @@ use super::{Opened, Options, Shared, State, StoreReply, committed, salvage, star
 /// Minimum interval between measurements of disk usage, which visit every file of the store.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// After a group of at least this many batches, the next group waits briefly to fill up. So many
-/// batches come from as many clients, which are already in step. A few clients never wait.
-const GATHER_BATCHES_MIN: usize = 8;
-
 /// Commits batches until the handle is dropped.
 pub(super) struct Committer {
     path: PathBuf,
@@ -41,8 +38,8 @@ pub(super) struct Committer {
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
-    /// The delay that lets the next group fill up.
-    gather_delay: Duration,
+    /// What the last group suggests about the next one.
+    expected: Expected,
     /// A batch that did not fit into the last group.
     carried: Option<(StoreId, Batch)>,
     /// The high-water timestamp, as persisted.
@@ -78,7 +75,7 @@ impl Committer {
             shared,
             queue,
             replies: replies.clone(),
-            gather_delay: Duration::ZERO,
+            expected: Expected::default(),
             carried: None,
             high_water: None,
             failures_in_a_row: 0,
@@ -129,46 +126,6 @@ impl Committer {
         self.set_db(None);
     }
 
-    /// Waits for a batch, then for `gather_delay`, and adds further queued batches as long as they
-    /// fit into one group.
-    fn next_batches(&mut self) -> Option<Vec<(StoreId, Batch)>> {
-        let first = match self.carried.take() {
-            Some(carried) => carried,
-            None => self.next_batch()?,
-        };
-        if !self.gather_delay.is_zero() {
-            thread::sleep(self.gather_delay);
-        }
-        let until = Instant::now() + limit::COMMIT_WAIT_MAX;
-        let mut defer_sync = first.1.patient;
-        let (mut writes, mut bytes) = group::size(&first.1);
-        let mut batches = vec![first];
-        while let Some(next) = self.next_for_group(defer_sync.then_some(until)) {
-            defer_sync &= next.1.patient;
-            let (more_writes, more_bytes) = group::size(&next.1);
-            writes += more_writes;
-            bytes += more_bytes;
-            if writes > limit::COMMIT_WRITES_MAX || bytes > limit::COMMIT_BYTES_MAX {
-                self.carried = Some(next);
-                break;
-            }
-            batches.push(next);
-        }
-        Some(batches)
-    }
-
-    /// Returns one more batch that is already queued or arrives before `until`.
-    fn next_for_group(&self, until: Option<Instant>) -> Option<(StoreId, Batch)> {
-        let next = match until {
-            None => self.queue.try_recv().ok(),
-            Some(until) => {
-                let left = until.saturating_duration_since(Instant::now());
-                self.queue.recv_timeout(left).ok()
-            }
-        };
-        next.map(|next| self.dequeue(next))
-    }
-
     /// Waits for a batch. Meanwhile measures disk usage and checks the disk when those are due.
     fn next_batch(&mut self) -> Option<(StoreId, Batch)> {
         loop {
@@ -216,18 +173,12 @@ impl Committer {
                 }
             }
         }
-        self.gather_delay = Duration::ZERO;
         if admitted.is_empty() {
             return true;
         }
         let (count, began) = (admitted.len(), Instant::now());
         let (answers, change, failure) = self.write(admitted);
-        // Wait half the duration of a commit. A full duration saved a little more CPU time and disk
-        // writes, but cost a sixth of the throughput. A group that carried a batch over is already
-        // full.
-        if count >= GATHER_BATCHES_MIN && self.carried.is_none() {
-            self.gather_delay = (began.elapsed() / 2).min(limit::COMMIT_WAIT_MAX);
-        }
+        self.expected = Expected::after(count, began.elapsed());
         let is_certain = failure.is_none();
         self.finish_group(answers, change, failure);
         is_certain
