@@ -33,7 +33,7 @@ use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode
 
 use super::format::{self, Counts, STORE_FORMAT};
 use super::space::RESERVE;
-use super::{large, manifest};
+use super::{large, manifest, memtable};
 use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key};
 use roundel_base::merge;
@@ -41,13 +41,6 @@ use roundel_base::tree::Tree;
 
 /// Size of the block cache for all tables. A board has few reads and little memory.
 const CACHE_BYTES: u64 = 256 * 1_024;
-/// Size at which a keyspace's memtable is flushed to a table.
-const MEMTABLE_BYTES: u64 = 1_024 * 1_024;
-/// Memtable size for rows. They include the log of the strong keys, and entries that are deleted
-/// before a flush never reach a table.
-const ROWS_MEMTABLE_BYTES: u64 = 4 * 1_024 * 1_024;
-/// Memtable size for the metas, which are small and rarely written.
-const METAS_MEMTABLE_BYTES: u64 = 256 * 1_024;
 /// Target size of a table. The second level holds several tables and is rewritten every few
 /// memtables. With fjall's default of 64 MiB, a store of 100 MB would be rewritten completely for
 /// every 4 MB written.
@@ -235,10 +228,10 @@ impl Db {
             .map_err(fail)?;
         let db = Db {
             items: database
-                .keyspace("items", || options(MEMTABLE_BYTES))
+                .keyspace("items", || options(memtable::BYTES))
                 .map_err(fail)?,
             metas: database
-                .keyspace("metas", || options(METAS_MEMTABLE_BYTES))
+                .keyspace("metas", || options(memtable::BYTES))
                 .map_err(fail)?,
             rows: OnceLock::new(),
             database,
@@ -264,7 +257,7 @@ impl Db {
         }
         let rows = self
             .database
-            .keyspace(ROWS, || options(ROWS_MEMTABLE_BYTES))?;
+            .keyspace(ROWS, || options(memtable::ROWS_BYTES))?;
         Ok(self.rows.get_or_init(|| rows))
     }
 
@@ -468,7 +461,7 @@ fn options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     // do not fit the block cache, so every put would read them again.
     let partitions = || PartitioningPolicy::new([false, true]);
     KeyspaceCreateOptions::default()
-        .max_memtable_size(memtable_bytes)
+        .max_memtable_size(memtable::draw(memtable_bytes))
         .compaction_strategy(Arc::new(tables))
         .filter_block_partitioning_policy(partitions())
         .index_block_partitioning_policy(partitions())

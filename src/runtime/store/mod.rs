@@ -46,6 +46,7 @@ mod group;
 mod journal;
 mod large;
 mod manifest;
+mod memtable;
 mod names;
 mod probe;
 mod reader;

@@ -17,7 +17,7 @@ use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
 use super::format::{self, STORE_FORMAT, STORE_FORMAT_UNRAISED};
-use super::{committed, journal, large, manifest, names, rescue, salvage};
+use super::{committed, journal, large, manifest, memtable, names, rescue, salvage};
 use crate::datadir::is_storage_failure;
 use roundel_base::item::Key;
 use roundel_base::store::META_DAMAGE;
@@ -223,6 +223,10 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
             bytes = report.torn_bytes,
             "discarded an incomplete write that was never acknowledged"
         );
+    }
+    if let Err(error) = memtable::enlarge(&database) {
+        // The store works with the old sizes too, and the next start tries again.
+        tracing::debug!(target: TARGET, %error, "cannot enlarge the memtables");
     }
     Ok(report.last)
 }
