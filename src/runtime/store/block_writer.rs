@@ -5,6 +5,8 @@
 //! then is its record committed. It is unlinked only after the commit that dropped its record. A
 //! dropped block may be stored again at once, so a file stays while a record or a pending commit
 //! refers to it. Only this thread changes the files, so no lock is needed.
+//!
+//! Each of the three steps costs a commit of the file system, so several blocks take them together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -13,11 +15,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::integrity::DiskEvent;
 use roundel_base::item::Key;
+use roundel_base::limit;
+use roundel_base::object::BLOCK_BYTES;
 use roundel_base::store::{Batch, Change, StoreError, StoreId};
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
@@ -28,8 +33,13 @@ use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
 
 /// The id of the batches that the store commits for itself. They get no reply.
 pub(super) const INTERNAL: StoreId = StoreId(u64::MAX);
-/// Batches whose files are written before the first is synced.
-const GROUP_BATCHES_MAX: usize = 8;
+/// Batches whose files share their syncs.
+const GROUP_BATCHES_MAX: usize = 16;
+/// A group waits this long for each further block of a transfer. A block takes 9 ms to reach two
+/// replicas through a gigabit port.
+const BLOCK_WAIT_MAX: Duration = Duration::from_millis(15);
+/// Stack size of a thread that makes one system call.
+const SYNC_STACK_BYTES: usize = 64 * 1_024;
 
 /// Work for the thread.
 pub(super) enum Job {
@@ -166,10 +176,15 @@ impl BlockWriter {
                 }
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             };
-            let mut writes = Vec::new();
-            for job in std::iter::once(first).chain(queue.try_iter()) {
+            let (mut group, mut next) = (Vec::new(), Some(first));
+            let mut wait_until = Instant::now();
+            while let Some(job) = next {
                 match job {
-                    Job::Write(id, batch) => writes.push((id, batch)),
+                    Job::Write(id, batch) => {
+                        let files = self.write_files(&batch, group.len());
+                        wait_until = Instant::now() + wait_after(&batch, group.len() + 1);
+                        group.push((id, batch, files));
+                    }
                     Job::Committed {
                         block,
                         was_pending,
@@ -179,52 +194,27 @@ impl BlockWriter {
                     Job::Damaged(key, version) => self.commit_own(Change::Drop { key, version }),
                     Job::Start => {}
                 }
-                if writes.len() == GROUP_BATCHES_MAX {
-                    break;
-                }
+                let wait = wait_until.saturating_duration_since(Instant::now());
+                let has_room = group.len() < GROUP_BATCHES_MAX;
+                next = has_room.then(|| queue.recv_timeout(wait).ok()).flatten();
             }
-            self.write_group(writes);
+            self.commit_group(group);
         }
     }
 
-    /// Writes the files of several batches. All are written before the first is synced, so that the
-    /// file system can combine the work.
-    fn write_group(&mut self, batches: Vec<(StoreId, Batch)>) {
-        let written = batches
-            .iter()
-            .enumerate()
-            .map(|(index, it)| self.write_files(&it.1, index));
-        let written: Vec<_> = written.collect();
-        let mut directories = BTreeSet::new();
-        let mut publish = |it: Unsynced| {
-            let renamed = it
-                .file
-                .sync_data()
-                .and_then(|()| fs::rename(&it.temporary, &it.path));
-            directories.extend(it.path.parent().map(Path::to_owned));
-            renamed
-                .inspect_err(|_| drop(fs::remove_file(&it.temporary)))
-                .map_err(refusal)
-        };
-        let results = written
-            .into_iter()
-            .map(|files| files?.into_iter().try_for_each(&mut publish));
-        let results: Vec<Result<(), StoreError>> = results.collect();
-        let synced = directories
-            .iter()
-            .try_for_each(|it| File::open(it)?.sync_all());
-        let synced = synced.map_err(refusal);
-        for ((id, mut batch), result) in batches.into_iter().zip(results) {
-            match result.and(synced.clone()) {
+    /// Makes the files of several batches durable, and passes the batches to the committer.
+    fn commit_group(&mut self, group: Vec<(StoreId, Batch, Result<Vec<Unsynced>, StoreError>)>) {
+        let files = group.iter().flat_map(|it| it.2.iter().flatten());
+        let published = publish(&Vec::from_iter(files)).map_err(refusal);
+        for (id, mut batch, files) in group {
+            match files.and(published.clone()) {
                 Ok(()) => {
                     batch.patient = false;
                     self.commit(id, batch);
                 }
                 Err(error) => {
-                    self.inventory
-                        .shared
-                        .commits_waiting
-                        .release(group::size(&batch).1);
+                    let waiting = &self.inventory.shared.commits_waiting;
+                    waiting.release(group::size(&batch).1);
                     let _ = self.replies.send(StoreReply::Stored(id, Err(error)));
                 }
             }
@@ -300,6 +290,61 @@ impl BlockWriter {
                 .fetch_add(1, Ordering::Release);
         }
     }
+}
+
+/// Returns how long a group of `count` batches that ends with this one waits for another. Only a
+/// full block may have a successor, and its sender is about to wait once half its window is here.
+fn wait_after(batch: &Batch, count: usize) -> Duration {
+    let mut blocks = batch.changes.iter().filter_map(large::merged_by);
+    match blocks.any(|(_, value)| value.len() == BLOCK_BYTES) {
+        true if count < limit::BLOCK_WRITES_MAX / 2 => BLOCK_WAIT_MAX,
+        _ => Duration::ZERO,
+    }
+}
+
+/// Syncs files and gives them their names, durably. After an error none counts as stored.
+fn publish(files: &[&Unsynced]) -> io::Result<()> {
+    let directories = BTreeSet::from_iter(files.iter().filter_map(|it| it.path.parent()));
+    let steps = || {
+        // Once all data is written, the first sync commits the metadata of every file.
+        files
+            .iter()
+            .try_for_each(|it| large::write_back(&it.file, true))?;
+        concurrently(files, |it| it.file.sync_data())?;
+        files
+            .iter()
+            .try_for_each(|it| fs::rename(&it.temporary, &it.path))?;
+        concurrently(&Vec::from_iter(directories), |it| {
+            File::open(it)?.sync_all()
+        })
+    };
+    steps().inspect_err(|_| {
+        files
+            .iter()
+            .for_each(|it| drop(fs::remove_file(&it.temporary)))
+    })
+}
+
+/// Runs the syncs at the same time, so that the kernel merges their flushes of the disk's cache.
+fn concurrently<T: Sync>(all: &[T], sync: impl Fn(&T) -> io::Result<()> + Sync) -> io::Result<()> {
+    let Some((first, others)) = all.split_first() else {
+        return Ok(());
+    };
+    thread::scope(|scope| {
+        let spawn = |it| {
+            let (sync, builder) = (&sync, thread::Builder::new());
+            let builder = builder.stack_size(SYNC_STACK_BYTES);
+            builder
+                .spawn_scoped(scope, move || sync(it))
+                .map_err(|_| it)
+        };
+        let threads = Vec::from_iter(others.iter().map(spawn));
+        sync(first)?;
+        threads.into_iter().try_for_each(|thread| match thread {
+            Ok(thread) => thread.join().expect("a sync does not panic"),
+            Err(unstarted) => sync(unstarted),
+        })
+    })
 }
 
 /// Converts the failure of a file. Its record was not committed, so the write is refused.

@@ -18,9 +18,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use nix::errno::Errno;
+use nix::libc;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use roundel_base::id::Id;
@@ -80,7 +83,7 @@ pub(super) fn key_of(file_name: &str) -> Option<Key> {
         .filter(key::is_block)
 }
 
-/// Writes a block to `path`, without syncing it.
+/// Writes a block to `path` and starts its writeback, without syncing it.
 pub(super) fn write(path: &Path, item: &Item, value: &[u8]) -> io::Result<File> {
     let version = item.record.version;
     let mut head = vec![LAYOUT];
@@ -90,7 +93,23 @@ pub(super) fn write(path: &Path, item: &Item, value: &[u8]) -> io::Result<File> 
     let mut file = File::create(path)?;
     file.write_all(&head)?;
     file.write_all(value)?;
+    write_back(&file, false)?;
     Ok(file)
+}
+
+/// Sends a file's data to the disk, and optionally waits for that. This makes nothing durable.
+///
+/// # Errors
+/// A failed write. The kernel reports it only once, so a later sync would succeed.
+pub(super) fn write_back(file: &File, waits: bool) -> io::Result<()> {
+    let wait = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    let flags = libc::SYNC_FILE_RANGE_WRITE | if waits { wait } else { 0 };
+    // SAFETY: the call takes no pointer, and the descriptor is open.
+    match Errno::result(unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) }) {
+        // The kernel or a sandbox does not offer the call.
+        Ok(_) | Err(Errno::ENOSYS | Errno::EPERM | Errno::EINVAL | Errno::EOPNOTSUPP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Reads and verifies a block. The version is the one that was last written, which the database may

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
@@ -26,9 +27,9 @@ const UNAUTHENTICATED_TRANSFERS_MAX: usize = 8;
 const UNAUTHENTICATED_TRANSFERS_PER_SOURCE_MAX: usize = 6;
 /// A download counts as paused if its client has taken no block for this long.
 const PAUSED_TIME: Duration = Duration::from_secs(20);
-/// Blocks in flight that the transfers share. Each has at least one.
+/// Blocks that the transfers read at the same time. Each has at least one in flight.
 const BLOCKS_MAX: usize = 8;
-/// Blocks in flight of one transfer: enough to overlap the network with the replicas' disks.
+/// Blocks that one transfer reads ahead: enough to overlap the network with the replicas' disks.
 const WINDOW_MAX: usize = 4;
 
 /// The transfers of a board, by their order of arrival.
@@ -132,9 +133,16 @@ impl Transfer {
         }
     }
 
-    /// Returns the number of blocks that this transfer may have in flight now.
+    /// Returns the number of blocks that this transfer may read at the same time now.
     pub(crate) fn window(&self) -> usize {
         (BLOCKS_MAX / lock(&self.slots).running.len().max(1)).clamp(1, WINDOW_MAX)
+    }
+
+    /// Returns the number of blocks that this transfer may write at the same time now.
+    pub(crate) fn write_window(&self) -> usize {
+        let running = &lock(&self.slots).running;
+        let active = running.values().filter(|it| it.idle_since.is_none());
+        limit::BLOCK_WRITES_MAX.div_ceil(active.count().max(1))
     }
 
     /// Records since when a download has been waiting for its client.

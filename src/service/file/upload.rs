@@ -124,7 +124,7 @@ impl<B: Backend> Upload<B> {
         }
         let hashed = self.hasher.update(bytes).await;
         hashed.map_err(ObjectError::from)?;
-        let window = self.window();
+        let window = self.transfer.as_ref().map_or(1, Transfer::write_window);
         Ok(self.writer.write(bytes, window).await?)
     }
 

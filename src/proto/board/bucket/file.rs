@@ -54,18 +54,21 @@ impl Bucket {
 
     /// Starts waiting operations on blocks while slots are free.
     pub(in crate::board) fn start_blocks(&mut self, cx: &mut Context) {
-        let has_slot = |it: &Operation| it.is_block && it.call.is_some();
-        while !self.operations.blocks.is_empty()
-            && self
-                .operations
-                .running
-                .values()
-                .filter(|it| has_slot(it))
-                .count()
-                < limit::OBJECT_BLOCKS_MAX
-            && let Some((call, kind, key, consistency)) = self.operations.blocks.pop_front()
-        {
-            self.launch(cx, call, kind, key, consistency);
+        while let Some((_, kind, ..)) = self.operations.blocks.front() {
+            let is_put = |kind: &OperationKind| matches!(kind, OperationKind::Put(_));
+            let slots = match is_put(kind) {
+                true => limit::BLOCK_WRITES_MAX,
+                false => limit::OBJECT_BLOCKS_MAX,
+            };
+            let running = self.operations.running.values();
+            let mut alike = running
+                .filter(|it| it.is_block && it.call.is_some() && is_put(&it.kind) == is_put(kind));
+            if alike.nth(slots - 1).is_some() {
+                return;
+            } else if let Some((call, kind, key, consistency)) = self.operations.blocks.pop_front()
+            {
+                self.launch(cx, call, kind, key, consistency);
+            }
         }
     }
 }

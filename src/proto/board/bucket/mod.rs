@@ -317,7 +317,9 @@ impl Bucket {
             OperationKind::Get if is_block => object::BLOCK_BYTES,
             _ => 0,
         };
-        let extra_time = limit::OPERATION_TIME_PER_KIB * (bytes / 1_024) as u32;
+        // The write of a block may wait behind twice as many others as a read.
+        let turns = 1 + usize::from(is_block && matches!(kind, OperationKind::Put(_)));
+        let extra_time = limit::OPERATION_TIME_PER_KIB * (turns * bytes / 1_024) as u32;
         let operation = Operation {
             call: Some(call),
             kind,
