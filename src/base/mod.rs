@@ -24,6 +24,7 @@ pub mod pace;
 pub mod pointer;
 pub mod problem;
 pub mod program;
+pub mod range;
 pub mod rate;
 mod renamed;
 pub mod rng;

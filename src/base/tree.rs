@@ -15,6 +15,10 @@
 //! changes with the roster, but no stored digest does. A version identifies its value, so the value
 //! itself is not hashed; the storage's own checksums protect it.
 //!
+//! Two more sets of sums serve stores with many files: one for each [`KeyRange`], and the part of
+//! each cell that is due to blocks of files. Older releases do not update them in a store. They are
+//! current exactly if they add up to the same total as the cells.
+//!
 //! Sums give no protection from a member that forges items; members are trusted (SECURITY).
 
 use std::fmt;
@@ -24,6 +28,7 @@ use sha2::{Digest, Sha256};
 
 use super::cell::{Cell, CellSet};
 use super::item::Key;
+use super::range::KeyRange;
 use super::version::Version;
 
 const ITEM: u8 = 0x00;
@@ -46,59 +51,147 @@ pub fn item_digest(key: &Key, version: Version) -> u128 {
     u128::from_be_bytes(digest[..16].try_into().expect("sixteen bytes of a digest"))
 }
 
-/// The hash tree: 65,536 cells in blocks that are allocated on first use. A clone is a snapshot
-/// that shares the blocks.
+/// One of the sums that a tree keeps. Not part of the stable interface.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sum {
+    /// All items of a cell.
+    Cell(Cell),
+    /// The blocks of files in a cell.
+    FileBlocks(Cell),
+    /// All items of a key range.
+    Range(KeyRange),
+}
+
+impl Sum {
+    /// Returns the sums that include a key.
+    pub fn of(key: &Key) -> impl Iterator<Item = Sum> + use<> {
+        let (cell, range) = (key.cell(), KeyRange::of(key));
+        let file_blocks = range.has_blocks().then_some(Sum::FileBlocks(cell));
+        [Sum::Cell(cell), Sum::Range(range)]
+            .into_iter()
+            .chain(file_blocks)
+    }
+
+    /// Returns all sums, the cells first.
+    pub fn all() -> impl Iterator<Item = Sum> {
+        let cells = || (0..=u16::MAX).map(Cell);
+        let of_cells = cells().map(Sum::Cell).chain(cells().map(Sum::FileBlocks));
+        of_cells.chain(KeyRange::all().map(Sum::Range))
+    }
+}
+
+/// Up to 65,536 sums, in blocks that are allocated on first use. A clone shares the blocks.
 #[derive(Clone, Default)]
-pub struct Tree {
+struct Sums {
     blocks: Vec<Option<Arc<[u128; CELLS_PER_BLOCK]>>>,
     total: u128,
+}
+
+impl Sums {
+    fn get(&self, index: u16) -> u128 {
+        let block = self.blocks.get(usize::from(index >> 8));
+        let sums = block.and_then(Option::as_ref);
+        sums.map_or(0, |sums| sums[usize::from(index & 0xff)])
+    }
+
+    fn set(&mut self, index: u16, digest: u128) {
+        let (before, block) = (self.get(index), usize::from(index >> 8));
+        if digest == before {
+            return;
+        }
+        self.total = self.total.wrapping_sub(before).wrapping_add(digest);
+        if self.blocks.len() <= block {
+            self.blocks.resize(block + 1, None);
+        }
+        let sums = self.blocks[block].get_or_insert_with(|| Arc::new([0; CELLS_PER_BLOCK]));
+        Arc::make_mut(sums)[usize::from(index & 0xff)] = digest;
+    }
+}
+
+/// The hash tree of 65,536 cells. A clone is a cheap snapshot. Trees are equal if their cells are.
+#[derive(Clone, Default)]
+pub struct Tree {
+    cells: Sums,
+    file_blocks: Sums,
+    ranges: Sums,
 }
 
 impl Tree {
     /// Returns a cell's digest; 0 if the cell is empty.
     pub fn cell(&self, cell: Cell) -> u128 {
-        let block = self.blocks.get(usize::from(cell.block()));
-        block
-            .and_then(Option::as_ref)
-            .map_or(0, |cells| cells[usize::from(cell.0 & 0xff)])
+        self.cells.get(cell.0)
     }
 
     /// The sum over all cells: equal where exactly the same versions of the same keys are held.
     pub fn total(&self) -> u128 {
-        self.total
+        self.cells.total
     }
 
     /// Sets a cell's digest.
     pub fn set(&mut self, cell: Cell, digest: u128) {
-        let before = self.cell(cell);
-        if digest == before {
-            return;
+        self.cells.set(cell.0, digest);
+    }
+
+    /// Returns any sum.
+    #[doc(hidden)]
+    pub fn sum(&self, sum: Sum) -> u128 {
+        match sum {
+            Sum::Cell(cell) => self.cells.get(cell.0),
+            Sum::FileBlocks(cell) => self.file_blocks.get(cell.0),
+            Sum::Range(range) => self.ranges.get(range.0),
         }
-        self.total = self.total.wrapping_sub(before).wrapping_add(digest);
-        if self.blocks.is_empty() {
-            self.blocks.resize(Cell::COUNT / CELLS_PER_BLOCK, None);
+    }
+
+    /// Sets any sum.
+    #[doc(hidden)]
+    pub fn set_sum(&mut self, sum: Sum, digest: u128) {
+        match sum {
+            Sum::Cell(cell) => self.cells.set(cell.0, digest),
+            Sum::FileBlocks(cell) => self.file_blocks.set(cell.0, digest),
+            Sum::Range(range) => self.ranges.set(range.0, digest),
         }
-        let block = &mut self.blocks[usize::from(cell.block())];
-        let cells = block.get_or_insert_with(|| Arc::new([0; CELLS_PER_BLOCK]));
-        Arc::make_mut(cells)[usize::from(cell.0 & 0xff)] = digest;
+    }
+
+    /// Returns whether all sums describe the same items as the cells.
+    #[doc(hidden)]
+    pub fn is_consistent(&self) -> bool {
+        let of_blocks = KeyRange::all().filter(|it| it.has_blocks());
+        let of_blocks = of_blocks.fold(0, |sum, it| self.ranges.get(it.0).wrapping_add(sum));
+        self.ranges.total == self.cells.total && self.file_blocks.total == of_blocks
+    }
+
+    /// Returns the tree of all items except the blocks of files.
+    #[doc(hidden)]
+    pub fn without_file_blocks(&self) -> Tree {
+        let mut rest = Tree::default();
+        for index in 0..=u16::MAX {
+            let digest = self
+                .cells
+                .get(index)
+                .wrapping_sub(self.file_blocks.get(index));
+            rest.cells.set(index, digest);
+        }
+        for range in KeyRange::all().filter(|it| !it.has_blocks()) {
+            rest.ranges.set(range.0, self.ranges.get(range.0));
+        }
+        rest
     }
 
     /// Replaces the version `before` of a key by `after`. Returns the key's cell.
     pub fn replace(&mut self, key: &Key, before: Option<Version>, after: Option<Version>) -> Cell {
-        let cell = key.cell();
-        let digest = |version| item_digest(key, version);
-        let sum = self
-            .cell(cell)
-            .wrapping_sub(before.map_or(0, digest))
-            .wrapping_add(after.map_or(0, digest));
-        self.set(cell, sum);
-        cell
+        let digest = |version: Option<Version>| version.map_or(0, |it| item_digest(key, it));
+        let difference = digest(after).wrapping_sub(digest(before));
+        for sum in Sum::of(key) {
+            self.set_sum(sum, self.sum(sum).wrapping_add(difference));
+        }
+        key.cell()
     }
 
     /// Returns the digest of a block over its non-empty cells that are in `cells`, or `None` if
     /// there are none.
     pub fn block(&self, block: u8, cells: &CellSet) -> Option<NodeDigest> {
-        let sums = self.blocks.get(usize::from(block))?.as_ref()?;
+        let sums = self.cells.blocks.get(usize::from(block))?.as_ref()?;
         let mut hash = None;
         for (low, sum) in sums.iter().enumerate().filter(|(_, sum)| **sum != 0) {
             let cell = Cell(u16::from(block) << 8 | low as u16);
@@ -141,7 +234,7 @@ impl Tree {
 impl PartialEq for Tree {
     fn eq(&self, other: &Self) -> bool {
         let mut cells = (0..=u16::MAX).map(Cell);
-        self.total == other.total && cells.all(|cell| self.cell(cell) == other.cell(cell))
+        self.total() == other.total() && cells.all(|cell| self.cell(cell) == other.cell(cell))
     }
 }
 
@@ -149,7 +242,7 @@ impl Eq for Tree {}
 
 impl fmt::Debug for Tree {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "tree {:032x}", self.total)
+        write!(f, "tree {:032x}", self.total())
     }
 }
 
@@ -218,6 +311,22 @@ mod tests {
         let mut without = CellSet::full();
         without.remove(cell);
         assert_eq!(one.blocks(&without), other.blocks(&without));
+    }
+
+    #[test]
+    fn blocks_of_files_can_be_left_out_and_outdated_sums_are_noticed() {
+        let block = crate::object::key::block(crate::object::Extent([7; 16]), 0);
+        let mut records = Tree::default();
+        records.replace(&key(1), None, Some(version(1)));
+        let mut all = records.clone();
+        let cell = all.replace(&block, None, Some(version(1)));
+        assert_eq!(all.without_file_blocks(), records);
+        assert!(all.is_consistent() && all.without_file_blocks().is_consistent());
+        for outdated in Sum::of(&block) {
+            let mut tree = all.clone();
+            tree.set_sum(outdated, records.sum(outdated));
+            assert!(!tree.is_consistent(), "{outdated:?} of {cell:?}");
+        }
     }
 
     #[test]

@@ -34,10 +34,8 @@ use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode
 use super::format::{self, Counts, STORE_FORMAT};
 use super::space::RESERVE;
 use super::{large, manifest, memtable};
-use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key};
 use roundel_base::merge;
-use roundel_base::tree::Tree;
 
 /// Size of the block cache for all tables. A board has few reads and little memory.
 const CACHE_BYTES: u64 = 256 * 1_024;
@@ -52,8 +50,6 @@ const JOURNALS_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 const SEALED_MEMTABLES_MAX: usize = 3;
 /// Polling interval while waiting for sealed memtables to be flushed.
 const SEALED_MEMTABLES_PAUSE: Duration = Duration::from_millis(2);
-/// Cells of the tree written in one batch.
-const TREE_BATCH: usize = 1_024;
 /// Table files held open.
 const FILES_MAX: usize = 32;
 /// The unit of `st_blocks`. POSIX leaves it unspecified; on Linux it is always 512.
@@ -276,6 +272,11 @@ impl Db {
         self.metas.tree.get_highest_seqno()
     }
 
+    /// Returns an estimate of the number of items, which also counts old versions.
+    pub fn approximate_items(&self) -> u64 {
+        self.items.approximate_len() as u64
+    }
+
     pub fn snapshot(&self) -> fjall::Snapshot {
         self.database.snapshot()
     }
@@ -382,61 +383,6 @@ impl Db {
     /// Reads a meta.
     pub fn meta(&self, name: &str) -> fjall::Result<Option<fjall::Slice>> {
         self.metas.get(name)
-    }
-
-    /// Loads the persisted hash tree.
-    pub fn tree(&self) -> fjall::Result<Tree> {
-        let mut tree = Tree::default();
-        for guard in self.metas.prefix(format::CELL_PREFIX) {
-            let (name, bytes) = guard.into_inner()?;
-            if let Some((cell, digest)) = format::decode_cell(&name, &bytes) {
-                tree.set(cell, digest);
-            }
-        }
-        Ok(tree)
-    }
-
-    /// Computes the hash tree from all readable records. Needed for a store that has no tree, or
-    /// whose tree includes unreadable records.
-    pub fn scan_tree(&self) -> Tree {
-        let mut tree = Tree::default();
-        for guard in self.items.iter() {
-            let Ok((key, bytes)) = guard.into_inner() else {
-                break;
-            };
-            let key = Key::from_bytes(&key);
-            let head = format::decode_head(&bytes).ok();
-            if let (Some(key), Some(head)) = (key, head) {
-                tree.replace(&key, None, Some(head.version));
-            }
-        }
-        tree
-    }
-
-    /// Replaces the persisted hash tree with this one.
-    pub fn write_tree(&self, tree: &Tree) -> fjall::Result<()> {
-        let present = self.tree()?;
-        let cells = (0..=u16::MAX).map(Cell);
-        let changed: Vec<Cell> = cells
-            .filter(|cell| present.cell(*cell) != tree.cell(*cell))
-            .collect();
-        for cells in changed.chunks(TREE_BATCH) {
-            let mut batch = self.batch();
-            for cell in cells {
-                self.write_cell(&mut batch, *cell, tree.cell(*cell));
-            }
-            batch.commit()?;
-        }
-        Ok(())
-    }
-
-    /// Adds the update of a cell's digest to a batch.
-    pub fn write_cell(&self, batch: &mut fjall::OwnedWriteBatch, cell: Cell, digest: u128) {
-        let name = format::cell_name(cell);
-        match digest {
-            0 => batch.remove(&self.metas, name),
-            _ => batch.insert(&self.metas, name, digest.to_be_bytes()),
-        }
     }
 
     /// Counts live items and tombstones by reading every record, up to the first unreadable block.

@@ -19,8 +19,9 @@
 //! Keyspace `metas` holds the machines' values under their own names. The store's internal metas
 //! begin with a dot: `.hlc` (u64 big-endian, the high-water timestamp), `.counts` (two u64
 //! big-endian: live items, tombstones), and `.t` followed by the two bytes of a cell's number (u128
-//! big-endian, the cell's digest in the hash tree; absent for a cell without items). `.a`
-//! followed by a key holds a record that is set aside; older releases ignore it, and keep it.
+//! big-endian, the cell's digest in the hash tree; absent for a cell without items). `.r` and
+//! `.x` hold the tree's sums for key ranges and for blocks of files in the same way. `.a` followed
+//! by a key holds a record that is set aside. Older releases ignore these three, and keep them.
 //!
 //! Keyspace `rows` holds a machine's rows unchanged. It is created with the first row, and a
 //! release that does not know it ignores it.
@@ -35,6 +36,8 @@ use bytes::Bytes;
 use roundel_base::cell::Cell;
 use roundel_base::id::Id;
 use roundel_base::item::{self, Record, Value};
+use roundel_base::range::KeyRange;
+use roundel_base::tree::Sum;
 use roundel_base::version::{Stamp, Version};
 
 /// The newest format of everything in the store's directory: that of a raised board.
@@ -53,8 +56,11 @@ pub(super) const HIGH_WATER: &str = ".hlc";
 pub(super) const COUNTS: &str = ".counts";
 /// Name of the meta that is written to probe a reopened store.
 pub(super) const PROBE: &str = ".probe";
-/// Prefix of the names of the metas that hold cell digests.
-pub(super) const CELL_PREFIX: [u8; 2] = *b".t";
+/// Prefixes of the names of the metas that hold the sums of the hash tree.
+pub(super) const SUM_PREFIXES: [[u8; 2]; 3] = [CELL_PREFIX, FILE_BLOCKS_PREFIX, RANGE_PREFIX];
+const CELL_PREFIX: [u8; 2] = *b".t";
+const FILE_BLOCKS_PREFIX: [u8; 2] = *b".x";
+const RANGE_PREFIX: [u8; 2] = *b".r";
 /// Prefix of the names of the metas that hold the records which are set aside, and the first name
 /// after all of them.
 pub(super) const ASIDE_PREFIX: [u8; 2] = *b".a";
@@ -265,20 +271,28 @@ pub(super) fn aside_name(key: &item::Key) -> Vec<u8> {
     [&ASIDE_PREFIX[..], &key.to_bytes()].concat()
 }
 
-/// Returns the name of the meta that holds a cell's digest.
-pub(super) fn cell_name(cell: Cell) -> [u8; 4] {
-    let [high, low] = cell.0.to_be_bytes();
-    [CELL_PREFIX[0], CELL_PREFIX[1], high, low]
+/// Returns the name of the meta that holds a sum of the hash tree.
+pub(super) fn sum_name(sum: Sum) -> [u8; 4] {
+    let ([dot, letter], number) = match sum {
+        Sum::Cell(cell) => (CELL_PREFIX, cell.0),
+        Sum::FileBlocks(cell) => (FILE_BLOCKS_PREFIX, cell.0),
+        Sum::Range(range) => (RANGE_PREFIX, range.0),
+    };
+    let [high, low] = number.to_be_bytes();
+    [dot, letter, high, low]
 }
 
-/// Decodes a cell's digest. Returns `None` for any other meta.
-pub(super) fn decode_cell(name: &[u8], bytes: &[u8]) -> Option<(Cell, u128)> {
-    let number = name.strip_prefix(&CELL_PREFIX)?.try_into().ok()?;
-    let digest = bytes.try_into().ok()?;
-    Some((
-        Cell(u16::from_be_bytes(number)),
-        u128::from_be_bytes(digest),
-    ))
+/// Decodes a sum of the hash tree. Returns `None` for any other meta.
+pub(super) fn decode_sum(name: &[u8], bytes: &[u8]) -> Option<(Sum, u128)> {
+    let (prefix, number) = name.split_first_chunk()?;
+    let number = u16::from_be_bytes(number.try_into().ok()?);
+    let sum = match *prefix {
+        CELL_PREFIX => Sum::Cell(Cell(number)),
+        FILE_BLOCKS_PREFIX => Sum::FileBlocks(Cell(number)),
+        RANGE_PREFIX => Sum::Range(KeyRange(number)),
+        _ => return None,
+    };
+    Some((sum, u128::from_be_bytes(bytes.try_into().ok()?)))
 }
 
 /// Decodes a big-endian u64. Returns `None` unless there are exactly eight bytes.
@@ -323,10 +337,12 @@ mod tests {
         }
 
         #[test]
-        fn cell_round_trips(cell: u16, digest: u128) {
-            let name = cell_name(Cell(cell));
-            prop_assert_eq!(decode_cell(&name, &digest.to_be_bytes()), Some((Cell(cell), digest)));
-            prop_assert_eq!(decode_cell(HIGH_WATER.as_bytes(), &digest.to_be_bytes()), None);
+        fn sum_round_trips(number: u16, digest: u128) {
+            let (cell, bytes) = (Cell(number), digest.to_be_bytes());
+            for sum in [Sum::Cell(cell), Sum::FileBlocks(cell), Sum::Range(KeyRange(number))] {
+                prop_assert_eq!(decode_sum(&sum_name(sum), &bytes), Some((sum, digest)));
+            }
+            prop_assert_eq!(decode_sum(HIGH_WATER.as_bytes(), &bytes), None);
         }
 
         #[test]

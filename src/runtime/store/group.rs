@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use fjall::Slice;
 
-use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::merge;
 use roundel_base::object::key::is_block;
 use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
 use roundel_base::sync::lock;
-use roundel_base::tree::item_digest;
+use roundel_base::tree::{Sum, item_digest};
 use roundel_base::version::{Stamp, Version};
 
 use super::db::Db;
@@ -140,8 +139,8 @@ pub(super) struct GroupChange {
     pub high_water: Option<Stamp>,
     /// The changed keys with their encoded records; `None` for a deleted key.
     pub records: Vec<(Key, Option<Slice>)>,
-    /// The changed cells of the hash tree, with their new digests.
-    pub cells: Vec<(Cell, u128)>,
+    /// The changed sums of the hash tree, with their new digests.
+    pub sums: Vec<(Sum, u128)>,
     /// Whether other boards hold replicas, if a batch set this.
     pub others: Option<bool>,
     /// An unreadable record was replaced. Its share of the hash tree is unknown, so the tree must
@@ -176,7 +175,7 @@ impl<'a> Group<'a> {
                 counts: Counts::default(),
                 high_water,
                 records: Vec::new(),
-                cells: Vec::new(),
+                sums: Vec::new(),
                 others: None,
                 tree_lost: false,
             },
@@ -404,7 +403,7 @@ impl<'a> Group<'a> {
         let db = self.db;
         db.wait_for_worker()?;
         let mut batch = db.batch();
-        let mut cells = Vec::with_capacity(self.slots.len());
+        let mut sums = Vec::with_capacity(2 * self.slots.len());
         for (key, slot) in std::mem::take(&mut self.slots) {
             if !slot.changed {
                 continue;
@@ -417,7 +416,7 @@ impl<'a> Group<'a> {
                 .after
                 .digest(&key)
                 .wrapping_sub(slot.before.digest(&key));
-            cells.push((key.cell(), difference));
+            sums.extend(Sum::of(&key).map(|sum| (sum, difference)));
             let record = slot.bytes.map(Slice::from);
             match &record {
                 Some(bytes) => {
@@ -448,9 +447,9 @@ impl<'a> Group<'a> {
                 }
             }
         }
-        self.change.cells = self.new_digests(cells);
-        for (cell, digest) in &self.change.cells {
-            db.write_cell(&mut batch, *cell, *digest);
+        self.change.sums = self.new_digests(sums);
+        for (sum, digest) in &self.change.sums {
+            db.write_sum(&mut batch, *sum, *digest);
         }
         if let Some(high_water) = self.change.high_water {
             batch.insert(&db.metas, format::HIGH_WATER, high_water.0.to_be_bytes());
@@ -475,19 +474,19 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Turns differences of digests into the new digest of each changed cell.
-    fn new_digests(&self, mut cells: Vec<(Cell, u128)>) -> Vec<(Cell, u128)> {
-        cells.sort_unstable_by_key(|(cell, _)| *cell);
-        cells.dedup_by(|(cell, difference), (kept, sum)| {
-            if cell == kept {
-                *sum = sum.wrapping_add(*difference);
+    /// Turns differences of digests into the new digest of each changed sum.
+    fn new_digests(&self, mut sums: Vec<(Sum, u128)>) -> Vec<(Sum, u128)> {
+        sums.sort_unstable_by_key(|(sum, _)| *sum);
+        sums.dedup_by(|(sum, difference), (kept, total)| {
+            if sum == kept {
+                *total = total.wrapping_add(*difference);
             }
-            cell == kept
+            sum == kept
         });
         let tree = self.shared.tree();
-        for (cell, digest) in &mut cells {
-            *digest = digest.wrapping_add(tree.cell(*cell));
+        for (sum, digest) in &mut sums {
+            *digest = digest.wrapping_add(tree.sum(*sum));
         }
-        cells
+        sums
     }
 }

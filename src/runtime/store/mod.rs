@@ -60,6 +60,7 @@ mod sweep;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

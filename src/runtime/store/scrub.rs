@@ -119,13 +119,7 @@ impl Scrubber {
     /// would never notice the missing ones.
     fn matches_tree(&self, db: &Db) -> fjall::Result<bool> {
         let snapshot = db.snapshot();
-        let (mut stored, mut scanned) = (Tree::default(), Tree::default());
-        for guard in snapshot.prefix(&db.metas, format::CELL_PREFIX) {
-            let (name, bytes) = guard.into_inner()?;
-            if let Some((cell, digest)) = format::decode_cell(&name, &bytes) {
-                stored.set(cell, digest);
-            }
-        }
+        let (stored, mut scanned) = (db.tree_in(&snapshot)?, Tree::default());
         for guard in snapshot.iter(&db.items) {
             self.check_open()?;
             let (name, bytes) = guard.into_inner()?;

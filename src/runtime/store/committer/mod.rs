@@ -21,7 +21,7 @@ use roundel_base::version::Stamp;
 
 use self::gathering::Expected;
 use super::block_writer::{INTERNAL, Job};
-use super::db::{Db, OpenError};
+use super::db::{self, Db, OpenError};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
 use super::space::{Kind, Space};
@@ -275,8 +275,8 @@ impl Committer {
         drop(cache);
         if !change.tree_lost {
             let mut tree = self.shared.tree();
-            for (cell, digest) in &change.cells {
-                tree.set(*cell, *digest);
+            for (sum, digest) in &change.sums {
+                tree.set_sum(*sum, *digest);
             }
         }
         if change.dirty {
@@ -373,7 +373,8 @@ impl Committer {
         let counts = meta.and_then(|bytes| Counts::decode(&bytes));
         self.shared.set_counts(counts.unwrap_or_else(|| db.count()));
         self.shared.status().damaged |= self.rolled_back;
-        *self.shared.tree() = db.tree().map_err(damaged)?;
+        let tree = db.consistent_tree(self.space.admit(Kind::Put).is_ok());
+        *self.shared.tree() = tree.map_err(|error| db::database_error(&self.path, error))?;
         self.high_water = high_water;
         self.set_db(Some(db));
         Ok(Opened { metas, high_water })
