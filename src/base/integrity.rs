@@ -36,6 +36,8 @@ pub struct DiskState {
     pub is_full_for_files: bool,
     /// Bytes that the store occupies.
     pub bytes: u64,
+    /// An estimate of the number of items, which is not too low.
+    pub items: u64,
 }
 
 /// Something that the store noticed without being asked.

@@ -5,17 +5,22 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use super::db::Db;
 use super::entry::evict;
 use super::space::{Kind, Space};
 use super::{Shared, State, salvage};
 use roundel_base::integrity::{DiskState, Probe};
-use roundel_base::sync::lock;
+use roundel_base::sync::{lock, read_lock};
 
 /// A read that passed counts for this long, so that clients cannot keep the disk busy.
 const READ_INTERVAL_MIN: Duration = Duration::from_secs(10);
+/// A disk that was full for files counts as full until it has this much room. Otherwise every
+/// compaction could end the problem and start it again.
+const ROOM_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
 /// The file that a probe writes.
 const FILE: &str = "probe";
 
@@ -27,6 +32,7 @@ pub(super) struct Prober {
     last_read: Mutex<Option<Instant>>,
     /// The reason why a probe failed, until one with a write has passed.
     fault: Mutex<Option<String>>,
+    was_full_for_files: AtomicBool,
 }
 
 fn identity(path: &Path) -> io::Result<(u64, u64)> {
@@ -104,9 +110,15 @@ pub(super) fn disk_state(
     } else if path.join(salvage::UNREADABLE).exists() {
         return Err("part of the store is unreadable, and has not been rebuilt".to_owned());
     }
+    let was_full = &shared.prober.was_full_for_files;
+    let room_min = ROOM_BYTES_MIN * u64::from(was_full.load(Ordering::Relaxed));
+    let is_full_for_files = space.block_room_bytes() <= room_min;
+    was_full.store(is_full_for_files, Ordering::Relaxed);
+    let db = read_lock(&shared.db);
     Ok(DiskState {
         is_full,
-        is_full_for_files: space.admit(Kind::Block).is_err(),
+        is_full_for_files,
         bytes: status.disk_bytes,
+        items: db.as_ref().map_or(0, Db::approximate_items),
     })
 }

@@ -16,6 +16,7 @@ use nix::libc;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 
 use roundel_base::limit;
+use roundel_base::object::BLOCK_BYTES;
 use roundel_base::store::StoreError;
 
 /// A sample of the free space is valid for this long.
@@ -24,6 +25,9 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(1);
 /// Disk space that one written byte may occupy at once: in the journal, in a table, and in the
 /// table that a compaction writes before it deletes the older one.
 const WRITE_AMPLIFICATION: u64 = 4;
+
+/// Inodes that blocks leave to the database, or a tenth of all if that is less.
+const SPARE_INODES: u64 = 10_000;
 
 /// The file that holds the reserve.
 pub(super) const RESERVE: &str = "reserve";
@@ -50,6 +54,15 @@ fn release(path: &Path) -> bool {
 #[allow(clippy::useless_conversion)]
 fn free_bytes(stats: &nix::sys::statvfs::Statvfs) -> u64 {
     u64::from(stats.blocks_available()) * u64::from(stats.fragment_size())
+}
+
+#[allow(clippy::useless_conversion)]
+fn block_files(stats: &nix::sys::statvfs::Statvfs) -> u64 {
+    match u64::from(stats.files()) {
+        // The file system has no fixed number of inodes.
+        0 => u64::MAX,
+        all => u64::from(stats.files_available()).saturating_sub(SPARE_INODES.min(all / 10)),
+    }
 }
 
 /// The free-space thresholds below which writes are refused.
@@ -125,6 +138,8 @@ struct Sample {
     at: Instant,
     free_bytes: u64,
     total_bytes: u64,
+    /// The number of blocks for which there are inodes.
+    block_files: u64,
 }
 
 impl Space {
@@ -196,6 +211,9 @@ impl Space {
                 free_bytes: sample.free_bytes,
                 needed_bytes,
             });
+        } else if kind == Kind::Block && sample.block_files == 0 {
+            let reason = "its disk has no inodes left for more files (`df -i`)";
+            return Err(StoreError::ReadOnly(reason.to_owned()));
         }
         Ok(())
     }
@@ -209,8 +227,10 @@ impl Space {
     pub fn block_room_bytes(&mut self) -> u64 {
         let levels = self.levels;
         self.sample().map_or(0, |it| {
-            it.free_bytes
-                .saturating_sub(levels.block_bytes(it.total_bytes))
+            let bytes = it
+                .free_bytes
+                .saturating_sub(levels.block_bytes(it.total_bytes));
+            bytes.min(it.block_files.saturating_mul(BLOCK_BYTES as u64))
         })
     }
 
@@ -252,6 +272,7 @@ impl Space {
                 at: Instant::now(),
                 free_bytes: free_bytes(&stats),
                 total_bytes,
+                block_files: block_files(&stats),
             });
         }
         Ok(self

@@ -6,12 +6,13 @@
 //!   if the block is unused, a later freeing cycle drops it.
 //! - A record whose file is missing is dropped, so that anti-entropy replaces it.
 //!
-//! The sweep compares only names. `scrub` verifies the content.
+//! The sweep compares the names in each directory with the records of its key range, and opens only
+//! the files on which they disagree. `scrub` verifies the content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, ReadDir};
 use std::ops::Bound;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,8 @@ const INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const READ_PAUSE: Duration = Duration::from_millis(20);
 /// The sweep pauses while this many blocks wait for their commit.
 const PENDING_MAX: usize = 8;
+/// Names or records of one step.
+const STEP_NAMES: usize = 256;
 
 /// What refers to the files: the database, and the commits in progress.
 pub(super) struct Inventory {
@@ -48,23 +51,32 @@ impl Inventory {
     }
 }
 
+/// The steps for each directory, in order.
 enum Step {
-    /// Walks the directories, from `large/00` on.
-    Files(u16, Option<ReadDir>),
-    /// Walks the records after this key.
+    Open,
+    /// Collects its names.
+    List(ReadDir),
+    /// Takes out the names of the records after this key.
     Records(Key),
+    /// Examines the files that are left.
+    Files,
 }
 
 /// The position of the sweep.
 pub(super) struct Sweep {
+    directory: u8,
     step: Step,
+    /// The names in the directory that no record has matched yet: some 30,000 at 4 TB.
+    names: BTreeSet<String>,
     not_before: Instant,
 }
 
 impl Sweep {
     pub(super) fn new() -> Self {
         Sweep {
-            step: Step::Files(0, None),
+            directory: 0,
+            step: Step::Open,
+            names: BTreeSet::new(),
             not_before: Instant::now(),
         }
     }
@@ -74,32 +86,46 @@ impl Sweep {
         self.not_before.saturating_duration_since(Instant::now())
     }
 
-    /// Examines one file or record. Returns the change that it calls for.
+    /// Takes the next step. Returns the change that it calls for.
     pub(super) fn step(&mut self, inventory: &Inventory) -> Option<Change> {
+        let name = format!("{:02x}", self.directory);
+        let directory = inventory.path.join(large::DIRECTORY).join(&name);
+        let prefix = key::before(&format!("{}{name}", key::BLOCKS));
         match &mut self.step {
             _ if inventory.pending.len() >= PENDING_MAX => {
                 self.not_before = Instant::now() + READ_PAUSE
             }
-            Step::Files(256.., None) => self.step = Step::Records(key::before(key::BLOCKS)),
-            Step::Files(number, entries @ None) => {
-                let name = format!("{}/{number:02x}", large::DIRECTORY);
-                *entries = fs::read_dir(inventory.path.join(name)).ok();
-                *number += 1;
+            Step::Open => {
+                self.step = fs::read_dir(directory).map_or(Step::Records(prefix), Step::List)
             }
-            Step::Files(_, entries) => match entries.as_mut().and_then(Iterator::next) {
-                Some(Ok(entry)) => return examine_file(inventory, &entry),
-                _ => *entries = None,
-            },
-            Step::Records(after) => match next_record(inventory, after) {
-                Some((block, head)) => {
-                    *after = block.clone();
-                    if let Some(head) = head.filter(|head| head.is_large) {
+            Step::List(entries) => {
+                let entries = Vec::from_iter(entries.take(STEP_NAMES).map_while(Result::ok));
+                if entries.len() < STEP_NAMES {
+                    self.step = Step::Records(prefix);
+                }
+                let names = entries.iter().map(|it| it.file_name().into_string());
+                self.names.extend(names.flatten());
+            }
+            Step::Records(after) => {
+                let records = records_after(inventory, &prefix, after);
+                if records.is_empty() {
+                    self.step = Step::Files;
+                }
+                for (block, head) in records {
+                    let is_listed = self.names.remove(&block.as_str()[key::BLOCKS.len()..]);
+                    self.step = Step::Records(block.clone());
+                    if let Some(head) = head.filter(|it| it.is_large && !is_listed) {
                         return self.examine_record(inventory, block, head);
                     }
                 }
+            }
+            Step::Files => match self.names.pop_first() {
+                Some(name) => return examine_file(inventory, &directory, &name),
                 None => {
-                    self.not_before = Instant::now() + INTERVAL;
-                    self.step = Step::Files(0, None);
+                    (self.directory, self.step) = (self.directory.wrapping_add(1), Step::Open);
+                    if self.directory == 0 {
+                        self.not_before = Instant::now() + INTERVAL;
+                    }
                 }
             },
         }
@@ -118,22 +144,29 @@ impl Sweep {
     }
 }
 
-fn examine_file(inventory: &Inventory, entry: &fs::DirEntry) -> Option<Change> {
-    let path = entry.path();
+fn examine_file(inventory: &Inventory, directory: &Path, name: &str) -> Option<Change> {
+    let path = directory.join(name);
     if path.extension().is_some_and(|it| it == large::TEMPORARY) {
+        // Only this thread writes such files, and none is in use between its groups.
         let _ = fs::remove_file(path);
         return None;
     }
-    let key = large::key_of(entry.file_name().to_str()?).filter(|it| inventory.is_orphan(it))?;
+    let key = large::key_of(name).filter(|it| inventory.is_orphan(it))?;
     let record = large::read(&inventory.path, &key).ok()?;
     Some(Change::Merge(Item { key, record }))
 }
 
-/// Returns the next block after a key, with its head if that is readable.
-fn next_record(inventory: &Inventory, after: &Key) -> Option<(Key, Option<Head>)> {
+/// Returns the next blocks that start with `prefix`, each with its head if that is readable.
+fn records_after(inventory: &Inventory, prefix: &Key, after: &Key) -> Vec<(Key, Option<Head>)> {
     let db = read_lock(&inventory.shared.db);
     let range = (Bound::Excluded(after.to_bytes()), Bound::Unbounded);
-    let (name, bytes) = db.as_ref()?.items.range(range).next()?.into_inner().ok()?;
-    let block = Key::from_bytes(&name).filter(key::is_block)?;
-    Some((block, format::decode_head(&bytes).ok()))
+    let records = db.iter().flat_map(|db| db.items.range(range.clone()));
+    let records = records.map_while(|guard| guard.into_inner().ok());
+    let prefix = prefix.to_bytes();
+    let records = records.take_while(|(name, _)| name.starts_with(&prefix));
+    let blocks = records.filter_map(|(name, bytes)| {
+        let block = Key::from_bytes(&name).filter(key::is_block)?;
+        Some((block, format::decode_head(&bytes).ok()))
+    });
+    blocks.take(STEP_NAMES).collect()
 }
