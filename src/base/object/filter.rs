@@ -1,18 +1,20 @@
-//! A Bloom filter of the extents that are in use. It has the same size for any number of files.
+//! A Bloom filter of the extents that are in use, in parts that each fit a frame.
 //!
 //! A false positive keeps an unused extent until a later cycle, which has another salt. The rate is
-//! 0.002 % with 100,000 extents in use, and 16 % with a million.
+//! 0.002 % with 100,000 extents in each part, 2 % with 500,000, and 16 % with a million.
 
 use bytes::Bytes;
 
 use super::name::Extent;
 
-/// Bytes of the filter. It fits a frame.
+/// Bytes of a part.
 const BYTES: usize = 512 * 1_024;
 /// Bits that each extent sets.
 const HASHES: usize = 5;
-/// Bits of a position in the filter.
+/// Bits of a position in a part.
 const POSITION_BITS: u32 = (BYTES * 8).ilog2();
+/// The extents for which a part is meant.
+const PART_EXTENTS: u64 = 400_000;
 
 /// A set of extents without false negatives.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,10 +24,34 @@ pub struct ExtentFilter {
 }
 
 impl ExtentFilter {
-    /// Creates an empty filter. Only filters with the same salt can be merged.
+    /// The most parts of a filter.
+    #[doc(hidden)]
+    pub const PARTS_MAX: u8 = 16;
+
+    /// Creates an empty filter of one part. Only filters with the same salt can be merged.
     pub fn new(salt: u64) -> Self {
-        let bits = vec![0; BYTES];
+        ExtentFilter::with_parts(salt, 1)
+    }
+
+    /// Creates an empty filter of 1 to [`ExtentFilter::PARTS_MAX`] parts.
+    #[doc(hidden)]
+    pub fn with_parts(salt: u64, parts: u8) -> Self {
+        let bits = vec![0; BYTES * usize::from(parts.clamp(1, Self::PARTS_MAX))];
         ExtentFilter { salt, bits }
+    }
+
+    /// Returns the number of parts that this many extents need.
+    #[doc(hidden)]
+    pub fn parts_for(extents: u64) -> u8 {
+        extents
+            .div_ceil(PART_EXTENTS)
+            .clamp(1, Self::PARTS_MAX.into()) as u8
+    }
+
+    /// Returns the number of parts.
+    #[doc(hidden)]
+    pub fn parts(&self) -> u8 {
+        (self.bits.len() / BYTES) as u8
     }
 
     /// Adds an extent.
@@ -46,24 +72,41 @@ impl ExtentFilter {
         Bytes::copy_from_slice(&self.bits)
     }
 
-    /// Adds the extents of another filter. Returns false if `bits` has the wrong length.
+    /// Returns the bits of a part, if the filter has it.
+    #[doc(hidden)]
+    pub fn part(&self, part: u8) -> Option<Bytes> {
+        let bits = self.bits.chunks(BYTES).nth(part.into());
+        bits.map(Bytes::copy_from_slice)
+    }
+
+    /// Adds the extents of another filter of one part. Returns false if either has another size.
     #[must_use]
     pub fn merge(&mut self, bits: &[u8]) -> bool {
-        if bits.len() == BYTES {
-            self.bits
-                .iter_mut()
-                .zip(bits)
-                .for_each(|(own, other)| *own |= other);
-        }
-        bits.len() == BYTES
+        self.parts() == 1 && self.merge_part(0, bits)
+    }
+
+    /// Adds a part of another filter with as many parts. Returns false if it does not fit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn merge_part(&mut self, part: u8, bits: &[u8]) -> bool {
+        let own = self.bits.chunks_mut(BYTES).nth(part.into());
+        let Some(own) = own.filter(|_| bits.len() == BYTES) else {
+            return false;
+        };
+        own.iter_mut()
+            .zip(bits)
+            .for_each(|(own, other)| *own |= other);
+        true
     }
 
     fn positions(&self, extent: Extent) -> [usize; HASHES] {
         let hash = crate::id::Id::of(&[&self.salt.to_be_bytes()[..], &extent.0].concat());
         let first = hash.as_bytes().first_chunk().expect("an id has 32 bytes");
+        let last = hash.as_bytes().last_chunk().expect("an id has 32 bytes");
         let number = u128::from_be_bytes(*first);
+        let part = usize::from(u16::from_be_bytes(*last) % u16::from(self.parts()));
         std::array::from_fn(|index| {
-            (number >> (index as u32 * POSITION_BITS)) as usize % (BYTES * 8)
+            part * BYTES * 8 + (number >> (index as u32 * POSITION_BITS)) as usize % (BYTES * 8)
         })
     }
 }
@@ -88,5 +131,26 @@ mod tests {
         assert!((0..20_000).all(|number| one.may_contain(extent(number))));
         assert!(!(20_000..40_000).any(|number| one.may_contain(extent(number))));
         assert!(!one.merge(&[0xff; 8]));
+    }
+
+    #[test]
+    fn filter_in_parts_keeps_little_garbage_of_a_large_ring() {
+        let (extent, used) = (|number: u128| Extent(number.to_be_bytes()), 1_000_000);
+        let parts = ExtentFilter::parts_for(used as u64);
+        let mut one = ExtentFilter::with_parts(9, parts);
+        let mut other = one.clone();
+        (0..used).for_each(|number| one.insert(extent(number)));
+        for part in 0..parts {
+            assert!(other.merge_part(part, &one.part(part).unwrap()));
+        }
+        assert!(one == other && one.part(parts).is_none());
+        assert!(!other.merge(&one.part(0).unwrap()) && !other.merge_part(parts, &[0; BYTES]));
+        assert!(
+            (0..used)
+                .step_by(99)
+                .all(|it| other.may_contain(extent(it)))
+        );
+        let kept = (used..used + 10_000).filter(|it| other.may_contain(extent(*it)));
+        assert!(kept.count() < 200);
     }
 }

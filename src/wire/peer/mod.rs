@@ -11,6 +11,8 @@
 //! of a message is checked here; `proto/session` and the machines above it decide whether it is
 //! trusted.
 
+#[doc(hidden)]
+pub mod block;
 mod digest;
 pub mod file;
 mod hello;
@@ -51,6 +53,7 @@ const PROGRAM: u8 = 0x07;
 const READ_HEAD: u8 = 0x08;
 const PRIVACY: u8 = 0x09;
 const INTEGRITY: u8 = 0x0a;
+const BLOCK: u8 = 0x0b;
 const HELLO: u8 = 0x10;
 const HELLO_ACK: u8 = 0x11;
 const SWIM: u8 = 0x12;
@@ -105,6 +108,9 @@ pub enum Message {
     },
     /// 0x0a, from protocol 6 on: a request for the state of a board's data, or its report.
     Integrity(integrity::IntegrityMessage),
+    /// 0x0b, from protocol 6 on: a comparison or a freeing cycle in a ring with files.
+    #[doc(hidden)]
+    Block(block::BlockMessage),
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
     /// 0x11, the second frame: an ECDSA signature over both hellos, and a MAC under the cluster
@@ -275,6 +281,7 @@ impl Message {
                 Message::Privacy { privacy, is_stored }
             }
             INTEGRITY => Message::Integrity(read(payload, kind)?),
+            BLOCK => Message::Block(read(payload, kind)?),
             HELLO => Message::Hello(read(payload, kind)?),
             HELLO_ACK => {
                 let (signature, mac) = read(payload, kind)?;
@@ -376,6 +383,7 @@ impl Message {
             Message::Program(program) => (PROGRAM, write(program)),
             Message::Privacy { privacy, is_stored } => (PRIVACY, write(&(privacy, is_stored))),
             Message::Integrity(message) => (INTEGRITY, write(message)),
+            Message::Block(message) => (BLOCK, write(message)),
             Message::Hello(hello) => (HELLO, write(hello)),
             Message::HelloAck { signature, mac } => (HELLO_ACK, write(&(signature, mac))),
             Message::Rekey { number, sealed } => (REKEY, write(&(number, sealed))),

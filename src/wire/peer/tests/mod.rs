@@ -25,6 +25,7 @@ fn variant(message: &Message) -> (u8, u8) {
         Message::Privacy { .. } => (24, 0),
         Message::File(message) => (25, postcard::to_allocvec(message).unwrap()[0]),
         Message::Integrity(message) => (26, postcard::to_allocvec(message).unwrap()[0]),
+        Message::Block(message) => (27, postcard::to_allocvec(message).unwrap()[0]),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -210,9 +211,47 @@ fn every_variant_is_generated() {
     let drawn: std::collections::BTreeSet<_> = (0..20_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 12 + 2,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 35 + 15 + 3 + 1 + 12 + 2 + 3,
         "{drawn:?}"
     );
+}
+
+#[test]
+fn only_the_write_of_a_block_may_be_overtaken() {
+    use roundel_base::item::{Item, Record};
+    use roundel_base::object::{Extent, key};
+    let (stamp, node) = (Default::default(), Id::of(b"board"));
+    let version = roundel_base::version::Version { stamp, node };
+    let (operation, agreement) = (u64::MAX, PlacementDigest::default());
+    let write = |key: Key| {
+        let record = Record {
+            version,
+            value: None,
+        };
+        let (hint, taken, patient, item) = (true, false, true, Item { key, record });
+        Message::ReplicaWrite(ReplicaWrite {
+            operation,
+            agreement,
+            hint,
+            taken,
+            patient,
+            item,
+        })
+    };
+    let key = key::block(Extent([1; 16]), 2);
+    assert!(block::is_block_write(&write(key.clone()).encode()));
+    for other in [
+        write(Key::new(key.as_str()).unwrap()),
+        write(key::before(key::OBJECTS)),
+        Message::Read {
+            operation,
+            agreement,
+            key,
+            whole: true,
+        },
+    ] {
+        assert!(!block::is_block_write(&other.encode()), "{other:?}");
+    }
 }
 
 #[test]

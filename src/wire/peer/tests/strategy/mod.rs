@@ -1,5 +1,6 @@
 //! Proptest strategies that generate every valid message between boards.
 
+mod block;
 mod etcd;
 mod file;
 mod integrity;
@@ -467,6 +468,7 @@ pub(super) fn any_message() -> impl Strategy<Value = Message> {
         strong::strong().prop_map(Message::Strong),
         program::program().prop_map(Message::Program),
         integrity::message().prop_map(Message::Integrity),
+        block::message().prop_map(Message::Block),
         file::message().prop_map(Message::File),
         hello().prop_map(Message::Hello),
         (vec(any::<u8>(), 0..80), option::of(any::<[u8; 32]>()))
