@@ -7,7 +7,11 @@
 //!
 //! Dropping a stream's [`Writer`] closes the stream once the queued frames are written. The write
 //! queue is bounded: a peer that reads too slowly loses the stream.
+//!
+//! Writes of blocks wait in a second queue, which the driver serves. It runs on the same thread as
+//! the tasks of the streams.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,7 +21,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
@@ -32,6 +36,8 @@ const BUSY_READ_BYTES_MAX: usize = 32 * 1_024;
 const UNTRUSTED_READ_BYTES: usize = 512;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 64 * 1_024;
+/// Unsent bytes above which a socket takes no more. A later frame would wait behind them.
+const UNSENT_BYTES_MAX: u32 = 256 * 1_024;
 /// A buffer that grew beyond this size is freed once it is empty.
 const BUFFER_RETAINED_BYTES_MAX: usize = 64 * 1_024;
 
@@ -49,11 +55,36 @@ pub enum StreamEvent {
 /// The channel for stream events. It is bounded: streams wait while it is full.
 pub type Events = mpsc::Sender<(LinkId, StreamEvent)>;
 
+/// The frames that are queued for a stream's task.
+#[derive(Debug, Default)]
+struct Backlog {
+    bytes: AtomicUsize,
+    /// The bytes up to the end of the last block.
+    bytes_before_block: AtomicUsize,
+    written: Arc<Notify>,
+}
+
+impl Backlog {
+    fn note_written(&self, length: usize) {
+        self.bytes.fetch_sub(length, Ordering::Relaxed);
+        let less = |bytes: usize| (bytes > 0).then(|| bytes.saturating_sub(length));
+        let before =
+            self.bytes_before_block
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        if before.is_ok_and(|bytes| bytes <= length) {
+            self.written.notify_one();
+        }
+    }
+}
+
 /// The sending end of a stream.
 #[derive(Debug)]
 pub struct Writer {
     queue: Option<mpsc::UnboundedSender<Bytes>>,
-    queued_bytes: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
+    /// Writes of blocks that wait, not yet sealed, so that other frames can pass them.
+    blocks: VecDeque<Bytes>,
+    held_bytes: usize,
     trusted: watch::Sender<bool>,
     /// Cancels a pending connection attempt when the writer is dropped.
     _cancel: Option<oneshot::Sender<()>>,
@@ -72,8 +103,34 @@ impl Writer {
             return true;
         };
         let length = bytes.len();
-        let queued_bytes = self.queued_bytes.fetch_add(length, Ordering::Relaxed) + length;
-        queued_bytes <= limit::LINK_QUEUE_BYTES_MAX && queue.send(bytes).is_ok()
+        let queued_bytes = self.backlog.bytes.fetch_add(length, Ordering::Relaxed) + length;
+        queued_bytes + self.held_bytes <= limit::LINK_QUEUE_BYTES_MAX && queue.send(bytes).is_ok()
+    }
+
+    /// Holds the write of a block back for [`Writer::send_block`]. Returns false like `send`.
+    pub(crate) fn hold_block(&mut self, frame: Bytes) -> bool {
+        self.held_bytes += frame.len();
+        self.blocks.push_back(frame);
+        self.backlog.bytes.load(Ordering::Relaxed) + self.held_bytes <= limit::LINK_QUEUE_BYTES_MAX
+    }
+
+    /// Seals and queues the next block, once the one before it is written. A small frame therefore
+    /// waits behind one block at most, and no number of them delays a block by more than a turn.
+    /// Returns false like `send`.
+    pub(crate) fn send_block(&mut self, mut seal: impl FnMut(Bytes) -> Option<Bytes>) -> bool {
+        while self.backlog.bytes_before_block.load(Ordering::Relaxed) == 0
+            && let Some(frame) = self.blocks.pop_front()
+        {
+            self.held_bytes -= frame.len();
+            if seal(frame).is_some_and(|sealed| !self.send(sealed)) {
+                return false;
+            }
+            let queued_bytes = self.backlog.bytes.load(Ordering::Relaxed);
+            self.backlog
+                .bytes_before_block
+                .store(queued_bytes, Ordering::Relaxed);
+        }
+        true
     }
 }
 
@@ -95,7 +152,9 @@ pub fn open(id: LinkId, to: SocketAddr, events: Events) -> Writer {
     });
     Writer {
         queue: None,
-        queued_bytes: Arc::default(),
+        backlog: Arc::default(),
+        blocks: VecDeque::new(),
+        held_bytes: 0,
         trusted: watch::channel(false).0,
         _cancel: Some(cancel),
     }
@@ -112,22 +171,38 @@ pub fn prepare(socket: &TcpStream, user_timeout: Duration) {
 
 /// Spawns the task of an established stream and returns its writer.
 pub fn run(id: LinkId, socket: TcpStream, events: Events) -> Writer {
+    run_with_signal(id, socket, events, Arc::default())
+}
+
+/// Like [`run`]. `written` is signalled when the frames up to a block have left the queue.
+pub(crate) fn run_with_signal(
+    id: LinkId,
+    socket: TcpStream,
+    events: Events,
+    written: Arc<Notify>,
+) -> Writer {
     prepare(&socket, limit::LINK_STALL_TIME_MAX);
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     let (queue, queued) = mpsc::unbounded_channel();
-    let queued_bytes = Arc::new(AtomicUsize::new(0));
-    let left = queued_bytes.clone();
+    let backlog = Arc::new(Backlog {
+        written,
+        ..Backlog::default()
+    });
+    let left = backlog.clone();
     let (trusted, trust) = watch::channel(false);
     let (read_half, write_half) = socket.into_split();
     tokio::spawn(async move {
         tokio::select! {
             () = read(id, read_half, &events, trust) => {}
-            () = write(write_half, queued, left) => {}
+            () = write(write_half, queued, &left) => {}
         }
         let _ = events.send((id, StreamEvent::Closed)).await;
     });
     Writer {
         queue: Some(queue),
-        queued_bytes,
+        backlog,
+        blocks: VecDeque::new(),
+        held_bytes: 0,
         trusted,
         _cancel: None,
     }
@@ -178,7 +253,7 @@ async fn read(
 async fn write(
     mut socket: OwnedWriteHalf,
     mut queued: mpsc::UnboundedReceiver<Bytes>,
-    queued_bytes: Arc<AtomicUsize>,
+    backlog: &Backlog,
 ) {
     while let Some(first) = queued.recv().await {
         let mut length = first.len();
@@ -204,7 +279,7 @@ async fn write(
                 socket.write_all(&gathered).await
             }
         };
-        queued_bytes.fetch_sub(length, Ordering::Relaxed);
+        backlog.note_written(length);
         if sent.is_err() {
             return;
         }
@@ -217,6 +292,29 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn small_frames_keep_their_order_and_pass_all_blocks_but_one() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let (mut peer, _) = listener.accept().await.unwrap();
+        let (written, (events, _receiver)) = (Arc::new(Notify::new()), mpsc::channel(1));
+        let mut writer = run_with_signal(LinkId(1), socket.unwrap(), events, written.clone());
+        for block in ["A", "B", "C"] {
+            assert!(writer.hold_block(block.into()) && writer.send_block(Some));
+        }
+        // The queue of small frames is never empty when a block is due.
+        for (first, second) in [("1", "2"), ("3", "4")] {
+            assert!(writer.send(first.into()));
+            let wait = tokio::time::timeout(Duration::from_secs(60), written.notified());
+            wait.await.expect("a block is written");
+            assert!(writer.send(second.into()) && writer.send_block(Some));
+        }
+        drop(writer);
+        let mut received = String::new();
+        peer.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "A12B34C");
+    }
 
     #[tokio::test]
     async fn stalled_link_times_out_before_tombstones_expire() {

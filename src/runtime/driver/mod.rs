@@ -11,6 +11,7 @@
 mod credential;
 mod handle;
 mod health;
+mod link;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -45,7 +46,7 @@ use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::store::StoreId;
 use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time, WallTime};
-use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmit};
+use roundel_proto::board::{Board, LinkCommand, LinkId, Transmit};
 use roundel_service::http::caller::Keys;
 use roundel_telemetry::operation::{self, Operation};
 
@@ -149,6 +150,8 @@ pub struct Driver {
     keyrings: mpsc::UnboundedSender<Zeroizing<String>>,
     keyrings_written: mpsc::UnboundedReceiver<Result<(), String>>,
     writers: BTreeMap<LinkId, stream::Writer>,
+    /// Signalled when a stream can take its next block.
+    block_written: Arc<Notify>,
     /// Slots of streams whose peer has not proved its identity yet.
     unauthenticated: BTreeMap<LinkId, Slot>,
     gate: Arc<Mutex<Gate>>,
@@ -256,6 +259,7 @@ impl Driver {
             keyrings,
             keyrings_written,
             writers: BTreeMap::new(),
+            block_written: Arc::default(),
             unauthenticated: BTreeMap::new(),
             gate: parts.gate,
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
@@ -313,6 +317,7 @@ impl Driver {
                     self.board.handle_hint(self.clock.now(), &hint);
                 }
                 Some(connection) = self.accepted.recv() => self.accept(connection),
+                () = self.block_written.notified() => self.send_blocks(),
                 () = self.alarm.until(wake) => {}
             }
             self.drain_inputs(&mut packet);
@@ -441,44 +446,6 @@ impl Driver {
         self.board.handle_call(now, id, call);
     }
 
-    fn accept(&mut self, connection: FrameConnection) {
-        self.next_incoming += 1;
-        let id = LinkId(LinkId::INCOMING | self.next_incoming);
-        let writer = stream::run(id, connection.stream, self.stream_events.clone());
-        self.writers.insert(id, writer);
-        self.unauthenticated.insert(id, connection.slot);
-        let remote = connection.from;
-        self.board
-            .handle_link(self.clock.now(), id, LinkEvent::Accepted { remote });
-    }
-
-    fn on_stream_event(&mut self, now: Now, id: LinkId, event: StreamEvent) {
-        let event = match event {
-            StreamEvent::Opened(socket) => {
-                if !self.writers.contains_key(&id) {
-                    return;
-                }
-                self.writers
-                    .insert(id, stream::run(id, socket, self.stream_events.clone()));
-                self.unauthenticated.insert(id, Slot::exempt());
-                LinkEvent::Opened
-            }
-            StreamEvent::Frame(frame) => LinkEvent::Frame(frame),
-            StreamEvent::Closed => {
-                self.writers.remove(&id);
-                self.unauthenticated.remove(&id);
-                LinkEvent::Closed
-            }
-        };
-        self.board.handle_link(now, id, event);
-        if self.unauthenticated.contains_key(&id) && self.board.is_proved(id) {
-            self.unauthenticated.remove(&id);
-            if let Some(writer) = self.writers.get(&id) {
-                writer.trust();
-            }
-        }
-    }
-
     /// Drains and executes all outputs of the board.
     fn drain_outputs(&mut self) {
         loop {
@@ -559,35 +526,5 @@ impl Driver {
             let _ = self.reports.send(Report::Due(firing));
         }
         is_changed || is_due
-    }
-
-    fn transmit(&mut self, transmit: Transmit) {
-        let Some(bytes) = self.board.seal(&transmit) else {
-            return;
-        };
-        match transmit.to {
-            Route::Datagram(to, _) => self.udp.send(&bytes, to),
-            Route::Link(id) => {
-                let full = self.writers.get(&id).is_some_and(|w| !w.send(bytes));
-                if full {
-                    self.writers.remove(&id);
-                    self.board
-                        .handle_link(self.clock.now(), id, LinkEvent::Closed);
-                }
-            }
-        }
-    }
-
-    fn run_link_command(&mut self, command: LinkCommand) {
-        match command {
-            LinkCommand::Open(id, to) => {
-                self.writers
-                    .insert(id, stream::open(id, to, self.stream_events.clone()));
-            }
-            LinkCommand::Close(id) => {
-                self.writers.remove(&id);
-                self.unauthenticated.remove(&id);
-            }
-        }
     }
 }
