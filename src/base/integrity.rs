@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::Id;
 use crate::item::Key;
-use crate::object::key;
+use crate::object::{Usage, key};
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";
 /// Meta name of the list of damaged files.
 pub const META_LOST_FILES: &str = "lost_files";
+/// Meta name of an empty marker which records that the owner accepts two replicas for files.
+pub const META_TWO_REPLICAS: &str = "two_replicas";
 
 /// How thoroughly a disk is probed. Each level includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +89,9 @@ pub enum Finding {
     Unverified,
     /// The board of this name was removed automatically, which left fewer replicas than before.
     BoardRemoved(String),
+    /// The disk refuses blocks of files, and the owner accepts that they have two replicas. This is
+    /// no problem.
+    FullAsAccepted,
 }
 
 /// The problems and the scrub progress of one board.
@@ -106,6 +111,8 @@ pub struct DataState {
     pub damage_count: u64,
     /// Records that are set aside, as of the last time that they were examined.
     pub aside_count: u64,
+    /// As [`DiskState::items`].
+    pub items: u64,
 }
 
 /// A file that lacks blocks on every board.
@@ -134,6 +141,8 @@ pub enum Action {
     Accept,
     /// Restores the records that are set aside and whose [`shown_name`] has this prefix.
     Restore(String),
+    /// Stores whether the owner accepts two replicas for files while one disk is full.
+    AcceptTwoReplicas(bool),
 }
 
 /// A call about the integrity of the data. Unless noted, it is answered by `Reply::Done`.
@@ -150,6 +159,8 @@ pub enum CheckCall {
     /// Asks whether this board may stand in for a ring without a quorum. Answered by
     /// [`CheckReply::Survivor`].
     Survivor,
+    /// Like `FileCall::Usage`, but answered by [`CheckReply::Replicas`].
+    Replicas,
 }
 
 /// The reply to a [`CheckCall`].
@@ -160,6 +171,20 @@ pub enum CheckReply {
     /// The time up to which this board has every write, in milliseconds since 1970. `None` if its
     /// store cannot stand in for the ring.
     Survivor(Option<u64>),
+    /// The space for files, and their replicas.
+    Replicas(Box<FileReplicas>),
+}
+
+/// How many replicas the files have. The figures follow from the space that each board uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileReplicas {
+    /// The space for files.
+    pub usage: Usage,
+    /// The bytes that have one replica on the boards that answered, those that have two, and so on
+    /// up to the number that the ring keeps.
+    pub bytes_by_replicas: Vec<u64>,
+    /// The owner has accepted two replicas, and at most one of three or more disks is full.
+    pub accepts_two: bool,
 }
 
 /// One board's answer in a survey.

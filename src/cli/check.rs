@@ -23,7 +23,7 @@ const REPAIR_TIME_MAX: Duration = Duration::from_secs(30);
 /// Arguments of `roundel check`.
 #[derive(Debug, clap::Args)]
 #[command(
-    group = clap::ArgGroup::new("action").args(["now", "aside", "restore", "accept", "resume"]),
+    group = clap::ArgGroup::new("action").args(["now", "aside", "restore", "accept", "resume", "file_replicas"]),
     after_help = "\
 Every board reads all its data once a month, and repairs what is damaged. This command shows the \
 progress, and the files that no board has whole. Requires admin access: run it on a board, or add \
@@ -36,7 +36,7 @@ Examples:
 pub(crate) struct Args {
     /// List only the damaged files in this bucket or folder.
     #[arg(value_name = "ring:BUCKET/PREFIX")]
-    #[arg(conflicts_with_all = ["aside", "restore", "accept", "resume"])]
+    #[arg(conflicts_with_all = ["aside", "restore", "accept", "resume", "file_replicas"])]
     location: Option<String>,
     /// Verify everything now, at full speed, and wait for the result.
     #[arg(long)]
@@ -53,6 +53,9 @@ pub(crate) struct Args {
     /// Make a board that waits for its ring continue with its own data.
     #[arg(long)]
     resume: bool,
+    /// With 2, accept that files have two replicas while one disk is full; with 3, warn again.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=3))]
+    file_replicas: Option<u8>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -130,9 +133,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.aside {
         return list_aside(&mut client, args.client.json, out).await;
     }
-    let action = match &args.restore {
-        Some(prefix) => Some(json!({"action": "restore", "prefix": prefix})),
-        None => [
+    let action = match (&args.restore, args.file_replicas) {
+        (Some(prefix), _) => Some(json!({"action": "restore", "prefix": prefix})),
+        (_, Some(count)) => Some(json!({"action": "file_replicas", "replicas": count})),
+        (None, None) => [
             (args.now, "scrub"),
             (args.accept, "accept"),
             (args.resume, "resume"),
@@ -160,7 +164,18 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         true => writeln!(out, "{result}")?,
         false => print(&state, out)?,
     }
-    if action.is_some() && !args.now {
+    if let Some(board) = state
+        .unknown()
+        .next()
+        .filter(|_| args.file_replicas.is_some())
+    {
+        let next = "repeat the command while all boards are online";
+        Err(Failure::new(
+            Kind::Unavailable,
+            format!("no answer from {board}"),
+            next,
+        ))
+    } else if action.is_some() && !args.now {
         Ok(())
     } else if state.has("damaged") || state.has("failed") {
         let next = "see \"Recovery\" in the manual";

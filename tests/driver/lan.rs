@@ -466,6 +466,7 @@ impl World {
         } = packet;
         let now = self.clock_of(to);
         let node = &mut self.nodes[to];
+        let is_refused = matches!(&delivery, Delivery::Store(_, batch) if node.refuses(batch));
         let Some(process) = node
             .process
             .as_mut()
@@ -487,7 +488,7 @@ impl World {
                 .handle_disk_event(now, DiskEvent::BlockDropped),
             Delivery::Store(id, batch) => {
                 self.commits += 1;
-                let result = match node.full {
+                let result = match is_refused {
                     _ if node.is_disk_dead => Err(StoreError::Indeterminate("EIO".into())),
                     true => Err(StoreError::Full {
                         free_bytes: 1,

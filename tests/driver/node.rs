@@ -7,11 +7,13 @@ use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::id::Id;
 use roundel_base::integrity::DiskState;
+use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::IncarnationId;
+use roundel_base::object::key::is_block;
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
-use roundel_base::store::{Batch, Load, Loaded, StoreError};
+use roundel_base::store::{Batch, Change, Load, Loaded, StoreError};
 use roundel_base::strong::Election;
 use roundel_base::time::Time;
 use roundel_proto::board::{Board, LinkId, RelayedRequest, Settings};
@@ -36,6 +38,10 @@ pub struct Node {
     /// Number of starts on this SD card.
     pub(super) incarnation: u64,
     pub full: bool,
+    /// The number of blocks of files for which the disk has room.
+    pub blocks_max: usize,
+    /// The number of items that probes report.
+    pub reported_items: u64,
     /// The disk fails every write and every probe. Reads are still served, as if from memory.
     pub is_disk_dead: bool,
     /// The board has no storage for replicas.
@@ -62,6 +68,8 @@ pub struct Node {
     pub is_clock_unset: bool,
     /// Number of loads from storage.
     pub loads: usize,
+    /// The key after which the first page of heads since this was cleared began.
+    pub first_scan: Option<Option<Key>>,
     /// Bytes of values that those loads returned.
     pub values_read: usize,
     /// The program that the board last published.
@@ -88,6 +96,8 @@ impl Node {
             process: None,
             incarnation: 0,
             full: false,
+            blocks_max: usize::MAX,
+            reported_items: 0,
             is_disk_dead: false,
             diskless: false,
             election: Election::default(),
@@ -101,10 +111,22 @@ impl Node {
             wall_ahead_ms: 0,
             is_clock_unset: false,
             loads: 0,
+            first_scan: None,
             values_read: 0,
             program: Arc::default(),
             relayed: None,
         }
+    }
+
+    fn is_full_for_files(&self) -> bool {
+        let blocks = self.storage.items.keys().filter(|key| is_block(key));
+        self.blocks_max != usize::MAX && blocks.count() >= self.blocks_max
+    }
+
+    /// Whether the disk has no room for this batch.
+    pub(super) fn refuses(&self, batch: &Batch) -> bool {
+        let stores_block = |it: &Change| matches!(it, Change::Merge(item) if is_block(&item.key));
+        self.full || (self.is_full_for_files() && batch.changes.iter().any(stores_block))
     }
 
     /// Time until this batch is durable.
@@ -121,11 +143,16 @@ impl Node {
     /// Executes a load, with the injected faults. Also returns whether a damaged block was dropped.
     pub(super) fn load(&mut self, load: Load) -> (Result<Loaded, StoreError>, bool) {
         self.loads += 1;
+        if let Load::Heads { after, .. } = &load {
+            self.first_scan.get_or_insert_with(|| after.clone());
+        }
         let has_dropped = self.storage.drop_bad_block(&load);
         let loaded = match load {
             Load::Probe(_) if self.is_disk_dead => Loaded::Disk(Err("EIO".into())),
             Load::Probe(_) => Loaded::Disk(Ok(DiskState {
                 is_full: self.full,
+                is_full_for_files: self.is_full_for_files(),
+                items: self.reported_items,
                 ..DiskState::default()
             })),
             Load::Item(_) if has_dropped => {

@@ -13,7 +13,7 @@ use crate::{SECOND, all, formed};
 
 /// The freeing delay in these tests, and the time for two cycles.
 const DELAY: Duration = Duration::from_secs(20);
-const CYCLES: Duration = Duration::from_secs(60);
+pub const CYCLES: Duration = Duration::from_secs(60);
 
 /// Runs a procedure on a board to its end.
 pub fn run<T: 'static>(
@@ -79,7 +79,7 @@ pub fn get(world: &mut World, at: usize, key: &str) -> Result<u64, ObjectError> 
     })
 }
 
-fn delete(world: &mut World, at: usize, key: &str) {
+pub fn delete(world: &mut World, at: usize, key: &str) {
     let name = name(key);
     run(world, at, async move |it| {
         it.delete(&name, &Condition::None).await
@@ -129,14 +129,14 @@ fn list(
     })
 }
 
-fn blocks(world: &World) -> Vec<usize> {
+pub fn blocks(world: &World) -> Vec<usize> {
     let items = world.nodes.iter().map(|node| &node.storage.items);
     items
         .map(|items| items.keys().filter(|it| key::is_block(it)).count())
         .collect()
 }
 
-fn ring(count: usize) -> World {
+pub fn ring(count: usize) -> World {
     let mut world = World::new(count);
     (world.tombstone_age, world.grace_time) = (DELAY, SECOND * 30);
     world.start_all();

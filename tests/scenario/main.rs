@@ -8,6 +8,7 @@
 mod driver;
 
 mod absence;
+mod block;
 mod capacity;
 mod code;
 mod diskless;
@@ -39,6 +40,7 @@ mod restore;
 mod revoked;
 mod ring;
 mod rollback;
+mod room;
 mod safety;
 mod schedule;
 mod strong;

@@ -94,10 +94,11 @@ pub enum Unavailability {
         .0.join(", ")
     )]
     HandoffBlocked(Vec<String>),
-    /// The disks of the boards of these names failed the probe before a leave.
+    /// The disks of the boards of these names failed the probe before a leave, or have no room for
+    /// its files.
     #[error(
-        "the disk of {} has failed, so this board stays a member and keeps its data; replace that \
-         disk first",
+        "the disk of {} has failed or is too full, so this board stays a member and keeps its \
+         data; replace that disk first",
         .0.join(", ")
     )]
     ReceiverFailed(Vec<String>),

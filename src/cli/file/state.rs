@@ -17,8 +17,11 @@ pub(crate) struct FileState {
     pub(crate) bytes: u64,
     unfinished_bytes: u64,
     room_bytes: u64,
+    writable_bytes: u64,
     limited_by: Option<String>,
-    pub(crate) under_replicated_bytes: u64,
+    under_replicated_bytes: u64,
+    bytes_by_replicas: Vec<u64>,
+    accepts_two_replicas: bool,
     freeing_waits_for: Vec<String>,
     pub(crate) awaited: Vec<Awaited>,
     damaged_buckets: Vec<String>,
@@ -66,19 +69,13 @@ impl FileState {
         if !self.has_files() {
             return Vec::new();
         }
-        let (stored, room) = (format_bytes(self.bytes), format_bytes(self.room_bytes));
-        let limit = self.limited_by.as_deref().map(escaped);
-        let limit = limit.map(|name| format!(", limited by {name}"));
-        let usage = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
-        let mut lines = vec![match self.room_bytes {
-            0 => (Severity::Warning, usage),
-            _ => (Severity::Normal, usage),
-        }];
+        let mut lines = vec![self.describe_room()];
         lines.extend(self.unfinished().map(|text| (Severity::Normal, text)));
         if self.under_replicated_bytes > 0 {
-            let bytes = format_bytes(self.under_replicated_bytes);
-            let text = format!("a replica is missing for {bytes}");
-            lines.push((Severity::Warning, text));
+            lines.push(match self.lacks_replicas() {
+                true => (Severity::Warning, self.describe_replicas()),
+                false => (Severity::Normal, self.describe_replicas()),
+            });
         }
         if !self.freeing_waits_for.is_empty() {
             let text = format!(
@@ -96,6 +93,58 @@ impl FileState {
             lines.push((Severity::Problem, text));
         }
         lines
+    }
+
+    /// Returns whether files have fewer replicas than the owner wants.
+    pub(crate) fn lacks_replicas(&self) -> bool {
+        let has_two = self.bytes_by_replicas.first() == Some(&0) && self.awaited.is_empty();
+        self.under_replicated_bytes > 0 && !(self.accepts_two_replicas && has_two)
+    }
+
+    /// Returns whether some files have two replicas, and the owner has accepted that.
+    pub(crate) fn has_accepted_two(&self) -> bool {
+        self.accepts_two_replicas && self.under_replicated_bytes > 0
+    }
+
+    fn describe_room(&self) -> (Severity, String) {
+        let (stored, room) = (format_bytes(self.bytes), format_bytes(self.room_bytes));
+        let limit = self.limited_by.as_deref().map(escaped);
+        let limit = limit.map(|name| format!(", limited by {name}"));
+        let mut text = format!("{stored} stored, {room} free{}", limit.unwrap_or_default());
+        let is_unequal = self.writable_bytes - self.writable_bytes / 10 > self.room_bytes;
+        if is_unequal && self.bytes_by_replicas.len() >= 3 {
+            text += &format!(
+                "; {} free with two replicas",
+                format_bytes(self.writable_bytes)
+            );
+        }
+        match (
+            self.accepts_two_replicas,
+            self.writable_bytes,
+            self.room_bytes,
+        ) {
+            (true, 0, _) | (false, _, 0) => (Severity::Warning, text),
+            _ => (Severity::Normal, text),
+        }
+    }
+
+    fn describe_replicas(&self) -> String {
+        let lacking = format_bytes(self.under_replicated_bytes);
+        let counts =
+            self.bytes_by_replicas
+                .iter()
+                .zip(["one replica", "two replicas", "three replicas"]);
+        let counts = counts.rev().filter(|(bytes, _)| **bytes > 0);
+        let counts =
+            counts.map(|(bytes, replicas)| format!("{} with {replicas}", format_bytes(*bytes)));
+        let mut text = match Vec::from_iter(counts).join(", ") {
+            counts if counts.is_empty() => format!("a replica is missing for {lacking}"),
+            counts => format!("a replica is missing for {lacking}: {counts}"),
+        };
+        if let Some(name) = self.limited_by.as_deref().filter(|_| self.room_bytes == 0) {
+            text += &format!("; the disk of {} is too small", escaped(name));
+        }
+        text
     }
 
     /// Describes the bytes that no listing shows.
@@ -127,6 +176,29 @@ mod tests {
         assert!(lines(r#"{"raised":false}"#).is_empty());
         assert!(lines(r#"{"raised":true,"bytes":0,"room_bytes":9}"#).is_empty());
         assert!(FileState::parse(None).omission().is_none());
+    }
+
+    #[test]
+    fn small_disk_is_a_warning_until_two_replicas_are_accepted() {
+        let describe = |accepts: bool, single: u64| {
+            let state = json!({"bytes": 5120, "room_bytes": 0, "writable_bytes": 9216,
+                "limited_by": "shed", "under_replicated_bytes": 4096,
+                "bytes_by_replicas": [single, 4096 - single, 1024], "accepts_two_replicas": accepts});
+            serde_json::from_value::<FileState>(state)
+                .unwrap()
+                .describe()
+        };
+        let room = "5.0 KiB stored, 0 B free, limited by shed; 9.0 KiB free with two replicas";
+        let replicas = "a replica is missing for 4.0 KiB: 1.0 KiB with three replicas, 4.0 KiB \
+                        with two replicas; the disk of shed is too small";
+        for (accepts, severity) in [(false, Severity::Warning), (true, Severity::Normal)] {
+            assert_eq!(
+                describe(accepts, 0),
+                [room, replicas].map(|it| (severity, it.to_owned()))
+            );
+        }
+        let (severity, text) = describe(true, 1024).remove(1);
+        assert!(severity == Severity::Warning && text.contains("1.0 KiB with one replica"));
     }
 
     #[test]

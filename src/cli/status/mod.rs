@@ -376,7 +376,7 @@ fn replicated(
         );
         return paint.warn(&text);
     }
-    if files.under_replicated_bytes > 0 && copies > 1 {
+    if files.lacks_replicas() && copies > 1 {
         return paint.warn(&format!("no: replicas are missing for some files{pending}"));
     }
     if let Some(word) = evidence
@@ -384,10 +384,17 @@ fn replicated(
         .as_ref()
         .filter(|it| *it != "yes" && storage_members != 1)
     {
-        return paint.warn(&escaped(&format!("{word}: {}", stats.unplug_reason)));
+        let reason = match stats.unplug_reason.as_str() {
+            "" => "a disk has no room for files",
+            reason => reason,
+        };
+        return paint.warn(&escaped(&format!("{word}: {reason}")));
     }
     let text = match copies {
         1 => format!("no: {keys}, stored on this board only; add a second board"),
+        _ if files.has_accepted_two() => {
+            format!("yes: {keys} here, each on {copies} boards; files on at least 2{pending}")
+        }
         _ => format!("yes: {keys} here, each on {copies} boards{pending}"),
     };
     if copies == 1 {

@@ -43,6 +43,7 @@ impl Board {
                 self.member.stop_waiting(&mut self.cx);
                 Ok(Some(Reply::Done))
             }
+            Call::Check(CheckCall::Replicas) => self.files.ask_usage(&mut self.cx, id, true),
             Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),

@@ -11,6 +11,7 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::member::ClusterId;
 use roundel_base::time::Now;
+use roundel_wire::peer::block::BlockMessage;
 use roundel_wire::peer::program::{Body, Program};
 use roundel_wire::peer::{Message, RangePage, RingCall, RingReply};
 
@@ -99,6 +100,7 @@ impl Board {
             }
             Notice::Data(event) => self.handle_data_event(event),
             Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
+            Notice::HasRoom(id) => self.repair.on_room(&mut self.cx, id),
             Notice::LookUp { operation, key } => {
                 if !self.look_up_coordinator(operation, &key) {
                     self.bucket.retry_lookup(&mut self.cx, operation);
@@ -242,6 +244,7 @@ impl Board {
                 self.repair
                     .handle_sync_request(&mut self.cx, from, operation, body)
             }
+            Message::Block(message) => self.handle_block_message(from, message),
             Message::SyncResponse { operation, body } => {
                 self.repair
                     .on_sync_response(&mut self.cx, from, operation, body);
@@ -263,6 +266,24 @@ impl Board {
             | Message::Owner { .. } => {
                 self.cx.counters.count("frames_misplaced");
             }
+        }
+    }
+
+    fn handle_block_message(&mut self, from: Id, message: BlockMessage) {
+        let cx = &mut self.cx;
+        match message {
+            BlockMessage::Compare { operation, request } => {
+                self.repair
+                    .handle_comparing(cx, (from, operation, true), request)
+            }
+            BlockMessage::Differ {
+                operation,
+                cells,
+                ranges,
+            } => self
+                .repair
+                .on_cells_differ(cx, (from, operation), cells, ranges),
+            BlockMessage::Freeing(cycle, step) => self.files.handle_step(cx, from, cycle, step),
         }
     }
 

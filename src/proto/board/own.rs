@@ -26,7 +26,7 @@ impl Board {
         let cx = &mut self.cx;
         let reply = match call {
             FileCall::Raise => return self.files.raise_ring(cx, id, None),
-            FileCall::Usage => return self.files.ask_usage(cx, id),
+            FileCall::Usage => return self.files.ask_usage(cx, id, false),
             FileCall::Hold { extents, last } => {
                 return self.files.hold(cx, &extents, last).map(Some);
             }

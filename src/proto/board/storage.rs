@@ -64,10 +64,13 @@ impl Board {
             LoadPurpose::SyncAnswer {
                 from,
                 operation,
-                body,
-            } => self
-                .repair
-                .answer_sync(&mut self.cx, from, operation, &body, result),
+                request,
+                names_ranges,
+            } => {
+                let asked = (from, operation, names_ranges);
+                self.repair
+                    .answer_sync(&mut self.cx, asked, &request, result)
+            }
             LoadPurpose::TombstoneCount => self.repair.on_tombstone_count(&mut self.cx, result),
             LoadPurpose::TombstonePage => self.repair.on_tombstone_page(&mut self.cx, result),
             LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(&mut self.cx, key, result),

@@ -34,6 +34,7 @@ pub use multipart::{Assembly, Completion};
 pub use transfer::{Reader, Writer, Written};
 
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
+use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{
     BucketName, Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object,
@@ -216,6 +217,15 @@ impl<R: Ring> Objects<R> {
     pub async fn usage(&self) -> Result<Usage, ObjectError> {
         match self.file_call(FileCall::Usage).await? {
             FileReply::Usage(usage) => Ok(*usage),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Like [`Objects::usage`], with the number of replicas that the files have.
+    #[doc(hidden)]
+    pub async fn replicas(&self) -> Result<FileReplicas, ObjectError> {
+        match self.ring.call(Call::Check(CheckCall::Replicas)).await? {
+            Reply::Check(CheckReply::Replicas(replicas)) => Ok(*replicas),
             _ => Err(unexpected_reply()),
         }
     }

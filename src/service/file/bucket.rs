@@ -174,7 +174,8 @@ impl<B: Backend> Service<B> {
 
     /// Implements `get_file_state`.
     pub(super) async fn file_state(&self, caller: Caller) -> Result<Value, Failure> {
-        let usage = self.objects().usage().await?;
+        let replicas = self.objects().replicas().await?;
+        let usage = replicas.usage;
         let mut damaged = self.damaged_buckets().await;
         damaged.retain(|bucket| self.may_read_bucket(caller, bucket).is_ok());
         let unfinished_bytes = match usage.bytes {
@@ -189,8 +190,11 @@ impl<B: Backend> Service<B> {
             "bytes": usage.bytes,
             "unfinished_bytes": unfinished_bytes,
             "room_bytes": usage.room_bytes,
+            "writable_bytes": usage.writable_bytes,
             "limited_by": usage.limited_by,
             "under_replicated_bytes": usage.under_replicated_bytes,
+            "bytes_by_replicas": replicas.bytes_by_replicas,
+            "accepts_two_replicas": replicas.accepts_two,
             "freeing_waits_for": names.collect::<Value>(),
             "awaited": awaited.collect::<Value>(),
             "damaged_buckets": damaged.iter().map(BucketName::as_str).collect::<Value>(),

@@ -42,17 +42,19 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[
             Param::optional(
                 "action",
-                "\"list\" (the default), \"scrub\", \"accept\", \"aside\", \"restore\" \
-                 or \"resume\"",
+                "\"list\" (the default), \"scrub\", \"accept\", \"aside\", \"restore\", \
+                 \"resume\" or \"file_replicas\"",
             ),
             Param::optional(
                 "prefix",
                 "for restore: the start of a key or of ring:BUCKET/KEY",
             ),
             Param::optional("after", "for aside: the next of the previous page"),
+            Param::optional("replicas", "for file_replicas: 2 or 3"),
         ]),
         result: "as get_data_state, with files?: [{name, lost}]; for aside {records, next}",
-        doc: "Lists damaged files, starts a scrub, or decides about records that are set aside.",
+        doc: "Lists damaged files, starts a scrub, decides about records that are set aside, or \
+              accepts two replicas for files.",
         run: Run::Board { call, result },
     },
 ];
@@ -79,9 +81,14 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
             )
         }
         "resume" => CheckCall::Resume,
+        "file_replicas" => match args.number("replicas", 2_u8, 3)? {
+            Some(count) => CheckCall::Survey(Action::AcceptTwoReplicas(count == 2)),
+            None => return Err(Failure::params("file_replicas needs 'replicas': 2 or 3")),
+        },
         _ => {
             return Err(Failure::params(
-                "parameter 'action' must be list, scrub, accept, aside, restore or resume",
+                "parameter 'action' must be list, scrub, accept, aside, restore, resume or \
+                 file_replicas",
             ));
         }
     }))
@@ -145,6 +152,7 @@ fn board_row(board: &BoardData) -> Value {
     let problems = data
         .findings
         .iter()
+        .filter(|it| **it != Finding::FullAsAccepted)
         .map(|it| describe_finding(Some(name), it));
     json!({"id": id, "name": name, "state": state, "busy": data.is_busy,
         "percent": data.scrub_percent, "verified_ms": data.verified_ms,

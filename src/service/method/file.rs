@@ -183,8 +183,9 @@ pub(super) const METHODS: &[Method] = &[
         Scope::Read,
         FileMethod::GetFileState,
         &[],
-        "{raised, bytes, room_bytes, limited_by, under_replicated_bytes, freeing_waits_for, \
-         awaited, damaged_buckets, unfinished_bytes}",
+        "{raised, bytes, room_bytes, writable_bytes, limited_by, under_replicated_bytes, \
+         bytes_by_replicas, accepts_two_replicas, freeing_waits_for, awaited, damaged_buckets, \
+         unfinished_bytes}",
         "Reports the space that files take, the room that is left, and missing replicas.",
     ),
     method(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Health, Risk};
+use roundel_base::call::{Health, HealthProblem, Risk};
 use roundel_base::integrity::Finding;
 use roundel_base::text::counted;
 
@@ -20,8 +20,12 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
         ),
         Finding::DiskFullForFiles => format!(
             "The disk of {board} has no room for more files, so uploads fail or lack a replica. \
-             Remove files, or use a larger disk."
+             Remove files, or use a larger disk. If two other boards have room, you can instead \
+             accept two replicas for files with `roundel check --file-replicas 2`."
         ),
+        Finding::FullAsAccepted => {
+            format!("The disk of {board} has no room for more files, so they have two replicas.")
+        }
         Finding::Repairing => format!(
             "Part of the store of {board} was damaged and is being resynchronised from the other \
              boards. If this happens again, replace the device that holds the store."
@@ -79,9 +83,19 @@ pub(super) fn replaced(old: &str, new: &str) -> String {
 }
 
 /// Returns "yes", "no" or "unknown": whether the other replicas have all of this board's data. The
-/// reason for any other answer than "yes" is that of the risk.
+/// reason for any other answer than "yes" is that of the risk or, without one, a full disk.
 pub(crate) fn replicated(health: &Health) -> &'static str {
+    let is_full = |problem: &HealthProblem| {
+        matches!(
+            problem,
+            HealthProblem::Data {
+                finding: Finding::DiskFullForFiles,
+                ..
+            }
+        )
+    };
     match health.risk {
+        None if health.troubles.iter().any(is_full) => "unknown",
         None => "yes",
         Some(Risk::Unconfirmed(_) | Risk::Unsettled | Risk::Copying(_)) => "unknown",
         Some(_) => "no",

@@ -274,7 +274,10 @@ impl Bucket {
             return;
         };
         check.missing.sort_unstable();
-        let is_accepted = !check.failed && self.version_checks.request_blocks(cx.now.time, &check);
+        // A board without room is sent no blocks, so it waits for none.
+        let is_full = cx.data.without_room.contains(&cx.me);
+        let is_accepted =
+            !check.failed && (is_full || self.version_checks.request_blocks(cx.now.time, &check));
         let positions = is_accepted.then_some(check.missing);
         let operation = check.operation;
         let message = Message::RangePage(RangePage::Missing {

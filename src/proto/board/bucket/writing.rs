@@ -47,7 +47,12 @@ impl Bucket {
         let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
-        let substitutes = if is_strict { Vec::new() } else { substitutes };
+        let full = full_replicas(cx, &key, &sets, consistency);
+        let substitutes = if is_strict || !full.is_empty() {
+            Vec::new()
+        } else {
+            substitutes
+        };
         let mut write = Write::new(sets.sets, consistency, substitutes);
         let (record, found) = match found {
             Some((record, coverage)) => (record, Some(coverage)),
@@ -64,6 +69,8 @@ impl Bucket {
             }
         };
         let mut targets = write.start(|id| cx.is_online(id));
+        targets.retain(|target| !full.contains(&target.to));
+        full.iter().for_each(|id| drop(write.failed(id)));
         if found.is_none() {
             write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
         }
@@ -192,4 +199,25 @@ impl Bucket {
             }
         }
     }
+}
+
+/// Returns the replicas that are not sent this block because they have no room. If the others
+/// cannot acknowledge it, all are asked: the report may be outdated, and a refusal has the reason.
+fn full_replicas(cx: &Context, key: &Key, sets: &CopySets, consistency: Consistency) -> Vec<Id> {
+    let full = sets
+        .sets
+        .iter()
+        .flatten()
+        .filter(|id| cx.lacks_room_for(id, key));
+    let mut full: Vec<Id> = full.copied().collect();
+    let has_enough = |set: &Vec<Id>| {
+        let others = set
+            .iter()
+            .filter(|id| cx.is_online(id) && !full.contains(id));
+        others.count() >= crate::replication::needed(set.len(), consistency)
+    };
+    if !full.is_empty() && !sets.sets.iter().all(has_enough) {
+        full.clear();
+    }
+    full
 }

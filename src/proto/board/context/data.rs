@@ -47,6 +47,8 @@ pub(in crate::board) enum DataEvent {
     SentAll(Id),
     /// This board has finished sending what the local one asked for.
     ReceivedAll(Id),
+    /// This board has refused a block of a file, perhaps for lack of room.
+    BlockRefused(Id),
     /// A periodic comparison with this board found no difference.
     Equal(Id),
 }
@@ -73,6 +75,7 @@ pub(in crate::board) enum DataStore {
     /// A page of the review with this number.
     Verdicts(u64),
     LostFiles,
+    FileReplicas,
 }
 
 /// What the other parts need to know about the state of the data.
@@ -88,4 +91,10 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) former_ring: Option<(ClusterId, Stamp)>,
     /// Online boards whose disks are full or have failed.
     pub(in crate::board) unwritable: Vec<Id>,
+    /// Online boards, including this one, that have reported no room for blocks of files.
+    pub(in crate::board) without_room: Vec<Id>,
+    /// The owner has accepted two replicas for files, and the ring can still give them that many.
+    pub(in crate::board) accepts_two_replicas: bool,
+    /// The most items that any board is known to hold, roughly.
+    pub(in crate::board) items_max: u64,
 }

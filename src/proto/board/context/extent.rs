@@ -2,8 +2,10 @@
 //! in which they note the extents that are in use.
 
 use super::Context;
+use crate::session::VERSION_INTEGRITY;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::object::key::is_block;
 use roundel_base::object::{Extent, ExtentFilter, extents_of};
 use roundel_base::table::Table;
 
@@ -38,6 +40,17 @@ impl FileState {
 }
 
 impl Context {
+    /// Returns whether this key is a block for which that board has no room.
+    pub(in crate::board) fn lacks_room_for(&self, board: &Id, key: &Key) -> bool {
+        self.data.without_room.contains(board) && is_block(key)
+    }
+
+    /// Returns whether this board and another one exchange `BlockMessage`s.
+    pub(in crate::board) fn has_block_messages(&self, board: &Id) -> bool {
+        let lists = |id| self.lists_protocol(id, VERSION_INTEGRITY);
+        self.files.is_raised && lists(&self.me) && lists(board)
+    }
+
     /// Returns how many storage members may be missing from a scan that is still certain to find
     /// every acknowledged write. In a ring of two, either board may have written alone.
     pub(in crate::board) fn missing_boards_max(&mut self) -> usize {

@@ -49,7 +49,8 @@ use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
-use roundel_wire::peer::{PlacementDigest, SyncRequest};
+use roundel_wire::peer::PlacementDigest;
+use roundel_wire::peer::block::Comparing;
 
 /// The configuration that a board starts with.
 pub struct Settings {
@@ -198,7 +199,9 @@ pub(in crate::board) enum LoadPurpose {
     SyncAnswer {
         from: Id,
         operation: u64,
-        body: Box<SyncRequest>,
+        request: Box<Comparing>,
+        /// The request came as a `BlockMessage`.
+        names_ranges: bool,
     },
     TombstoneCount,
     TombstonePage,

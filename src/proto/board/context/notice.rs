@@ -109,6 +109,8 @@ pub(in crate::board) enum Notice {
     Data(DataEvent),
     /// Compare replicas with this board now, and repair the differences.
     Compare(Id),
+    /// This board has room again for the blocks that it was not offered.
+    HasRoom(Id),
     /// Look up the coordinator of this operation.
     LookUp { operation: u64, key: Key },
     /// Other boards refuse the local item under this key because of its future timestamp.

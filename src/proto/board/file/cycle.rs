@@ -14,6 +14,9 @@
 //! in the hands of a copy, arrives or is held within the delay. So an extent that is in no filter
 //! after the delay can never be referred to again. No wall clock takes part.
 //!
+//! The filter of a large ring has several parts. The leader collects and sends out one at a time,
+//! and a board drops nothing before it has them all.
+//!
 //! Any doubt aborts the cycle: a board that is offline, restarts, stalls, is catching up, cannot
 //! read a record, or waits for a removed board (`awaited`), and any change of the roster.
 
@@ -27,6 +30,7 @@ use roundel_base::object::ExtentFilter;
 use roundel_base::rng::RngExt;
 use roundel_base::time::Time;
 use roundel_wire::peer::PlacementDigest;
+use roundel_wire::peer::block::FreeingStep;
 use roundel_wire::peer::file::FileMessage;
 
 /// A cycle runs at least this often, for garbage that nobody reported.
@@ -35,7 +39,9 @@ const INTERVAL_MAX: Duration = Duration::from_secs(24 * 3_600);
 const REPEAT_TIME: Duration = Duration::from_secs(5);
 /// Timeout of the scans. A slow board reads a million records in a fraction of it.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(3_600);
-/// Timeout for collecting the filters.
+/// After a cycle, a board pauses for this many times as long as it has read its store.
+const PAUSE_FACTOR: u32 = 10;
+/// Timeout for collecting one part of the filters.
 const COLLECT_TIME_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of doublings of the pause after an aborted cycle.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
@@ -58,7 +64,8 @@ impl Trigger {
     }
 
     /// Records that this board has dropped the garbage that existed at `began`.
-    pub(super) fn complete(&mut self, cx: &Context, began: Time) {
+    pub(super) fn complete(&mut self, cx: &Context, began: Time, read_time: Duration) {
+        self.not_before = cx.now.time + read_time * PAUSE_FACTOR;
         (self.last_cycle, self.failures) = (began, 0);
         let uncovered = self
             .garbage
@@ -81,12 +88,22 @@ fn quiet_time(cx: &Context) -> Duration {
     delay(cx) / 20
 }
 
+/// Returns the number of parts that the filters need. Each extent has an item on some boards.
+fn filter_parts(cx: &Context, members: &[Id]) -> u8 {
+    let copies = cx.roster.as_ref().map_or(1, |it| it.cluster().copies);
+    let shares = cx.storage_member_ids().len().div_ceil(copies.into());
+    match members.iter().all(|id| cx.has_block_messages(id)) {
+        true => ExtentFilter::parts_for(cx.data.items_max.saturating_mul(shares as u64)),
+        false => 1,
+    }
+}
+
 #[derive(Debug)]
 enum Step {
     Scanning,
     Waiting,
-    /// Holds the union of the filters so far.
-    Collecting(ExtentFilter),
+    /// Holds the number of a part, and its union over the filters so far.
+    Collecting(u8, ExtentFilter),
 }
 
 /// A cycle that this board leads.
@@ -95,6 +112,8 @@ pub(super) struct Cycle {
     number: u64,
     roster: PlacementDigest,
     members: Vec<Id>,
+    /// The number of parts of the filters.
+    parts: u8,
     step: Step,
     step_began: Time,
     last_request: Time,
@@ -132,12 +151,12 @@ impl Files {
         match cycle.step {
             _ if cycle.roster != cx.placement_digest() => self.abort_cycle(cx),
             Step::Waiting if elapsed >= delay(cx) => {
-                cycle.enter(Step::Collecting(ExtentFilter::new(cycle.number)), now);
+                cycle.enter(Step::Collecting(0, ExtentFilter::new(cycle.number)), now);
                 self.send_requests(cx);
             }
             Step::Waiting => {}
             Step::Scanning if elapsed >= SCAN_TIME_MAX => self.abort_cycle(cx),
-            Step::Collecting(_) if elapsed >= COLLECT_TIME_MAX => self.abort_cycle(cx),
+            Step::Collecting(..) if elapsed >= COLLECT_TIME_MAX => self.abort_cycle(cx),
             _ if now.since(cycle.last_request) >= REPEAT_TIME => self.send_requests(cx),
             _ => {}
         }
@@ -153,6 +172,7 @@ impl Files {
         self.cycle = Some(Cycle {
             number: cx.rng.random(),
             roster,
+            parts: filter_parts(cx, &members),
             waiting: members.iter().copied().collect(),
             members,
             step: Step::Scanning,
@@ -166,23 +186,17 @@ impl Files {
     fn send_requests(&mut self, cx: &mut Context) {
         let Some(cycle) = &mut self.cycle else { return };
         cycle.last_request = cx.now.time;
-        let (number, roster) = (cycle.number, cycle.roster);
-        let (message, receivers) = match cycle.step {
-            Step::Collecting(_) => (
-                FileMessage::Collect(number),
+        let (number, roster, parts) = (cycle.number, cycle.roster, cycle.parts);
+        let (step, receivers) = match cycle.step {
+            Step::Collecting(part, _) => (
+                FreeingStep::Collect(part),
                 Vec::from_iter(cycle.waiting.iter().copied()),
             ),
-            _ => (
-                FileMessage::Begin {
-                    cycle: number,
-                    roster,
-                },
-                cycle.members.clone(),
-            ),
+            _ => (FreeingStep::Begin { roster, parts }, cycle.members.clone()),
         };
         for to in receivers {
             if self.cycle.is_some() {
-                self.send(cx, to, message.clone());
+                self.send_step(cx, to, (number, parts), step.clone());
             }
         }
     }
@@ -197,26 +211,46 @@ impl Files {
         }
     }
 
-    pub(super) fn on_filter(&mut self, cx: &mut Context, from: Id, number: u64, bits: &[u8]) {
+    pub(super) fn on_filter(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        (number, part): (u64, u8),
+        bits: &[u8],
+    ) {
         let Some(cycle) = self.cycle.as_mut().filter(|it| it.number == number) else {
             return;
         };
-        let Step::Collecting(union) = &mut cycle.step else {
-            return;
+        let union = match &mut cycle.step {
+            Step::Collecting(current, union) if *current == part => union,
+            _ => return,
         };
         if !union.merge(bits) || cycle.roster != cx.placement_digest() {
             return self.abort_cycle(cx);
         }
         cycle.waiting.remove(&from);
-        if cycle.waiting.is_empty() {
-            let (filter, members) = (union.to_bytes(), std::mem::take(&mut cycle.members));
+        if !cycle.waiting.is_empty() {
+            return;
+        }
+        let (bits, members, parts) = (union.to_bytes(), cycle.members.clone(), cycle.parts);
+        if part + 1 < parts {
+            cycle.enter(
+                Step::Collecting(part + 1, ExtentFilter::new(number)),
+                cx.now.time,
+            );
+        } else {
             self.cycle = None;
             cx.counters.count("freeing_cycles");
-            for to in members {
-                let (cycle, filter) = (number, filter.clone());
-                self.send(cx, to, FileMessage::Free { cycle, filter });
-            }
         }
+        for to in members {
+            self.send_step(
+                cx,
+                to,
+                (number, parts),
+                FreeingStep::Free(part, bits.clone()),
+            );
+        }
+        self.send_requests(cx);
     }
 
     pub(super) fn on_abort(&mut self, cx: &mut Context, from: Id, number: u64) {

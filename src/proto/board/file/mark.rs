@@ -21,6 +21,7 @@ use roundel_base::object::{ExtentFilter, key};
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_wire::peer::PlacementDigest;
+use roundel_wire::peer::block::FreeingStep;
 use roundel_wire::peer::file::FileMessage;
 
 /// Cycles in which a board takes part at once. Each costs a filter.
@@ -52,7 +53,12 @@ pub(super) struct Mark {
     pub(super) cycle: u64,
     roster: PlacementDigest,
     step: Step,
+    /// The number of parts of the union that were merged into the filter, in order.
+    merged_parts: u8,
     began: Time,
+    /// How long the scan took, and when the dropping began.
+    scan_time: Duration,
+    drop_began: Time,
     last_heard: Time,
 }
 
@@ -82,9 +88,9 @@ impl Files {
     pub(super) fn begin_mark(
         &mut self,
         cx: &mut Context,
-        leader: Id,
-        cycle: u64,
+        (leader, cycle): (Id, u64),
         roster: PlacementDigest,
+        parts: u8,
     ) {
         if let Some(mark) = self.mark(cx, &leader, cycle) {
             mark.last_heard = cx.now.time;
@@ -99,7 +105,8 @@ impl Files {
             return;
         }
         self.end_mark(cx, &leader);
-        if self.marks.len() >= MARKS_MAX || !self.may_take_part(cx, roster) {
+        let fits = (1..=ExtentFilter::PARTS_MAX).contains(&parts);
+        if !fits || self.marks.len() >= MARKS_MAX || !self.may_take_part(cx, roster) {
             self.send_awaited(cx, leader);
             return self.send(cx, leader, FileMessage::Abort(cycle));
         }
@@ -107,11 +114,16 @@ impl Files {
             cycle,
             roster,
             step: Step::Flushing,
+            merged_parts: 0,
             began: cx.now.time,
+            scan_time: Duration::ZERO,
+            drop_began: cx.now.time,
             last_heard: cx.now.time,
         };
         self.marks.insert(leader, mark);
-        cx.files.filters.insert(leader, ExtentFilter::new(cycle));
+        cx.files
+            .filters
+            .insert(leader, ExtentFilter::with_parts(cycle, parts));
         // An empty batch writes nothing, and is answered after those that the filter has missed.
         cx.store(Batch::default(), StorePurpose::Mark { leader, cycle });
         self.tick_soon(cx);
@@ -136,7 +148,8 @@ impl Files {
                 Some(after) => load_blocks(cx, (leader, cycle), after),
                 None => {
                     let began = mark.began;
-                    self.trigger.complete(cx, began);
+                    let read_time = mark.scan_time + cx.now.time.since(mark.drop_began);
+                    self.trigger.complete(cx, began, read_time);
                     self.end_mark(cx, &leader);
                 }
             },
@@ -167,6 +180,7 @@ impl Files {
                     Some(letter) => load_records(cx, (leader, cycle), letter, next),
                     None => {
                         mark.step = Step::Scanned;
+                        mark.scan_time = cx.now.time.since(mark.began);
                         self.send(cx, leader, FileMessage::Scanned(cycle));
                     }
                 }
@@ -226,32 +240,43 @@ impl Files {
         }
     }
 
-    pub(super) fn send_filter(&mut self, cx: &mut Context, leader: Id, cycle: u64) {
+    pub(super) fn send_filter(&mut self, cx: &mut Context, (leader, cycle): (Id, u64), part: u8) {
         let mark = self.mark(cx, &leader, cycle);
         let roster = mark
             .filter(|it| matches!(it.step, Step::Scanned))
             .map(|it| it.roster);
-        match (roster, cx.files.filters.get(&leader)) {
-            (Some(roster), Some(filter)) if self.may_take_part(cx, roster) => {
-                let filter = filter.to_bytes();
-                self.send(cx, leader, FileMessage::InUse { cycle, filter });
+        let filter = cx.files.filters.get(&leader);
+        match (
+            roster,
+            filter.and_then(|it| Some((it.parts(), it.part(part)?))),
+        ) {
+            (Some(roster), Some((parts, bits))) if self.may_take_part(cx, roster) => {
+                self.send_step(cx, leader, (cycle, parts), FreeingStep::InUse(part, bits));
             }
             _ => self.fail_mark(cx, leader, cycle),
         }
     }
 
-    pub(super) fn begin_drop(&mut self, cx: &mut Context, leader: Id, cycle: u64, bits: &[u8]) {
+    /// Merges a part of the union of all filters. After the last one, begins to drop blocks.
+    pub(super) fn on_union(
+        &mut self,
+        cx: &mut Context,
+        (leader, cycle): (Id, u64),
+        part: u8,
+        bits: &[u8],
+    ) {
         if let Some(mark) = self.mark(cx, &leader, cycle)
             && matches!(mark.step, Step::Scanned)
-            && cx
-                .files
-                .filters
-                .get_mut(&leader)
-                .is_some_and(|it| it.merge(bits))
+            && mark.merged_parts == part
+            && let Some(filter) = cx.files.filters.get_mut(&leader)
+            && filter.merge_part(part, bits)
         {
-            (mark.step, mark.last_heard) = (Step::Dropping(None), cx.now.time);
-            cx.files.is_freeing = true;
-            load_blocks(cx, (leader, cycle), key::before(key::BLOCKS));
+            (mark.merged_parts, mark.last_heard) = (part + 1, cx.now.time);
+            if mark.merged_parts == filter.parts() {
+                (mark.step, mark.drop_began) = (Step::Dropping(None), cx.now.time);
+                cx.files.is_freeing = true;
+                load_blocks(cx, (leader, cycle), key::before(key::BLOCKS));
+            }
         } else {
             self.note_garbage(cx);
         }

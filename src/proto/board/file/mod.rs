@@ -28,6 +28,7 @@ use roundel_base::object::{Extent, FileReply, Hold, extents_of, key};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
+use roundel_wire::peer::block::{BlockMessage, FreeingStep};
 use roundel_wire::peer::file::FileMessage;
 
 /// Interval of the timer while anything is in progress.
@@ -76,15 +77,56 @@ impl Files {
             FileMessage::Raised => self.on_peer_raised(cx, from),
             _ if !cx.files.is_raised || !cx.is_member(&from) => {}
             FileMessage::Awaited(list) => self.merge_awaited(cx, from, list),
-            FileMessage::Begin { cycle, roster } => self.begin_mark(cx, from, cycle, roster),
+            FileMessage::Begin { cycle, roster } => self.begin_mark(cx, (from, cycle), roster, 1),
             FileMessage::Scanned(cycle) => self.on_scanned(cx, from, cycle),
-            FileMessage::Collect(cycle) => self.send_filter(cx, from, cycle),
-            FileMessage::InUse { cycle, filter } => self.on_filter(cx, from, cycle, &filter),
-            FileMessage::Free { cycle, filter } => self.begin_drop(cx, from, cycle, &filter),
+            FileMessage::Collect(cycle) => self.send_filter(cx, (from, cycle), 0),
+            FileMessage::InUse { cycle, filter } => self.on_filter(cx, from, (cycle, 0), &filter),
+            FileMessage::Free { cycle, filter } => self.on_union(cx, (from, cycle), 0, &filter),
             FileMessage::Abort(cycle) => self.on_abort(cx, from, cycle),
             FileMessage::AskUsage => usage::load(cx, from),
             FileMessage::Usage(usage) => self.on_usage(cx, from, Some(usage)),
         }
+    }
+
+    /// Handles a message of a cycle whose filter has several parts.
+    pub(super) fn handle_step(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        cycle: u64,
+        step: FreeingStep,
+    ) {
+        self.check_stall(cx);
+        match step {
+            _ if !cx.files.is_raised || !cx.is_member(&from) => {}
+            FreeingStep::Begin { roster, parts } => {
+                self.begin_mark(cx, (from, cycle), roster, parts)
+            }
+            FreeingStep::Collect(part) => self.send_filter(cx, (from, cycle), part),
+            FreeingStep::InUse(part, bits) => self.on_filter(cx, from, (cycle, part), &bits),
+            FreeingStep::Free(part, bits) => self.on_union(cx, (from, cycle), part, &bits),
+        }
+    }
+
+    /// Sends a message of a cycle. With a filter of one part, older releases understand it.
+    fn send_step(
+        &mut self,
+        cx: &mut Context,
+        to: Id,
+        (cycle, parts): (u64, u8),
+        step: FreeingStep,
+    ) {
+        let message = match step {
+            _ if to == cx.me => return self.handle_step(cx, to, cycle, step),
+            _ if parts > 1 => {
+                return cx.send(&to, &Message::Block(BlockMessage::Freeing(cycle, step)));
+            }
+            FreeingStep::Begin { roster, .. } => FileMessage::Begin { cycle, roster },
+            FreeingStep::Collect(_) => FileMessage::Collect(cycle),
+            FreeingStep::InUse(_, filter) => FileMessage::InUse { cycle, filter },
+            FreeingStep::Free(_, filter) => FileMessage::Free { cycle, filter },
+        };
+        self.send(cx, to, message);
     }
 
     fn send(&mut self, cx: &mut Context, to: Id, message: FileMessage) {

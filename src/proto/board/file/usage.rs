@@ -8,6 +8,7 @@ use super::Files;
 use crate::board::context::{Context, LoadPurpose};
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
+use roundel_base::integrity::{CheckReply, FileReplicas};
 use roundel_base::object::{FileReply, StoreUsage, Usage};
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
@@ -19,7 +20,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// A survey of the boards' usage.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    calls: Vec<CallId>,
+    /// The calls, each with whether it also asks about replicas.
+    calls: Vec<(CallId, bool)>,
     waiting: BTreeSet<Id>,
     answers: Vec<(Id, StoreUsage)>,
     deadline: Time,
@@ -42,12 +44,13 @@ impl Files {
         &mut self,
         cx: &mut Context,
         call: CallId,
+        wants_replicas: bool,
     ) -> Result<Option<Reply>, CallError> {
         if !cx.files.is_raised {
-            return Ok(Some(Reply::File(FileReply::Usage(Box::default()))));
+            return Ok(Some(reply(FileReplicas::default(), wants_replicas)));
         }
         cx.check_ring()?;
-        self.usage.calls.push(call);
+        self.usage.calls.push((call, wants_replicas));
         if self.usage.calls.len() == 1 {
             let mut boards = cx.storage_member_ids();
             boards.retain(|id| *id == cx.me || cx.is_online(id));
@@ -91,21 +94,24 @@ impl Files {
             .offline_members()
             .into_iter()
             .chain(self.awaited.active(cx));
-        let usage = Usage {
-            freeing_waits_for: missing.map(|id| (id, cx.name_of(&id))).collect(),
-            ..summarise(cx, survey.answers)
-        };
-        for call in survey.calls {
-            cx.out.answer(
-                call,
-                Ok(Reply::File(FileReply::Usage(Box::new(usage.clone())))),
-            );
+        let mut replicas = summarise(cx, survey.answers);
+        replicas.usage.freeing_waits_for = missing.map(|id| (id, cx.name_of(&id))).collect();
+        for (call, wants_replicas) in survey.calls {
+            cx.out
+                .answer(call, Ok(reply(replicas.clone(), wants_replicas)));
         }
     }
 }
 
+fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
+    match wants_replicas {
+        true => Reply::Check(CheckReply::Replicas(Box::new(replicas))),
+        false => Reply::File(FileReply::Usage(Box::new(replicas.usage))),
+    }
+}
+
 /// Derives the ring's figures. Placement knows no sizes, so every board fills at the same rate.
-fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> Usage {
+fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> FileReplicas {
     answers.sort_by_key(|(_, usage)| usage.room_bytes);
     let boards = cx.storage_member_ids().len().max(1) as u64;
     let copies = cx
@@ -115,16 +121,29 @@ fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> Usage {
         .min(boards);
     let silent = boards.saturating_sub(answers.len() as u64);
     let for_ring = |bytes: u64| bytes.saturating_mul(boards) / copies;
-    let stored = || answers.iter().map(|(_, usage)| usage.bytes);
-    let (most, least) = (stored().max().unwrap_or(0), stored().min().unwrap_or(0));
-    let bytes = match boards == copies {
-        true => most,
-        false => for_ring(stored().fold(0, u64::saturating_add) / answers.len().max(1) as u64),
+    let stored = |(id, usage): &(Id, StoreUsage)| match cx.data.without_room.contains(id) {
+        // A larger ring gives its boards unequal shares, so only a full one is known to lack any.
+        false if boards > copies => None,
+        _ => Some(usage.bytes),
     };
-    let under_replicated_bytes = match silent {
-        0 if boards == copies => most - least,
-        _ => bytes.saturating_mul((silent * copies).min(boards)) / boards,
+    let whole = Vec::from_iter(
+        answers
+            .iter()
+            .filter(|it| stored(it).is_none())
+            .map(|it| it.1.bytes),
+    );
+    let share = match whole.len() as u64 {
+        0 => answers.iter().map(|it| it.1.bytes).max().unwrap_or(0),
+        count => whole.into_iter().fold(0, u64::saturating_add) / count,
     };
+    let bytes = for_ring(share);
+    let lacking = answers
+        .iter()
+        .filter_map(stored)
+        .map(|it| share.saturating_sub(it));
+    let lacking = lacking.chain((0..silent).map(|_| share)).collect();
+    let bytes_by_replicas = by_replicas(bytes, lacking, boards, copies);
+    let under_replicated_bytes = bytes - bytes_by_replicas.last().copied().unwrap_or(0);
     // A write succeeds without the boards that have the least room, or that are silent.
     let spare = match cx.may_write_alone() {
         true => 1,
@@ -135,7 +154,7 @@ fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> Usage {
             .get(rank as usize)
             .map_or(0, |it| for_ring(it.1.room_bytes))
     };
-    Usage {
+    let usage = Usage {
         is_raised: true,
         bytes,
         room_bytes: room(0),
@@ -143,5 +162,50 @@ fn summarise(cx: &Context, mut answers: Vec<(Id, StoreUsage)>) -> Usage {
         limited_by: answers.first().map(|(id, _)| cx.name_of(id)),
         under_replicated_bytes,
         freeing_waits_for: Vec::new(),
+    };
+    FileReplicas {
+        usage,
+        bytes_by_replicas,
+        accepts_two: cx.data.accepts_two_replicas,
+    }
+}
+
+/// Divides `bytes` by their number of replicas, given the bytes that boards lack. Disks fill in the
+/// same order, so a block that a larger one lacks is missing from the smaller ones too, if they are
+/// its replicas.
+fn by_replicas(bytes: u64, mut lacking: Vec<u64>, boards: u64, copies: u64) -> Vec<u64> {
+    lacking.sort_unstable_by(|one, other| other.cmp(one));
+    // The bytes that lack at least this many replicas.
+    let at_least = |count: u64| match count {
+        0 => bytes,
+        1 if boards > copies => lacking.iter().fold(0, |sum, it| it.saturating_add(sum)),
+        _ => {
+            let lacked = lacking.get(count as usize - 1).copied().unwrap_or(0);
+            (1..count).fold(lacked, |it, nth| {
+                it.saturating_mul(copies - nth) / (boards - nth)
+            })
+        }
+    };
+    let mut counted = 0;
+    let with = |replicas: u64| {
+        let at_most = at_least(copies - replicas).clamp(counted, bytes);
+        at_most - std::mem::replace(&mut counted, at_most)
+    };
+    (1..=copies).map(with).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::by_replicas;
+
+    #[test]
+    fn bytes_are_divided_by_what_the_boards_lack() {
+        assert_eq!(by_replicas(100, vec![0, 0, 0], 3, 3), [0, 0, 100]);
+        assert_eq!(by_replicas(100, vec![0, 90, 0], 3, 3), [0, 90, 10]);
+        assert_eq!(by_replicas(100, vec![20, 90, 0], 3, 3), [20, 70, 10]);
+        assert_eq!(by_replicas(100, vec![0, 70], 2, 2), [70, 30]);
+        assert_eq!(by_replicas(100, vec![0], 1, 1), [100]);
+        assert_eq!(by_replicas(100, vec![60], 5, 3), [0, 60, 40]);
+        assert_eq!(by_replicas(100, vec![60, 60], 5, 3), [30, 70, 0]);
     }
 }

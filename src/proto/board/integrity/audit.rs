@@ -190,8 +190,9 @@ impl Audit {
                 .flatten()
                 .filter_map(|it| it.1.version());
             let replicas = Vec::from_iter(view.iter().flat_map(|it| it.target(&block.key.point())));
-            let is_missing_here =
-                replicas.contains(&cx.me) && answers.contains(&(cx.me, Answer::Nothing));
+            let is_missing_here = !cx.data.without_room.contains(&cx.me)
+                && replicas.contains(&cx.me)
+                && answers.contains(&(cx.me, Answer::Nothing));
             if answers.iter().any(|(_, it)| it.version().is_some()) {
                 walk.lacks_blocks |= is_missing_here;
             } else if walk.round == Round::Local {

@@ -32,7 +32,7 @@ impl Integrity {
         let findings = [
             reports.fault.clone().map(Finding::DiskFailed),
             is_full.then_some(Finding::DiskFull),
-            (reports.lacks_room(cx) && !is_full).then_some(Finding::DiskFullForFiles),
+            (reports.lacks_room(cx) && !is_full).then(|| self.room_finding(cx)),
             is_repairing.then_some(Finding::Repairing),
             self.lacks_witness(cx).then_some(Finding::Undecided),
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
@@ -57,7 +57,7 @@ impl Integrity {
     }
 
     /// Returns the findings of every member. An offline one keeps only the failure of its disk.
-    fn all_findings(&self, cx: &Context) -> Vec<(Id, Finding)> {
+    pub(super) fn all_findings(&self, cx: &Context) -> Vec<(Id, Finding)> {
         let mut all: Vec<_> = self
             .findings(cx)
             .into_iter()
@@ -85,6 +85,8 @@ impl Integrity {
         });
         cx.data.unwritable = unwritable.map(|(id, _)| *id).collect();
         cx.data.unwritable.dedup();
+        let reported = self.reports.received.values().map(|(_, it)| it.state.items);
+        cx.data.items_max = reported.fold(self.reports.disk.items, u64::max);
         cx.data.holds_blocks = self.holds_blocks();
         let ledger = &mut self.ledger;
         cx.data.awaits_ring = ledger.newest_aside.is_some();
@@ -98,7 +100,9 @@ impl Integrity {
     pub(in crate::board) fn problems(&self, cx: &Context) -> Vec<HealthProblem> {
         let (mut problems, mut shared) = (Vec::new(), Vec::new());
         for (id, finding) in self.all_findings(cx) {
-            if matches!(finding, Finding::FilesDamaged(_) | Finding::BoardRemoved(_)) {
+            if finding == Finding::FullAsAccepted {
+                continue;
+            } else if matches!(finding, Finding::FilesDamaged(_) | Finding::BoardRemoved(_)) {
                 let kind = std::mem::discriminant(&finding);
                 if shared.contains(&kind) {
                     continue;
@@ -116,6 +120,8 @@ impl Integrity {
         let names = |ids: &[Id]| ids.iter().map(|id| cx.name_of(id)).collect();
         if !cx.data.unwritable.is_empty() {
             return Some(Risk::Unwritable(names(&cx.data.unwritable)));
+        } else if let Some(full) = self.sole_replica_risk(cx) {
+            return Some(Risk::Unwritable(names(&full)));
         }
         let repairing = self.all_findings(cx).into_iter();
         let repairing = repairing.filter(|(_, it)| *it == Finding::Repairing);

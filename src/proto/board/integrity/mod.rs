@@ -8,6 +8,7 @@
 //! | `loss` | whether damage was repaired, or records are lost |
 //! | `report`, `survey` | disk probes, and the reports that boards exchange |
 //! | `evidence` | the problems and risks that follow from those reports |
+//! | `room` | which boards have no room for files, and whether the owner accepts that |
 //! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
 //! | `lookup` | reads the versions of keys from chosen boards |
 //! | `leave` | checks the receivers before this board leaves |
@@ -24,6 +25,7 @@ mod ledger;
 mod lookup;
 mod loss;
 mod report;
+mod room;
 mod scrub;
 mod survey;
 #[cfg(test)]
@@ -40,7 +42,9 @@ use super::context::{Context, DataEvent, DataLoad, DataStore, LoadPurpose, Phase
 use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, Probe};
+use roundel_base::integrity::{
+    CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, META_TWO_REPLICAS, Probe,
+};
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
 
@@ -63,6 +67,8 @@ pub(super) struct Integrity {
     scrub: scrub::Scrub,
     audit: audit::Audit,
     leave: Option<leave::Leave>,
+    /// The owner accepts two replicas for files.
+    accepts_two_replicas: bool,
     /// Paces the requests for missing evidence.
     reminder: Backoff,
     /// The end of the current hour of running time; `None` until the store is open.
@@ -113,6 +119,7 @@ impl Integrity {
             return;
         }
         self.restore_ledger(metas.get(META_INTEGRITY), known);
+        self.accepts_two_replicas = metas.contains_key(META_TWO_REPLICAS);
         self.ledger.horizons.remove(&cx.me);
         self.end_all_horizons(cx.clock.high_water());
         self.save(cx);
@@ -150,6 +157,7 @@ impl Integrity {
                 self.save_soon(cx);
             }
             DataEvent::SentAll(id) => self.announce_sync(cx, id),
+            DataEvent::BlockRefused(id) => room::ask_for_room(cx, &id),
             DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
             DataEvent::Equal(id) => self.announce_sync(cx, id),
             DataEvent::ReceivedAll(id) if has_reports(cx, &id) => {
@@ -164,7 +172,7 @@ impl Integrity {
         self.advance(cx);
     }
 
-    /// Handles a client's call, except [`CheckCall::Resume`], which belongs to `member`.
+    /// Handles a client's call, except `Resume` and `Replicas`, which belong to other parts.
     pub(super) fn handle_call(
         &mut self,
         cx: &mut Context,
@@ -181,7 +189,7 @@ impl Integrity {
                 cx.load(aside::page_after(after), LoadPurpose::List(id));
                 None
             }
-            CheckCall::Audit | CheckCall::Resume => {
+            CheckCall::Audit | CheckCall::Resume | CheckCall::Replicas => {
                 self.audit.request(cx);
                 Some(Reply::Done)
             }
@@ -216,6 +224,8 @@ impl Integrity {
             DataStore::Verdicts(pass) => self.on_verdicts_stored(cx, pass, is_stored),
             // The next start repeats the audit.
             DataStore::LostFiles => {}
+            // If it is lost, the warning returns at the next start.
+            DataStore::FileReplicas => {}
         }
         self.advance(cx);
     }
@@ -227,6 +237,7 @@ impl Integrity {
             return;
         }
         self.end_surveys(cx);
+        self.publish_room(cx);
         if !cx.is_diskless() && !matches!(cx.phase, Phase::Failed(_)) {
             if self.next_hour.is_some_and(|at| at <= now) {
                 self.next_hour = Some(now + HOUR);

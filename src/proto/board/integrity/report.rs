@@ -115,6 +115,7 @@ impl Integrity {
                 self.review.requested = Some(Goal::Restore(prefix));
                 self.review.retry = Default::default();
             }
+            Action::AcceptTwoReplicas(accepts) => self.accept_two_replicas(cx, accepts),
             Action::Restore(_) | Action::Report => {}
         }
         self.answer(cx, &request);
@@ -144,9 +145,7 @@ impl Integrity {
         let reports = &mut self.reports;
         match result {
             Ok(Loaded::Disk(Ok(disk))) => {
-                (reports.disk, reports.fault) = (disk, None);
-                let next = cx.now.time + REPROBE_INTERVAL;
-                reports.next_probe = reports.lacks_room(cx).then_some(next);
+                (reports.disk, reports.fault, reports.next_probe) = (disk, None, None);
             }
             Ok(Loaded::Disk(Err(reason))) => reports.note_fault(cx, &reason),
             Ok(_) => reports.note_fault(cx, "unexpected reply from the store"),
@@ -181,6 +180,7 @@ impl Integrity {
             verified_ms: ledger.scrub.verified_ms,
             damage_count: ledger.damage_count,
             aside_count: ledger.aside_count,
+            items: self.reports.disk.items,
         };
         Report {
             state,
@@ -230,6 +230,9 @@ impl Integrity {
                 Some(_) => reports.note_fault(cx, "it does not respond"),
                 None => self.probe(cx, Probe::Space),
             }
+        } else if reports.probing.is_none() && reports.lacks_room(cx) {
+            // A disk that was probed before the ring had files may count as full only now.
+            reports.next_probe.get_or_insert(now + REPROBE_INTERVAL);
         }
         let current = (self.findings(cx), self.ledger.undecided.is_some());
         if cx.phase == Phase::Joined && current != self.reports.published {

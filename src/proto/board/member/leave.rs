@@ -185,9 +185,12 @@ impl Member {
             .iter()
             .map(|id| cx.name_of(id))
             .collect();
-        match offline.is_empty() {
-            true => Unavailability::HandoffTimedOut,
-            false => Unavailability::HandoffBlocked(offline),
+        let full = cx.data.without_room.iter().filter(|id| **id != cx.me);
+        let full: Vec<String> = full.map(|id| cx.name_of(id)).collect();
+        match (offline.is_empty(), full.is_empty()) {
+            (true, true) => Unavailability::HandoffTimedOut,
+            (true, false) => Unavailability::ReceiverFailed(full),
+            (false, _) => Unavailability::HandoffBlocked(offline),
         }
     }
 

@@ -4,6 +4,10 @@
 //! cells of the differing blocks. The result is a set of cells, and each side offers only its items
 //! in those cells (`pass.rs`). Equal replicas cost two small frames, regardless of their size.
 //!
+//! In a ring with files, boards also compare their key ranges, so that a pass reads only those that
+//! differ. If one of them has no room for blocks, they compare everything else. The full board
+//! may still have a block that the other lacks, so in a repair it offers all of its own.
+//!
 //! A board that returns or lags is compared at once ([`ComparePurpose::Repair`]). In addition,
 //! every other board is compared once per [`ROUND_TIME`]. Writes in flight make cells differ
 //! briefly, so this periodic comparison repairs only cells that differ twice in a row. Comparing
@@ -19,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::digest::{compared_part, differing_blocks, range_digests, short};
 use super::*;
 use crate::placement::View;
 use roundel_base::cell::{Cell, CellSet};
@@ -27,8 +32,9 @@ use roundel_base::limit;
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
-use roundel_base::tree::{NodeDigest, Tree};
-use roundel_wire::peer::{BlockCells, Message, PlacementDigest, SyncRequest, SyncResponse};
+use roundel_base::tree::Tree;
+use roundel_wire::peer::block::{BlockMessage, Blocks, Comparing};
+use roundel_wire::peer::{Message, PlacementDigest, SyncRequest, SyncResponse};
 
 /// Time within which every other board is compared once, in rings of up to a few dozen boards.
 const ROUND_TIME: Duration = Duration::from_secs(50);
@@ -66,7 +72,7 @@ pub(in crate::board) enum CompareError {
 pub(in crate::board) struct SharedCells {
     pub(super) cells: CellSet,
     /// Both boards compute the same cells if they agree on this digest.
-    agreement: PlacementDigest,
+    pub(super) agreement: PlacementDigest,
 }
 
 #[derive(Debug)]
@@ -75,11 +81,32 @@ struct Comparison {
     purpose: ComparePurpose,
     /// The cells that both boards should hold.
     shared: Arc<SharedCells>,
+    file_blocks: Blocks,
     tree: Tree,
     /// Blocks whose cells have not been compared yet.
     blocks_left: Vec<u8>,
-    differing: CellSet,
+    differing: Difference,
     last_progress: Time,
+}
+
+impl Comparison {
+    fn send(&self, cx: &mut Context, operation: u64, body: SyncRequest) {
+        if !cx.has_block_messages(&self.peer) {
+            return cx.send(&self.peer, &Message::SyncRequest { operation, body });
+        }
+        let ranges = match body {
+            SyncRequest::Root { .. } => Vec::new(),
+            SyncRequest::Cells { .. } => range_digests(&self.tree),
+        };
+        let blocks = self.file_blocks;
+        let request = Comparing {
+            body,
+            blocks,
+            ranges,
+        };
+        let message = BlockMessage::Compare { operation, request };
+        cx.send(&self.peer, &Message::Block(message));
+    }
 }
 
 /// The anti-entropy state of a board.
@@ -114,13 +141,25 @@ impl Repair {
         let Some(view) = cx.view() else { return };
         let operation = cx.out.next_id();
         let shared = self.shared_with(cx, &view, &peer);
+        let has_room = |id| !cx.data.without_room.contains(id);
+        let file_blocks = match (has_room(&cx.me), has_room(&peer), purpose) {
+            _ if !cx.has_block_messages(&peer) => Blocks::Compared,
+            (true, true, _) | (.., ComparePurpose::Leave) => Blocks::Compared,
+            (true, false, ComparePurpose::Repair) => Blocks::Requested,
+            _ => Blocks::Ignored,
+        };
+        let differing = Difference {
+            has_all_blocks: file_blocks == Blocks::Ignored && has_room(&peer),
+            ..Difference::default()
+        };
         let comparison = Comparison {
             peer,
             purpose,
             shared,
+            file_blocks,
             tree: Tree::default(),
             blocks_left: Vec::new(),
-            differing: CellSet::empty(),
+            differing,
             last_progress: cx.now.time,
         };
         self.anti_entropy.running.insert(operation, comparison);
@@ -130,7 +169,12 @@ impl Repair {
     }
 
     /// Returns the cells of which both boards are replicas.
-    fn shared_with(&mut self, cx: &mut Context, view: &View, peer: &Id) -> Arc<SharedCells> {
+    pub(super) fn shared_with(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        peer: &Id,
+    ) -> Arc<SharedCells> {
         let (digest, known) = &mut self.anti_entropy.shared;
         if *digest != view.digest() || known.len() >= limit::SHARED_CELLS_KEPT_MAX {
             *digest = view.digest();
@@ -158,73 +202,13 @@ impl Repair {
             self.end_comparison(cx, operation, Err(CompareError::Failed));
             return;
         };
-        comparison.tree = tree;
+        comparison.tree = compared_part(tree, comparison.file_blocks);
         let blocks = comparison.tree.blocks(&comparison.shared.cells);
         let body = SyncRequest::Root {
             agreement: comparison.shared.agreement,
             root: Tree::root(&blocks),
         };
-        let peer = comparison.peer;
-        cx.send(&peer, &Message::SyncRequest { operation, body });
-    }
-
-    /// Loads the tree to answer another board's comparison request.
-    pub(in crate::board) fn handle_sync_request(
-        &mut self,
-        cx: &mut Context,
-        from: Id,
-        operation: u64,
-        body: SyncRequest,
-    ) {
-        let purpose = LoadPurpose::SyncAnswer {
-            from,
-            operation,
-            body: Box::new(body),
-        };
-        cx.load(Load::Tree, purpose);
-    }
-
-    pub(in crate::board) fn answer_sync(
-        &mut self,
-        cx: &mut Context,
-        from: Id,
-        operation: u64,
-        body: &SyncRequest,
-        result: Result<Loaded, StoreError>,
-    ) {
-        let (SyncRequest::Root {
-            agreement: theirs, ..
-        }
-        | SyncRequest::Cells {
-            agreement: theirs, ..
-        }) = body;
-        let joined = cx.phase == Phase::Joined;
-        let view = cx.view().filter(|view| joined && view.is_settled());
-        let shared = view.map(|view| self.shared_with(cx, &view, &from));
-        let agreed = shared.filter(|shared| shared.agreement == *theirs);
-        let body = match (agreed, result) {
-            (None, _) => SyncResponse::OtherView,
-            _ if cx.files.is_freeing => {
-                SyncResponse::Failed("unused blocks are being freed".into())
-            }
-            (Some(shared), Ok(Loaded::Tree { tree, .. })) => match body {
-                SyncRequest::Root { root, .. } => compare_roots(&tree, &shared.cells, root),
-                SyncRequest::Cells { repair, blocks, .. } => {
-                    let differing = compare_cells(&tree, &shared.cells, blocks);
-                    if *repair && !differing.is_empty() {
-                        self.repair_cells(cx, from, &differing.iter().copied().collect());
-                    }
-                    SyncResponse::Differ(differing)
-                }
-            },
-            (Some(_), Ok(_)) => SyncResponse::Failed(
-                "unexpected reply from the store: expected a \
-                hash tree"
-                    .into(),
-            ),
-            (Some(_), Err(error)) => SyncResponse::Failed(error.to_string()),
-        };
-        cx.send(&from, &Message::SyncResponse { operation, body });
+        comparison.send(cx, operation, body);
     }
 
     pub(in crate::board) fn on_sync_response(
@@ -244,7 +228,7 @@ impl Repair {
         match body {
             SyncResponse::Same => {
                 cx.counters.count("syncs_equal");
-                self.end_comparison(cx, operation, Ok(CellSet::empty()));
+                self.compare_more(cx, operation);
             }
             SyncResponse::Blocks(theirs) => {
                 let mine = comparison.tree.blocks(&comparison.shared.cells);
@@ -252,8 +236,7 @@ impl Repair {
                 self.compare_more(cx, operation);
             }
             SyncResponse::Differ(cells) => {
-                comparison.differing.extend(&cells.into_iter().collect());
-                self.compare_more(cx, operation);
+                self.on_cells_differ(cx, (from, operation), cells, KeyRange::all().collect());
             }
             SyncResponse::OtherView => {
                 if !cx.is_partial() {
@@ -268,6 +251,29 @@ impl Repair {
         }
     }
 
+    /// Handles the response to a step that compared cells.
+    pub(in crate::board) fn on_cells_differ(
+        &mut self,
+        cx: &mut Context,
+        (from, operation): (Id, u64),
+        cells: Vec<Cell>,
+        ranges: Vec<KeyRange>,
+    ) {
+        let comparison = self.anti_entropy.running.get_mut(&operation);
+        let Some(comparison) = comparison.filter(|it| it.peer == from) else {
+            return;
+        };
+        comparison.last_progress = cx.now.time;
+        if !cells.is_empty() {
+            comparison
+                .differing
+                .cells
+                .extend(&cells.into_iter().collect());
+            comparison.differing.ranges.extend(ranges);
+        }
+        self.compare_more(cx, operation);
+    }
+
     /// Sends the cells of the next differing blocks, or ends the comparison.
     fn compare_more(&mut self, cx: &mut Context, operation: u64) {
         let suspected = self.anti_entropy.suspected.as_ref().map(|(peer, _)| *peer);
@@ -280,7 +286,7 @@ impl Repair {
             .saturating_sub(limit::SYNC_BLOCKS_MAX);
         let blocks = comparison.blocks_left.split_off(rest);
         if blocks.is_empty() {
-            let differing = std::mem::replace(&mut comparison.differing, CellSet::empty());
+            let differing = std::mem::take(&mut comparison.differing);
             self.end_comparison(cx, operation, Ok(differing));
             return;
         }
@@ -295,19 +301,19 @@ impl Repair {
                 .map(|block| (block, cells(block).into_iter().map(low).collect()))
                 .collect(),
         };
-        cx.send(&peer, &Message::SyncRequest { operation, body });
+        comparison.send(cx, operation, body);
     }
 
     fn end_comparison(
         &mut self,
         cx: &mut Context,
         operation: u64,
-        result: Result<CellSet, CompareError>,
+        result: Result<Difference, CompareError>,
     ) {
         let Some(comparison) = self.anti_entropy.running.remove(&operation) else {
             return;
         };
-        if let Ok(cells) = &result {
+        if let Ok(Difference { cells, .. }) = &result {
             cx.counters
                 .count_many("cells_differing", cells.len() as u64);
         }
@@ -324,10 +330,12 @@ impl Repair {
         &mut self,
         cx: &mut Context,
         peer: Id,
-        result: Result<CellSet, CompareError>,
+        result: Result<Difference, CompareError>,
     ) {
         let before = self.anti_entropy.suspected.take();
-        let Ok(cells) = result else { return };
+        let Ok(Difference { cells, ranges, .. }) = result else {
+            return;
+        };
         if cells.is_empty() {
             if !self.handoff.is_busy() {
                 cx.notify(Notice::Data(DataEvent::Equal(peer)));
@@ -336,9 +344,17 @@ impl Repair {
         }
         match before.filter(|(suspect, _)| *suspect == peer) {
             Some((_, before)) => {
-                let twice: CellSet = cells.iter().filter(|c| before.contains(*c)).collect();
-                if !twice.is_empty() {
-                    self.repair_cells(cx, peer, &twice);
+                let cells: CellSet = cells.iter().filter(|c| before.contains(*c)).collect();
+                if !cells.is_empty() {
+                    self.repair(
+                        cx,
+                        peer,
+                        &Difference {
+                            cells,
+                            ranges,
+                            has_all_blocks: false,
+                        },
+                    );
                 }
             }
             None => {
@@ -422,50 +438,4 @@ impl Repair {
 fn interval(share: Duration) -> Duration {
     let parts = share.as_millis().div_ceil(INTERVAL_MAX.as_millis());
     share / parts as u32
-}
-
-/// A truncated digest, sent for the levels below the root. If two digests differ only in the
-/// omitted part, the roots keep differing until a later write reveals the cell.
-type ShortDigest = [u8; 8];
-
-fn short(digest: &[u8]) -> ShortDigest {
-    *digest.first_chunk().expect("a digest has eight bytes")
-}
-
-fn short_blocks(blocks: &[(u8, NodeDigest)]) -> Vec<(u8, ShortDigest)> {
-    let shorten = |(block, digest): &(u8, NodeDigest)| (*block, short(digest));
-    blocks.iter().map(shorten).collect()
-}
-
-fn compare_roots(tree: &Tree, shared: &CellSet, root: &NodeDigest) -> SyncResponse {
-    let blocks = tree.blocks(shared);
-    match Tree::root(&blocks) == *root {
-        true => SyncResponse::Same,
-        false => SyncResponse::Blocks(short_blocks(&blocks)),
-    }
-}
-
-/// Returns the cells of these blocks that differ locally.
-fn compare_cells(tree: &Tree, shared: &CellSet, theirs: &[BlockCells]) -> Vec<Cell> {
-    let mut differing = Vec::new();
-    for (block, cells) in theirs.iter().take(limit::SYNC_BLOCKS_MAX) {
-        let cell = |low: u8| Cell(u16::from(*block) << 8 | u16::from(low));
-        let theirs: Table<Cell, ShortDigest> =
-            cells.iter().map(|(low, sum)| (cell(*low), *sum)).collect();
-        let numbers = (0..=u8::MAX).map(cell);
-        differing.extend(numbers.filter(|cell| {
-            let theirs = theirs.get(cell).copied().unwrap_or_default();
-            shared.contains(*cell) && theirs != short(&tree.cell(*cell).to_be_bytes())
-        }));
-    }
-    differing
-}
-
-/// Returns the blocks that one side lacks or whose digests differ.
-fn differing_blocks(mine: &[(u8, NodeDigest)], theirs: &[(u8, ShortDigest)]) -> Vec<u8> {
-    let mine: Table<u8, ShortDigest> = short_blocks(mine).into_iter().collect();
-    let theirs: Table<u8, ShortDigest> = theirs.iter().copied().collect();
-    let all = 0..=u8::MAX;
-    all.filter(|block| mine.get(block) != theirs.get(block))
-        .collect()
 }

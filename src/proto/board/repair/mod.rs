@@ -7,9 +7,13 @@
 //! sent. A displaced item is dropped once **every** replica has confirmed it. An old hint is
 //! dropped once a write quorum has, and anti-entropy repairs the offline replica when it returns.
 //!
+//! A replica that reports no room is sent no blocks of files, and counts as up to date without
+//! them. A displaced block is dropped once every replica with room has confirmed it, and two
+//! replicas hold it. An offline replica counts as having room.
+//!
 //! A replica that lags or requests items is first compared by hash tree (`compare.rs`), and is then
 //! offered the items in the cells that differ. A *survey* is a pass over every item; other passes
-//! read only those cells. If every board is a replica of every key, as in a ring of two or three, a
+//! read only their key ranges. If every board is a replica of every key, as in a ring of two or three, a
 //! survey could find nothing and is skipped, however many items there are. If hash trees cannot be
 //! compared (boards are joining or leaving, or the mode is `partial`), the replica is offered
 //! everything that it should hold.
@@ -23,7 +27,10 @@
 //!
 //! [`RangePage::Done`]: roundel_wire::peer::RangePage::Done
 
+mod answer;
 mod compare;
+mod difference;
+mod digest;
 mod discard;
 mod offer;
 mod pass;
@@ -37,6 +44,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::compare::{CompareError, ComparePurpose};
+use self::difference::Difference;
 use super::context::{
     AcceptedWrite, AsideReason, BOOTSTRAP_PERIOD, Context, DataEvent, LoadPurpose, Notice, Phase,
     Rejoin, Rule, StorePurpose, Timer,
@@ -49,7 +57,9 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record};
 use roundel_base::limit;
 use roundel_base::member::Standing;
+use roundel_base::object::BLOCK_BYTES;
 use roundel_base::object::key::is_block;
+use roundel_base::range::KeyRange;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -62,9 +72,18 @@ const DEBOUNCE_TIME: Duration = Duration::from_millis(30);
 const STALL_TIME: Duration = Duration::from_secs(2);
 /// The same while blocks of files are in flight, which a slow SD card takes seconds to write.
 const BLOCK_STALL_TIME: Duration = Duration::from_secs(15);
-/// Blocks of files are charged this fraction of their size: four are in flight, at 8 MiB/s while
+/// In the rate limit, blocks of files are charged this fraction of their size: 8 MiB/s while
 /// clients are served. Their files are written beside the commits of clients, and not before them.
 const BLOCK_DISCOUNT: usize = 16;
+/// The same for the window, which then holds as many blocks as an upload has in flight.
+const BLOCK_WINDOW_DISCOUNT: usize =
+    limit::BLOCK_WRITES_MAX * BLOCK_BYTES / limit::HANDOVER_WINDOW_BYTES;
+/// A refused offer of blocks is repeated after this time, at most this often for one page. Another
+/// board is usually sending them, and a new pass would first offer all earlier pages again.
+const REOFFER_TIME: Duration = Duration::from_millis(250);
+const REOFFERS_MAX: u32 = 240;
+/// Replicas that must hold a displaced block before it is dropped.
+const BLOCK_REPLICAS_MIN: usize = 2;
 /// Initial delay before a pass is repeated that left work undone with online boards.
 const RETRY_TIME: Duration = Duration::from_millis(500);
 /// Delay before a pass is repeated after a roster mismatch, while the rosters are exchanged. It
@@ -95,24 +114,32 @@ struct OfferedItem {
     /// Number of replicas that the item should have.
     replicas: usize,
     unconfirmed: BTreeSet<Id>,
+    /// Number of replicas that lack this block and have no room for it.
+    without_room: usize,
 }
 
 impl OfferedItem {
-    /// Returns the bytes that the item is charged in the window and the rate limit.
-    fn bytes(&self) -> usize {
-        let bytes = self.key.as_str().len() + self.head.size.unwrap_or(0);
-        match is_block(&self.key) {
-            true => bytes.div_ceil(BLOCK_DISCOUNT),
-            false => bytes,
+    /// Returns the bytes that the item is charged, with this discount if it is a block.
+    fn bytes(&self, block_discount: usize) -> usize {
+        match (is_block(&self.key), self.head.size.unwrap_or(0)) {
+            (true, size) => size.div_ceil(block_discount),
+            (false, size) => self.key.as_str().len() + size,
         }
     }
 
-    /// Returns whether a displaced item may be dropped. If it is `old`, a quorum of confirmations
-    /// suffices.
+    /// Returns whether a displaced item may be dropped. If it is `old` and no block, a quorum of
+    /// confirmations suffices.
     fn may_drop(&self, old: bool) -> bool {
-        let confirmed = self.replicas - self.unconfirmed.len();
-        self.unconfirmed.is_empty()
-            || (old && confirmed >= needed(self.replicas, Consistency::Quorum))
+        let confirmed = (self.replicas - self.unconfirmed.len()).saturating_sub(self.without_room);
+        match is_block(&self.key) {
+            true => {
+                self.unconfirmed.is_empty() && confirmed >= self.replicas.min(BLOCK_REPLICAS_MIN)
+            }
+            false => {
+                self.unconfirmed.is_empty()
+                    || (old && confirmed >= needed(self.replicas, Consistency::Quorum))
+            }
+        }
     }
 }
 
@@ -120,14 +147,14 @@ impl OfferedItem {
 #[derive(Debug)]
 enum OfferScope {
     All,
-    Cells(CellSet),
+    Differing(Difference),
 }
 
 impl OfferScope {
     fn covers(&self, key: &Key) -> bool {
         match self {
             OfferScope::All => true,
-            OfferScope::Cells(cells) => cells.contains(key.cell()),
+            OfferScope::Differing(difference) => difference.covers(key),
         }
     }
 }
@@ -151,6 +178,10 @@ struct Pass {
     refusing: BTreeSet<Id>,
     page: Vec<OfferedItem>,
     offers: BTreeMap<u64, (Id, Vec<usize>)>,
+    /// The pass has more than one page.
+    is_long: bool,
+    /// The time at which the refused offers of this page are repeated, and how often they were.
+    reoffer: (Option<Time>, u32),
     queue: VecDeque<(Id, usize)>,
     pushes: BTreeMap<u64, (Id, usize)>,
     dropping: bool,
@@ -174,8 +205,8 @@ pub(in crate::board) struct Handoff {
     not_compared: Table<Id, CompareError>,
     /// Boards that were compared in all cells, for the next pass.
     compared: BTreeSet<Id>,
-    /// The cells in which each board differs.
-    differing: Table<Id, CellSet>,
+    /// The keys in which each board differs.
+    differing: Table<Id, Difference>,
     /// The next pass is a survey.
     survey: bool,
     /// Number of hints stored since the last survey.
@@ -284,7 +315,20 @@ impl Repair {
 
     /// Offers a key's cell to a replica that missed a write for which no hint is stored.
     pub(super) fn on_replica_lag(&mut self, cx: &mut Context, replica: Id, key: &Key) {
-        self.repair_cells(cx, replica, &CellSet::from_iter([key.cell()]));
+        if !cx.lacks_room_for(&replica, key) {
+            self.repair(cx, replica, &Difference::of(key));
+        }
+    }
+
+    /// Schedules a comparison and a survey for a replica that has room again. Earlier ones have
+    /// left out the blocks, so they no longer show that it is up to date.
+    pub(super) fn on_room(&mut self, cx: &mut Context, replica: Id) {
+        self.abandon_comparisons();
+        if let Some(pass) = &mut self.handoff.pass {
+            pass.complete.remove(&replica);
+        }
+        self.handoff.lagging.insert(replica);
+        self.hurry_handoff(cx);
     }
 
     /// Schedules a comparison with a board, and the repair of what differs.
@@ -296,11 +340,10 @@ impl Repair {
         }
     }
 
-    /// Schedules a pass that offers the items in these cells to a peer that differs in them.
-    pub(super) fn repair_cells(&mut self, cx: &mut Context, peer: Id, cells: &CellSet) {
-        let differing = &mut self.handoff.differing;
-        let known = differing.entry(peer).or_insert_with(CellSet::empty);
-        known.extend(cells);
+    /// Schedules a pass that offers a peer the items in which it differs.
+    fn repair(&mut self, cx: &mut Context, peer: Id, difference: &Difference) {
+        let known = self.handoff.differing.entry(peer).or_default();
+        known.extend(difference);
         self.handoff.wanted = true;
         if self.handoff.pass.is_none() && !cx.is_armed(Timer::Handoff) {
             cx.arm(cx.now.time + REPAIR_DEBOUNCE_TIME, Timer::Handoff);
@@ -337,17 +380,17 @@ impl Repair {
         &mut self,
         cx: &mut Context,
         peer: Id,
-        result: Result<CellSet, CompareError>,
+        result: Result<Difference, CompareError>,
     ) {
         if !self.handoff.comparing.remove(&peer) {
             return;
         }
         match result {
-            Ok(cells) => {
+            Ok(difference) => {
                 self.handoff.lagging.remove(&peer);
                 self.handoff.compared.insert(peer);
                 let known = self.handoff.differing.entry(peer);
-                known.or_insert_with(CellSet::empty).extend(&cells);
+                known.or_default().extend(&difference);
             }
             Err(why) => {
                 self.handoff.not_compared.insert(peer, why);

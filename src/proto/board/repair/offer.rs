@@ -63,17 +63,25 @@ impl Repair {
             return;
         };
         pass.last_progress = cx.now.time;
+        let may_repeat = positions.iter().any(|at| is_block(&pass.page[*at].key))
+            && pass.is_long
+            && pass.reoffer.1 < REOFFERS_MAX;
         match missing {
+            None if may_repeat && !cx.is_leaving() => {
+                pass.reoffer.0 = Some(cx.now.time + REOFFER_TIME);
+            }
             None => {
                 pass.failed.insert(from);
                 pass.other_view = true;
             }
             Some(missing) => {
                 for (index, position) in positions.into_iter().enumerate() {
-                    if missing.binary_search(&(index as u32)).is_ok() {
+                    let item = &mut pass.page[position];
+                    let is_missing = missing.binary_search(&(index as u32)).is_ok();
+                    if is_missing && !cx.lacks_room_for(&from, &item.key) {
                         pass.queue.push_back((from, position));
-                    } else {
-                        pass.page[position].unconfirmed.remove(&from);
+                    } else if item.unconfirmed.remove(&from) {
+                        item.without_room += usize::from(is_missing);
                     }
                 }
                 self.handoff.recipients.insert(from);
@@ -134,7 +142,9 @@ impl Repair {
                 cx.notify(Notice::FutureStamp(key));
             }
             _ => {
-                pass.failed.insert(from);
+                if pass.failed.insert(from) && is_block(&pass.page[position].key) {
+                    cx.notify(Notice::Data(DataEvent::BlockRefused(from)));
+                }
             }
         }
         self.advance_pass(cx);
@@ -216,7 +226,8 @@ impl Repair {
             let Some(pass) = self.handoff.pass.as_mut() else {
                 return;
             };
-            let unconfirmed = pass.pushes.values().map(|(_, at)| pass.page[*at].bytes());
+            let in_flight = pass.pushes.values().map(|(_, at)| &pass.page[*at]);
+            let unconfirmed = in_flight.map(|item| item.bytes(BLOCK_WINDOW_DISCOUNT));
             if pass.pushes.len() >= limit::HANDOVER_WINDOW
                 || unconfirmed.sum::<usize>() >= limit::HANDOVER_WINDOW_BYTES
             {
@@ -228,7 +239,7 @@ impl Repair {
             if pass.failed.contains(&peer) {
                 continue;
             }
-            let bytes = pass.page[position].bytes();
+            let bytes = pass.page[position].bytes(BLOCK_DISCOUNT);
             if let Err(at) = cx.pace.take(cx.now.time, bytes) {
                 // Clients have priority. The remaining items follow at the limited rate.
                 pass.queue.push_front((peer, position));
@@ -250,8 +261,13 @@ impl Repair {
             };
             self.push_item(cx, operation, record);
         }
+        self.end_page_if_done(cx);
+    }
+
+    /// Once nothing is in flight, repeats the refused offers or ends the page.
+    fn end_page_if_done(&mut self, cx: &mut Context) {
         let digest = cx.placement_digest();
-        let Some(pass) = self.handoff.pass.as_ref() else {
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
         let is_loading = cx
@@ -259,9 +275,15 @@ impl Repair {
             .values()
             .any(|purpose| matches!(purpose, LoadPurpose::HandoffPage));
         if pass.offers.is_empty() && pass.pushes.is_empty() && !pass.dropping && !is_loading {
-            match pass.view.digest() == digest {
-                true => self.end_page(cx),
-                false => {
+            match (pass.view.digest() == digest, pass.reoffer) {
+                (true, (None, _)) => self.end_page(cx),
+                (true, (Some(at), _)) if cx.now.time < at => cx.rearm(at, Timer::Pace),
+                (true, (Some(_), count)) => {
+                    pass.reoffer = (None, count + 1);
+                    self.offer_page(cx);
+                    self.end_page_if_done(cx);
+                }
+                (false, _) => {
                     self.abandon_pass();
                     self.handoff.wanted = true;
                     cx.rearm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);

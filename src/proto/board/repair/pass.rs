@@ -14,10 +14,10 @@ impl Repair {
         let not_compared = std::mem::take(&mut self.handoff.not_compared);
         if view.is_comparable() {
             for peer in not_compared.keys() {
-                targets.insert(*peer, OfferScope::Cells(CellSet::empty()));
+                targets.insert(*peer, OfferScope::Differing(Difference::default()));
             }
-            for (peer, cells) in std::mem::take(&mut self.handoff.differing) {
-                targets.insert(peer, OfferScope::Cells(cells));
+            for (peer, difference) in std::mem::take(&mut self.handoff.differing) {
+                targets.insert(peer, OfferScope::Differing(difference));
             }
         } else {
             let lagging = self.handoff.lagging.iter().copied();
@@ -48,6 +48,8 @@ impl Repair {
             refusing: BTreeSet::new(),
             page: Vec::new(),
             offers: BTreeMap::new(),
+            is_long: false,
+            reoffer: (None, 0),
             queue: VecDeque::new(),
             pushes: BTreeMap::new(),
             dropping: false,
@@ -56,10 +58,6 @@ impl Repair {
             last_progress: cx.now.time,
         });
         cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
-        if self.pass_cells().is_some_and(|cells| cells.is_empty()) {
-            self.end_pass(cx);
-            return;
-        }
         if survey {
             self.handoff.new_hints = 0;
             self.publish_pending(cx);
@@ -81,13 +79,13 @@ impl Repair {
     }
 
     /// Returns the cells that the pass covers, or `None` if it covers every item.
-    pub(super) fn pass_cells(&self) -> Option<CellSet> {
+    fn pass_cells(&self) -> Option<CellSet> {
         let pass = self.handoff.pass.as_ref().filter(|pass| !pass.survey)?;
         let mut all = CellSet::empty();
         for scope in pass.targets.values() {
             match scope {
-                OfferScope::All => return None,
-                OfferScope::Cells(cells) => all.extend(cells),
+                OfferScope::Differing(it) if !it.has_all_blocks => all.extend(&it.cells),
+                _ => return None,
             }
         }
         Some(all)
@@ -101,7 +99,31 @@ impl Repair {
         }
     }
 
-    pub(super) fn load_handoff_page(&mut self, cx: &mut Context, after: Option<Key>) {
+    /// Returns the first key range from `first` on in which the pass has something to offer.
+    fn next_range(&self, cx: &Context, first: KeyRange) -> Option<KeyRange> {
+        let pass = self.handoff.pass.as_ref()?;
+        let is_wanted = |range: &KeyRange| {
+            let mut targets = pass
+                .targets
+                .iter()
+                .filter(|(id, _)| !pass.failed.contains(id));
+            targets.any(|(id, scope)| match scope {
+                _ if range.has_blocks() && cx.data.without_room.contains(id) => false,
+                OfferScope::All => true,
+                OfferScope::Differing(difference) => difference.touches(*range),
+            })
+        };
+        KeyRange::all().find(|range| *range >= first && (pass.survey || is_wanted(range)))
+    }
+
+    /// Loads the next page that may have something to offer, or ends the pass.
+    fn load_handoff_page(&mut self, cx: &mut Context, after: Option<Key>) {
+        let current = after.as_ref().map_or(KeyRange(0), KeyRange::of);
+        let after = match self.next_range(cx, current) {
+            None => return self.end_pass(cx),
+            Some(range) if range == current => after,
+            Some(range) => range.after(),
+        };
         let which = self.pass_cells().map_or(ItemFilter::All, ItemFilter::Cells);
         let load = Load::Heads {
             after,
@@ -140,6 +162,8 @@ impl Repair {
         pass.last_progress = cx.now.time;
         pass.more = next.is_some();
         pass.after = next;
+        pass.is_long |= pass.more;
+        pass.reoffer = (None, 0);
         pass.page = heads
             .into_iter()
             .map(|(key, head)| self.classify_item(cx, &mut pass, key, head))
@@ -166,6 +190,7 @@ impl Repair {
                 stray: false,
                 replicas: 0,
                 unconfirmed: BTreeSet::new(),
+                without_room: 0,
             };
         }
         let replicas = pass.view.target(&key.point());
@@ -187,7 +212,7 @@ impl Repair {
             unconfirmed.clear();
         } else if !displaced {
             let wanted = |id: &Id| pass.targets.get(id).is_some_and(|s| s.covers(&key));
-            unconfirmed.retain(wanted);
+            unconfirmed.retain(|id| wanted(id) && !cx.lacks_room_for(id, &key));
         } else {
             unconfirmed.retain(|id| !self.handoff.is_equal_at(id, &key));
         }
@@ -198,30 +223,40 @@ impl Repair {
             stray: !reached,
             replicas: count,
             unconfirmed,
+            without_room: 0,
         }
     }
 
     pub(super) fn end_page(&mut self, cx: &mut Context) {
         let standing = cx.standing_of(&cx.me);
-        let unconfirmed_max = cx.unconfirmed_max();
+        let (is_rejoining, unconfirmed_max) = (cx.is_rejoining(), cx.unconfirmed_max());
         let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
-        let may_drop = pass.view.is_settled() && standing == Some(Standing::Member);
+        let may_drop =
+            pass.view.is_settled() && standing == Some(Standing::Member) && !is_rejoining;
         let page = std::mem::take(&mut pass.page);
         let newest_ms = cx.clock.high_water().wall_ms();
         let is_old = |offered: &OfferedItem| {
             let age_ms = newest_ms.saturating_sub(offered.head.version.stamp.wall_ms());
             age_ms >= limit::HINT_AGE_MAX.as_millis() as u64
         };
+        let is_leaving = standing == Some(Standing::Leaving);
         let displaced = page.iter().filter(|offered| offered.displaced);
-        let (confirmed, left): (Vec<&OfferedItem>, Vec<&OfferedItem>) =
-            displaced.partition(|offered| {
-                let old = may_drop && is_old(offered);
-                offered.unconfirmed.len() <= unconfirmed_max || offered.may_drop(old)
+        let (confirmed, mut left): (Vec<&OfferedItem>, Vec<&OfferedItem>) =
+            displaced.partition(|offered| match is_rejoining {
+                // It drops nothing: its records are set aside, and its blocks stay.
+                true => offered.unconfirmed.len() <= unconfirmed_max,
+                false => offered.may_drop(may_drop && is_old(offered)),
             });
+        // A block for which too few replicas have room stays here until one reports room.
+        let is_stuck = |offered: &&OfferedItem| offered.unconfirmed.is_empty();
+        if is_leaving && left.iter().any(is_stuck) {
+            cx.expire_leave();
+        }
+        left.retain(|offered| is_leaving || !is_stuck(offered));
         pass.displaced_left += left.len() as u64;
-        if standing == Some(Standing::Leaving) {
+        if is_leaving {
             self.handoff.transferred += confirmed.len() as u64;
         }
         let strays = page.iter().filter(|offered| offered.stray && may_drop);
@@ -229,7 +264,7 @@ impl Repair {
             .map(|offered| (offered.key.clone(), offered.head.version))
             .collect();
         // This board is no replica, and all replicas have confirmed the item as durable, or a write
-        // quorum has for an old hint.
+        // quorum has for an old hint. For a block, all with room have, and at least two.
         let changes: Vec<Change> = confirmed
             .iter()
             .filter(|_| may_drop)
@@ -316,8 +351,7 @@ impl Repair {
         if cx.is_leaving() {
             RETRY_TIME
         } else if undone {
-            // Back off from a board that is online but refuses, for example because its disk is
-            // full.
+            // Back off from a board that is online but refuses.
             self.handoff.failed_passes = (self.handoff.failed_passes + 1).min(FAILED_PASSES_MAX);
             RETRY_TIME * (1 << (self.handoff.failed_passes - 1))
         } else {

@@ -73,7 +73,7 @@ impl Repair {
         cx: &mut Context,
         peer: Id,
         shared: &SharedCells,
-        result: Result<CellSet, CompareError>,
+        result: Result<Difference, CompareError>,
     ) {
         let Some(pre_leave) = &mut self.handoff.pre_leave else {
             return;
@@ -82,7 +82,7 @@ impl Repair {
             let equal = shared
                 .cells
                 .iter()
-                .filter(|cell| !differing.contains(*cell));
+                .filter(|cell| !differing.cells.contains(*cell));
             pre_leave.equal.insert(peer, equal.collect());
             self.handoff.recipients.insert(peer);
         }

@@ -128,7 +128,8 @@ impl Repair {
         let Ok(Loaded::Heads { heads, next }) = result else {
             return;
         };
-        self.collector.after = next;
+        // Blocks sort last, and have no tombstones.
+        self.collector.after = next.filter(|next| !is_block(next));
         let Some(view) = cx
             .view()
             .filter(|view| view.digest() == self.collector.agreed)

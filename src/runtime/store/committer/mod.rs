@@ -21,7 +21,7 @@ use roundel_base::version::Stamp;
 
 use self::gathering::Expected;
 use super::block_writer::{INTERNAL, Job};
-use super::db::{self, Db, OpenError};
+use super::db::{Db, OpenError};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
 use super::space::{Kind, Space};
@@ -374,7 +374,7 @@ impl Committer {
         self.shared.set_counts(counts.unwrap_or_else(|| db.count()));
         self.shared.status().damaged |= self.rolled_back;
         let tree = db.consistent_tree(self.space.admit(Kind::Put).is_ok());
-        *self.shared.tree() = tree.map_err(|error| db::database_error(&self.path, error))?;
+        *self.shared.tree() = tree.map_err(damaged)?;
         self.high_water = high_water;
         self.set_db(Some(db));
         Ok(Opened { metas, high_water })

@@ -109,7 +109,7 @@ function replicated(cluster, stats) {
   } else if (copies === 1) {
     fact('health-copies', `no: ${keys}, on this board only; add a board`, 'warn');
   } else if (stats.replicated && stats.replicated !== 'yes') {
-    fact('health-copies', `${stats.replicated}: ${stats.unplug_reason}`, 'warn');
+    fact('health-copies', `${stats.replicated}: ${stats.unplug_reason || 'a disk has no room for files'}`, 'warn');
   } else {
     fact('health-copies', `yes: ${keys} here, each on ${copies} boards${pending}`, 'good');
   }

@@ -14,8 +14,11 @@ import * as router from './router.js';
  * @property {number} bytes
  * @property {number} unfinished_bytes
  * @property {number} room_bytes
+ * @property {number} writable_bytes
  * @property {?string} limited_by
  * @property {number} under_replicated_bytes
+ * @property {number[]} [bytes_by_replicas] The bytes with one replica, with two, and so on.
+ * @property {boolean} [accepts_two_replicas]
  * @property {{id: string, name: string}[]} awaited The boards without which no space is freed.
  * @property {string[]} damaged_buckets
  */
@@ -49,15 +52,35 @@ export async function load() {
   onChange();
 }
 
-/** Returns the number of bytes that can still be stored with all their replicas. */
-export const roomBytes = () => state?.room_bytes ?? Infinity;
+/** Returns the number of bytes that can still be stored with the replicas that the owner wants. */
+export const roomBytes = () => (state?.accepts_two_replicas ? state.writable_bytes : state?.room_bytes) ?? Infinity;
 export const storedBytes = () => state?.bytes ?? 0;
 export const isLow = () => roomBytes() < ROOM_SHARE_MIN * (storedBytes() + roomBytes());
+
+/**
+ * Returns whether one small disk limits the room, so that much more fits with two replicas.
+ * @param {FileState} now
+ */
+const isUnequal = (now) => (now.bytes_by_replicas?.length ?? 0) >= 3 && 0.9 * now.writable_bytes > now.room_bytes;
+
+/** @param {number} replicas */
+const wantReplicas = (replicas) => call('_check_data', { action: 'file_replicas', replicas }).then(load);
+const acceptTwo = () => ask('Accept two replicas for files?', ['Files that do not fit the smallest disk are kept on two boards. '
+  + 'They survive the loss of one of those, but not of both. Keys keep three replicas.'], 'Accept', () => wantReplicas(2));
+
+/** @param {FileState} now */
+function describeReplicas(now) {
+  const counts = ['one replica', 'two replicas', 'three replicas'].map((name, index) => {
+    const amount = now.bytes_by_replicas?.[index];
+    return amount ? `${bytes(amount)} with ${name}` : '';
+  });
+  return counts.filter(Boolean).reverse().join(' · ');
+}
 
 /** @returns {import('./verdict.js').Finding[]} */
 export function findings() {
   if (state === null) return [];
-  const { room_bytes: room, under_replicated_bytes: lacking, awaited } = state;
+  const [room, { under_replicated_bytes: lacking, awaited }] = [roomBytes(), state];
   /** @type {import('./verdict.js').Finding[]} */
   const all = state.damaged_buckets.map((name) => ({
     tone: 'bad',
@@ -68,11 +91,13 @@ export function findings() {
     all.push({ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' });
   }
   if (isLow()) {
-    const text = `Only ${bytes(room)} of room is left for files. Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`
+    const text = `Only ${bytes(room)} of room is left for files${isUnequal(state) && !state.accepts_two_replicas ? ' with three replicas' : ''}. `
+      + `Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`
       + (state.unfinished_bytes > 0 ? ` Unfinished uploads take ${bytes(state.unfinished_bytes)}.` : '');
     all.push({ tone: 'warn', text, actions: SHOW_FILES });
   }
-  if (lacking > 0 && !isLagging) {
+  const isAccepted = state.accepts_two_replicas && state.bytes_by_replicas?.[0] === 0 && awaited.length === 0;
+  if (lacking > 0 && !isLagging && !isAccepted) {
     const text = `${bytes(lacking)} of files lack a replica. They are copied while all boards are online and have room.`;
     all.push({ tone: 'warn', canWait: true, text });
   }
@@ -91,17 +116,21 @@ const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is up
 
 function show() {
   const now = state;
-  render(byId('space-state'), [now, isLagging, owner.current().access, owner.writes()], () => {
+  render(byId('space-state'), [now, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
     if (now === null) return [make('p', {}, 'No files are stored yet.')];
     const limit = now.limited_by ? `, limited by ${named(now.limited_by)}` : '';
     return [
-      make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`),
-      make('progress', { value: now.bytes / (now.bytes + now.room_bytes) || 0, 'aria-label': 'Space used by files' }),
+      make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`,
+        ...(isUnequal(now) ? [' · ', make('b', {}, bytes(now.writable_bytes)), ' with two replicas'] : [])),
+      make('progress', { value: now.bytes / (now.bytes + roomBytes()) || 0, 'aria-label': 'Space used by files' }),
+      ...(now.under_replicated_bytes > 0 && !isLagging ? [make('p', { id: 'space-replicas' }, describeReplicas(now))] : []),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
         icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, named(text)))),
+      ...(owner.rules() && (isUnequal(now) || now.accepts_two_replicas) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
+        ? button('Warn about two replicas again', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
     ];
   });
 }
