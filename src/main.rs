@@ -5,6 +5,11 @@
 
 use std::process::ExitCode;
 
+use roundel_runtime::block_pool::Allocator;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
+
 fn main() -> ExitCode {
     roundel::runtime::worker::inside::serve_if_asked();
     // A panic means a broken invariant, so abort the process even in builds that unwind.

@@ -2,6 +2,7 @@
 
 pub mod alarm;
 pub mod allocator;
+pub mod block_pool;
 pub mod certificate;
 pub mod client;
 pub mod counters;

@@ -29,6 +29,7 @@ use credential::keys_of;
 use handle::Command;
 
 use super::alarm::Alarm;
+use super::block_pool;
 use super::door::FrameConnection;
 use super::http::{self, Gate};
 use super::keyring;
@@ -54,6 +55,8 @@ use roundel_telemetry::operation::{self, Operation};
 const INPUTS_PER_TURN: usize = 64;
 /// Capacity of the queue of calls to the driver.
 const CALLS_WAITING_MAX: usize = limit::OPERATIONS_MAX;
+/// Minimum interval at which unused buffers of blocks are freed. The board does not wake for it.
+const POOL_TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report from the driver to the node.
 #[derive(Debug)]
@@ -157,6 +160,7 @@ pub struct Driver {
     gate: Arc<Mutex<Gate>>,
     /// The remaining memory budget for HTTPU messages, in KiB.
     httpu: Arc<Semaphore>,
+    pool_trimmed: Time,
     next_incoming: u64,
     next_call: u64,
     waiting: BTreeMap<CallId, PendingCall>,
@@ -263,6 +267,7 @@ impl Driver {
             unauthenticated: BTreeMap::new(),
             gate: parts.gate,
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
+            pool_trimmed: Time::ZERO,
             next_incoming: 0,
             next_call: 0,
             waiting: BTreeMap::new(),
@@ -365,6 +370,10 @@ impl Driver {
         if let Some(due) = due.filter(|due| *due <= now.time) {
             self.board.handle_lag(now, now.time.since(due));
             self.board.handle_timeout(now);
+            if now.time.since(self.pool_trimmed) >= POOL_TRIM_INTERVAL {
+                self.pool_trimmed = now.time;
+                block_pool::POOL.trim();
+            }
         }
     }
 

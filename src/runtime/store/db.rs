@@ -338,9 +338,13 @@ impl Db {
 
     /// Returns a batch that is on stable storage once its commit has returned.
     pub fn batch(&self) -> fjall::OwnedWriteBatch {
-        self.database
-            .batch()
-            .durability(Some(PersistMode::SyncData))
+        self.batch_with_capacity(0)
+    }
+
+    /// Like [`Db::batch`], with memory for this many writes.
+    pub fn batch_with_capacity(&self, writes: usize) -> fjall::OwnedWriteBatch {
+        let batch = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), writes);
+        batch.durability(Some(PersistMode::SyncData))
     }
 
     /// Fails if an earlier write failed, including a flush by the worker.

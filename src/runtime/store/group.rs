@@ -402,7 +402,9 @@ impl<'a> Group<'a> {
         }
         let db = self.db;
         db.wait_for_worker()?;
-        let mut batch = db.batch();
+        // Each item comes with its cell, and each group with a range, its timestamp and the counts.
+        let mut batch = db.batch_with_capacity(2 * self.slots.len() + self.rows.len() + 3);
+        self.change.records.reserve(self.slots.len());
         let mut sums = Vec::with_capacity(2 * self.slots.len());
         for (key, slot) in std::mem::take(&mut self.slots) {
             if !slot.changed {
