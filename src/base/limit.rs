@@ -266,8 +266,8 @@ pub const GENA_REQUESTS_MAX: usize = 64;
 
 /// Links to other boards held open at once.
 pub const LINKS_MAX: usize = 2 * ROSTER_MAX;
-/// Bytes that wait for a link to open or to drain.
-pub const LINK_QUEUE_BYTES_MAX: usize = 16 * MESSAGE_BYTES_MAX;
+/// Bytes that wait for a link to open or to drain: the blocks of uploads, reads and a handoff.
+pub const LINK_QUEUE_BYTES_MAX: usize = 24 * MESSAGE_BYTES_MAX;
 /// Bytes of frames read before the other board has authenticated. Its two handshake messages fit
 /// many times.
 pub const HELLO_BYTES_MAX: usize = 64 * 1_024;
@@ -345,8 +345,8 @@ pub const OPERATIONS_MAX: usize = 8_192;
 /// Blocks of files that a board reads at the same time. Those of two boards and of a handoff
 /// together fit the queue of an older release's link.
 pub const OBJECT_BLOCKS_MAX: usize = 6;
-/// Blocks of files that a board writes at the same time, and that its handoff sends. One half
-/// shares the syncs of a replica while the other half is on its way.
+/// Blocks of files that a board writes at the same time. One half shares the syncs of a replica
+/// while the other half is on its way.
 pub const BLOCK_WRITES_MAX: usize = 12;
 /// Timeout of a client operation.
 pub const OPERATION_TIME_MAX: Duration = Duration::from_secs(5);

@@ -57,7 +57,7 @@ impl Bucket {
         while let Some((_, kind, ..)) = self.operations.blocks.front() {
             let is_put = |kind: &OperationKind| matches!(kind, OperationKind::Put(_));
             let slots = match is_put(kind) {
-                true => limit::BLOCK_WRITES_MAX,
+                true => cx.pace.block_writes_max(cx.now.time),
                 false => limit::OBJECT_BLOCKS_MAX,
             };
             let running = self.operations.running.values();

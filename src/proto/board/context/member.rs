@@ -16,6 +16,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
+use roundel_base::object::extents_of;
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
 use roundel_wire::peer::{PlacementDigest, RosterDigest};
@@ -122,6 +123,13 @@ impl Context {
     /// Builds the batch that stores an item, for both local and remote coordinators.
     pub(in crate::board) fn item_batch(&mut self, item: Item, defer_sync: bool) -> Batch {
         self.files.note_item(&item.key, item.record.value.as_ref());
+        let value = item.record.value.as_ref().filter(|_| item.key.is_own());
+        if value
+            .and_then(|it| extents_of(&item.key, it))
+            .is_none_or(|it| it.is_empty())
+        {
+            self.pace.note_small_write(self.now.time);
+        }
         Batch {
             changes: vec![Change::Merge(item)],
             high_water: Some(self.clock.high_water()),

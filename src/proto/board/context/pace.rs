@@ -1,11 +1,19 @@
 //! Rate limit for handoff. Items are sent at full speed while there are no clients, and at a
-//! bounded byte rate otherwise, so that repair never starves clients.
+//! bounded byte rate otherwise, so that repair never starves clients. Uploads likewise yield
+//! to small writes.
 //!
 //! An item larger than the burst is paid for by waiting afterwards, so every item is sent.
+
+use std::time::Duration;
 
 use roundel_base::limit;
 use roundel_base::pace::Pace;
 use roundel_base::time::Time;
+
+/// A sync of a small write waits for the blocks that the disk is writing. So uploads write fewer at
+/// once for this long after each. It is short, so that a sensor does not slow down a backup.
+const SMALL_WRITE_TIME: Duration = Duration::from_millis(50);
+const BLOCK_WRITES_SHARED_MAX: usize = 2;
 
 /// Rate limiter for the bytes that a board sends in handoffs.
 #[derive(Debug, Default)]
@@ -13,6 +21,7 @@ pub(in crate::board) struct Pacer {
     /// `None` while there are no clients.
     pace: Option<Pace>,
     last_client: Option<Time>,
+    last_small_write: Option<Time>,
 }
 
 impl Pacer {
@@ -25,6 +34,22 @@ impl Pacer {
     pub(in crate::board) fn has_clients(&self, now: Time) -> bool {
         let recent = |at: Time| now.since(at) < limit::HANDOVER_CLIENT_TIME;
         self.last_client.is_some_and(recent)
+    }
+
+    /// Records a write that is no part of an upload.
+    pub(in crate::board) fn note_small_write(&mut self, now: Time) {
+        self.last_small_write = Some(now);
+    }
+
+    /// Returns the number of blocks that uploads may write at the same time.
+    pub(in crate::board) fn block_writes_max(&self, now: Time) -> usize {
+        match self
+            .last_small_write
+            .is_some_and(|at| now.since(at) < SMALL_WRITE_TIME)
+        {
+            true => BLOCK_WRITES_SHARED_MAX,
+            false => limit::BLOCK_WRITES_MAX,
+        }
     }
 
     /// Takes `bytes` from the bucket, or returns the time at which to try again.
@@ -43,14 +68,13 @@ impl Pacer {
     }
 }
 
-fn time_of(bytes: u64) -> std::time::Duration {
-    std::time::Duration::from_micros(bytes * 1_000_000 / limit::HANDOVER_BYTES_PER_SECOND)
+fn time_of(bytes: u64) -> Duration {
+    Duration::from_micros(bytes * 1_000_000 / limit::HANDOVER_BYTES_PER_SECOND)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn rate_is_unlimited_without_clients() {
@@ -90,6 +114,17 @@ mod tests {
         assert!(waited >= due - Duration::from_millis(1), "{waited:?}");
         pace.note_client(at);
         assert!(pace.take(at, 1).is_ok());
+    }
+
+    #[test]
+    fn uploads_yield_only_briefly_to_a_small_write() {
+        let mut pace = Pacer::default();
+        pace.note_small_write(Time(0));
+        assert_eq!(pace.block_writes_max(Time(1)), BLOCK_WRITES_SHARED_MAX);
+        assert_eq!(
+            pace.block_writes_max(Time(0) + SMALL_WRITE_TIME),
+            limit::BLOCK_WRITES_MAX
+        );
     }
 
     #[test]

@@ -75,9 +75,10 @@ const BLOCK_STALL_TIME: Duration = Duration::from_secs(15);
 /// In the rate limit, blocks of files are charged this fraction of their size: 8 MiB/s while
 /// clients are served. Their files are written beside the commits of clients, and not before them.
 const BLOCK_DISCOUNT: usize = 16;
-/// The same for the window, which then holds as many blocks as an upload has in flight.
-const BLOCK_WINDOW_DISCOUNT: usize =
-    limit::BLOCK_WRITES_MAX * BLOCK_BYTES / limit::HANDOVER_WINDOW_BYTES;
+/// Blocks in flight. A dozen then share the receiver's syncs while the next dozen travels.
+const WINDOW_BLOCKS: usize = 24;
+/// The fraction of their size that blocks are charged in the window.
+const BLOCK_WINDOW_DISCOUNT: usize = WINDOW_BLOCKS * BLOCK_BYTES / limit::HANDOVER_WINDOW_BYTES;
 /// A refused offer of blocks is repeated after this time, at most this often for one page. Another
 /// board is usually sending them, and a new pass would first offer all earlier pages again.
 const REOFFER_TIME: Duration = Duration::from_millis(250);

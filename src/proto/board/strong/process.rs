@@ -27,6 +27,7 @@ impl Strong {
         cx.now = now;
         if let Some((ticket, writes)) = voter.poll_store() {
             let changes = self.storage.write(writes, &mut voter.state);
+            cx.pace.note_small_write(now.time);
             voter.begin_store(ticket, store(cx, changes, StorePurpose::Strong(ticket)));
         }
         self.handle_consensus_events(cx);
