@@ -1,7 +1,8 @@
 //! Runs three members of etcd (Debian's etcd-server) on loopback, with gRPC clients.
 //!
-//! etcd is fastest over gRPC with one connection to each member, shared by many clients. Its
-//! JSON gateway serves only for single requests, such as the check that it has started.
+//! etcd is fastest over gRPC with one connection to its leader, shared by many clients. Clients of
+//! the followers would cost it a fifth or more of its rate. Its JSON gateway serves only for single
+//! requests, such as the check that it has started.
 
 pub mod counter;
 pub mod watch;
@@ -124,13 +125,10 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// Creates gRPC clients that share one connection to each member.
+    /// Creates gRPC clients that share one connection to the leader.
     pub async fn clients(&self, count: usize, call: Call) -> Result<Vec<Client>, Fault> {
-        if std::env::var_os("X_LEADER").is_some() {
-            let leader = Etcd::leader(&self.addresses)?;
-            return grpc_clients(&self.addresses[leader..=leader], count, call).await;
-        }
-        grpc_clients(&self.addresses, count, call).await
+        let leader = Etcd::leader(&self.addresses)?;
+        grpc_clients(&self.addresses[leader..=leader], count, call).await
     }
 }
 
