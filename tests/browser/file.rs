@@ -402,6 +402,32 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
 }
 
 #[test]
+fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
+    exclusive(|| {
+        for is_accepted in [false, true] {
+            let (mut state, gb) = (CannedState::ring(3), 1_000_000_000_u64);
+            state.files = json!({"raised": true, "bytes": 900 * gb, "room_bytes": 0,
+                "writable_bytes": 3_000 * gb, "limited_by": "attic",
+                "under_replicated_bytes": 850 * gb, "bytes_by_replicas": [0, 850 * gb, 50 * gb],
+                "accepts_two_replicas": is_accepted, "awaited": [], "damaged_buckets": []});
+            let (canned, browser) = (CannedBoard::serve(state), Browser::start());
+            browser.open(&format!("{}#/data/files", canned.page()));
+            browser.wait_for_text("#space-state", "attic · 3 TB with two replicas");
+            let replicas = "50 GB with three replicas · 850 GB with two replicas";
+            browser.wait_for_text("#space-replicas", replicas);
+            let text = browser.text("#space-state");
+            assert_eq!(
+                text.contains("give attic more storage"),
+                !is_accepted,
+                "{text}"
+            );
+            assert_eq!(text.contains("lack a replica"), !is_accepted, "{text}");
+            browser.assert_console_clean();
+        }
+    });
+}
+
+#[test]
 fn problems_of_files_are_part_of_the_verdict() {
     exclusive(|| {
         let mut state = CannedState::ring(3);

@@ -24,7 +24,7 @@ const CARD_MIB: u64 = 1_024;
 const REPAIR_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Uploads a file of `blocks` full blocks, and returns the outcome.
-fn upload(model: &mut FileModel, board: &Daemon, seed: u64, blocks: usize) -> Outcome {
+pub fn upload(model: &mut FileModel, board: &Daemon, seed: u64, blocks: usize) -> Outcome {
     let bytes = blocks * BLOCK_BYTES;
     let content = Content { seed, bytes };
     model.put(board.client(), Route::Files, &seed.to_string(), content)

@@ -24,6 +24,7 @@ mod recording;
 mod recovery;
 mod repair;
 mod ring;
+mod room;
 mod write_log;
 
 /// The program that Cargo built for this target.

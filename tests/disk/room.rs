@@ -1,0 +1,148 @@
+//! Disks of unequal size, a disk without inodes, and the syncs of a group of blocks.
+
+use std::fs::{self, File};
+use std::time::Duration;
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::sys::statvfs::statvfs;
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::file_campaign::{Boards, block_files};
+use roundel_test_support::file_model::{FileModel, Outcome, create_bucket};
+use roundel_test_support::namespace::{isolated, run};
+use roundel_test_support::wait::{until, until_true};
+use serde_json::json;
+
+use crate::board::{READY_TIME_MAX, launch, run_cli};
+use crate::card::Card;
+use crate::file::upload;
+use crate::io_error::Fault;
+use crate::ring::Ring;
+
+const TIME_MAX: Duration = Duration::from_secs(120);
+/// Free bytes that leave room for some ten blocks, beside the reserve and the space for keys.
+const FREE_BYTES: u64 = (48 + 96 + 256 + 6) << 20;
+
+fn wait_for_status(board: &Daemon, texts: &[&str]) {
+    until("`status` is as expected", TIME_MAX, || {
+        let (_, status) = run_cli(board, &["status"]);
+        let status = Vec::from_iter(status.split_whitespace()).join(" ");
+        let has_all = texts.iter().all(|text| status.contains(text));
+        has_all.then_some(()).ok_or(status)
+    });
+}
+
+#[test]
+fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
+    const BLOCKS: usize = 60;
+    isolated(|| {
+        let (mut ring, mut model) = (Ring::form(3, 1_024), FileModel::default());
+        create_bucket(ring.boards[0].client());
+        assert_eq!(
+            upload(&mut model, &ring.boards[0], 0, BLOCKS),
+            Outcome::Acknowledged
+        );
+        let old = ring.boards[2].call("get_node_state", json!({})).unwrap();
+        ring.crash(&[2]);
+        until("the old board is removed", TIME_MAX, || {
+            let removed = ring.boards[0].call("remove_node", json!({"node": old["hash"]}));
+            removed.map_err(|error| error.to_string())
+        });
+        ring.cards[2] = Card::new(1_024);
+        let (ballast, disk) = (ring.cards[2].path().join("ballast"), ring.cards[2].path());
+        let free_bytes = statvfs(&disk).map(|it| it.blocks_available() * it.fragment_size());
+        let length = (free_bytes.unwrap() - FREE_BYTES) as i64;
+        fallocate(
+            File::create(&ballast).unwrap(),
+            FallocateFlags::empty(),
+            0,
+            length,
+        )
+        .unwrap();
+        ring.restart(&[2]);
+
+        let small = &ring.boards[2];
+        assert_eq!(upload(&mut model, small, 1, BLOCKS), Outcome::Acknowledged);
+        small
+            .call(
+                "put",
+                json!({"key": "lamp", "value": 1, "consistency": "all"}),
+            )
+            .unwrap();
+        let figures = [
+            "free with two replicas",
+            "MiB with two replicas; the disk of board-2",
+        ];
+        for board in &ring.boards {
+            wait_for_status(board, &figures);
+            wait_for_status(
+                board,
+                &["Replicated no", "--file-replicas 2", "Safe to unplug yes"],
+            );
+        }
+        model.check(small.client(), "0", "through the small board");
+        assert_eq!(
+            run_cli(small, &["check", "--file-replicas", "1"]).0,
+            Some(2)
+        );
+        assert_eq!(
+            run_cli(small, &["check", "--file-replicas", "2"]).0,
+            Some(0)
+        );
+        for board in &ring.boards {
+            wait_for_status(board, &["files on at least 2", "Problems none", figures[1]]);
+        }
+
+        fs::remove_file(ballast).unwrap();
+        until_true("the small board catches up", TIME_MAX, || {
+            block_files(&ring.cards[2].data()).len() == 2 * BLOCKS
+        });
+        wait_for_status(small, &["each on 3 boards Safe to unplug yes"]);
+    });
+}
+
+#[test]
+fn disk_without_inodes_refuses_files_but_not_keys() {
+    isolated(|| {
+        let temp = tempfile::tempdir().unwrap();
+        let image = temp.path().join("image");
+        File::create(&image).unwrap().set_len(1 << 30).unwrap();
+        run(
+            "mkfs.ext4",
+            &["-q", "-F", "-N", "256", &image.display().to_string()],
+        );
+        let card = Card::open(temp.path());
+        let (board, mut model) = (
+            launch(&card.data()).start(READY_TIME_MAX),
+            FileModel::default(),
+        );
+        create_bucket(board.client());
+        let refused =
+            (0..64).find(|it| upload(&mut model, &board, *it, 4) != Outcome::Acknowledged);
+        assert!(refused > Some(8), "{refused:?}");
+        assert!(statvfs(&card.path()).unwrap().files_available() > 10);
+        board
+            .call("put", json!({"key": "lamp", "value": 1}))
+            .unwrap();
+        wait_for_status(&board, &["no room for more files"]);
+    });
+}
+
+#[test]
+fn block_whose_sync_or_writeback_fails_gets_no_record() {
+    for call in ["fdatasync", "fsync", "sync_file_range"] {
+        isolated(|| {
+            let (ring, mut model) = (Ring::form(1, 1_024), FileModel::default());
+            let board = &ring.boards[0];
+            create_bucket(board.client());
+            let stored = || board.call("_get_file_state", json!({})).unwrap()["bytes"].clone();
+            let before = stored();
+            let fault = Fault::start(board, &format!("{call}:error=EIO"));
+            assert_ne!(upload(&mut model, board, 0, 6), Outcome::Acknowledged);
+            assert_eq!(stored(), before, "{call}");
+            drop(fault);
+            until_true("the disk works again", TIME_MAX, || {
+                upload(&mut model, board, 1, 6) == Outcome::Acknowledged
+            });
+        });
+    }
+}
