@@ -191,3 +191,56 @@ fn sweep_reconciles_files_and_records_after_a_crash() {
     );
     assert!(!unfinished.exists());
 }
+
+#[test]
+fn sums_that_an_older_release_has_left_out_of_date_are_computed_again() {
+    use crate::store::db::Db;
+    use roundel_base::tree::Sum;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    raised(path)
+        .commit(vec![put("a", 1, "1"), store_block(0), store_block(1)])
+        .unwrap();
+    let open = || Db::open_database(path, &path.join("db")).unwrap();
+    // An older release drops a block, and updates only its cell.
+    let db = open();
+    let (mut tree, mut batch) = (db.tree().unwrap(), db.batch());
+    let cell = tree.replace(&block(1), Some(version(1)), None);
+    batch.remove(&db.items, &*block(1).to_bytes());
+    db.write_sum(&mut batch, Sum::Cell(cell), tree.cell(cell));
+    batch.commit().unwrap();
+    drop(db);
+    fs::remove_file(file(path, 1)).unwrap();
+
+    let Ok(Loaded::Tree { tree: used, .. }) = Fixture::open(path).load(Load::Tree) else {
+        panic!("the tree was due");
+    };
+    for found in [used, open().tree().unwrap()] {
+        assert!(Sum::all().all(|sum| found.sum(sum) == tree.sum(sum)));
+    }
+}
+
+#[test]
+fn sweep_finds_the_differences_among_more_blocks_than_one_step_takes() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = raised(path);
+    for first in (0..300).step_by(20) {
+        fixture
+            .commit((first..first + 20).map(store_block).collect())
+            .unwrap();
+    }
+    let orphan = fs::read(file(path, 290)).unwrap();
+    fixture.commit(vec![drop_block(290)]).unwrap();
+    wait_until("the file is unlinked", || !file(path, 290).exists());
+    drop(fixture);
+    fs::write(file(path, 290), orphan).unwrap();
+    for number in [0, 270] {
+        fs::remove_file(file(path, number)).unwrap();
+    }
+    let mut fixture = Fixture::open(path);
+    wait_until("the orphan is taken in", || {
+        fixture.block(290) == Ok(Some(record(290)))
+    });
+    assert_eq!(fixture.file_bytes(), 298 * SIZE as u64);
+}
