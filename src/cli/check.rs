@@ -23,7 +23,8 @@ const REPAIR_TIME_MAX: Duration = Duration::from_secs(30);
 /// Arguments of `roundel check`.
 #[derive(Debug, clap::Args)]
 #[command(
-    group = clap::ArgGroup::new("action").args(["now", "aside", "restore", "accept", "resume", "file_replicas"]),
+    group = clap::ArgGroup::new("action")
+        .args(["now", "aside", "restore", "accept", "resume", "file_replicas"]),
     after_help = "\
 Every board reads all its data once a month, and repairs what is damaged. This command shows the \
 progress, and the files that no board has whole. Requires admin access: run it on a board, or add \

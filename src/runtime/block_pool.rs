@@ -1,8 +1,8 @@
 //! An allocator that reuses the buffers of blocks, and leaves all else to the C library.
 //!
 //! A block passes through several buffers between two sockets and a disk. The C library maps each
-//! afresh, and the page faults take a quarter of an upload's processor time. The buffers are made by
-//! different layers and libraries, so only the allocator sees them all.
+//! afresh, and the page faults take a quarter of an upload's processor time. The buffers are made
+//! by different layers and libraries, so only the allocator sees them all.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ptr;

@@ -139,6 +139,11 @@ fn block_whose_sync_or_writeback_fails_gets_no_record() {
             let fault = Fault::start(board, &format!("{call}:error=EIO"));
             assert_ne!(upload(&mut model, board, 0, 6), Outcome::Acknowledged);
             assert_eq!(stored(), before, "{call}");
+            // Only the sync of the directory follows the renames.
+            assert!(
+                call == "fsync" || block_files(&ring.cards[0].data()).is_empty(),
+                "{call}"
+            );
             drop(fault);
             until_true("the disk works again", TIME_MAX, || {
                 upload(&mut model, board, 1, 6) == Outcome::Acknowledged

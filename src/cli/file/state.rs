@@ -183,7 +183,8 @@ mod tests {
         let describe = |accepts: bool, single: u64| {
             let state = json!({"bytes": 5120, "room_bytes": 0, "writable_bytes": 9216,
                 "limited_by": "shed", "under_replicated_bytes": 4096,
-                "bytes_by_replicas": [single, 4096 - single, 1024], "accepts_two_replicas": accepts});
+                "bytes_by_replicas": [single, 4096 - single, 1024],
+                "accepts_two_replicas": accepts});
             serde_json::from_value::<FileState>(state)
                 .unwrap()
                 .describe()

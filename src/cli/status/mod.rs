@@ -384,23 +384,21 @@ fn replicated(
         .as_ref()
         .filter(|it| *it != "yes" && storage_members != 1)
     {
-        let reason = match stats.unplug_reason.as_str() {
-            "" => "a disk has no room for files",
-            reason => reason,
-        };
+        let reason = Some(stats.unplug_reason.as_str()).filter(|it| !it.is_empty());
+        let reason = reason.unwrap_or("a disk has no room for files");
         return paint.warn(&escaped(&format!("{word}: {reason}")));
     }
-    let text = match copies {
-        1 => format!("no: {keys}, stored on this board only; add a second board"),
-        _ if files.has_accepted_two() => {
-            format!("yes: {keys} here, each on {copies} boards; files on at least 2{pending}")
-        }
-        _ => format!("yes: {keys} here, each on {copies} boards{pending}"),
+    let files = match files.has_accepted_two() {
+        true => "; files on at least 2",
+        false => "",
     };
-    if copies == 1 {
-        paint.warn(&text)
-    } else {
-        paint.good(&text)
+    match copies {
+        1 => paint.warn(&format!(
+            "no: {keys}, stored on this board only; add a second board"
+        )),
+        _ => paint.good(&format!(
+            "yes: {keys} here, each on {copies} boards{files}{pending}"
+        )),
     }
 }
 

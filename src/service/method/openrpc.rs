@@ -21,7 +21,7 @@ const TYPES: [(&str, &str); 8] = [
     (
         "integer",
         "after_s agree by duration every_s expires_s held keep_days lease limit max_bytes number \
-         offset rate_kib since timeout ttl_s wait_s wrap",
+         offset rate_kib replicas since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",

@@ -13,10 +13,10 @@
 //!
 //! A replica that lags or requests items is first compared by hash tree (`compare.rs`), and is then
 //! offered the items in the cells that differ. A *survey* is a pass over every item; other passes
-//! read only their key ranges. If every board is a replica of every key, as in a ring of two or three, a
-//! survey could find nothing and is skipped, however many items there are. If hash trees cannot be
-//! compared (boards are joining or leaving, or the mode is `partial`), the replica is offered
-//! everything that it should hold.
+//! read only their key ranges. If every board is a replica of every key, as in a ring of two or
+//! three, a survey could find nothing and is skipped, however many items there are. If hash trees
+//! cannot be compared (boards are joining or leaving, or the mode is `partial`), the replica is
+//! offered everything that it should hold.
 //!
 //! A leaving board compares first and offers only the differences (`pre_leave.rs`).
 //!
@@ -185,7 +185,6 @@ struct Pass {
     reoffer: (Option<Time>, u32),
     queue: VecDeque<(Id, usize)>,
     pushes: BTreeMap<u64, (Id, usize)>,
-    dropping: bool,
     displaced_left: u64,
     under_replicated: u64,
     last_progress: Time,

@@ -274,7 +274,7 @@ impl Repair {
             .loads
             .values()
             .any(|purpose| matches!(purpose, LoadPurpose::HandoffPage));
-        if pass.offers.is_empty() && pass.pushes.is_empty() && !pass.dropping && !is_loading {
+        if pass.offers.is_empty() && pass.pushes.is_empty() && !is_loading {
             match (pass.view.digest() == digest, pass.reoffer) {
                 (true, (None, _)) => self.end_page(cx),
                 (true, (Some(at), _)) if cx.now.time < at => cx.rearm(at, Timer::Pace),

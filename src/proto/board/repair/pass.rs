@@ -52,7 +52,6 @@ impl Repair {
             reoffer: (None, 0),
             queue: VecDeque::new(),
             pushes: BTreeMap::new(),
-            dropping: false,
             displaced_left: 0,
             under_replicated: 0,
             last_progress: cx.now.time,
@@ -273,31 +272,9 @@ impl Repair {
                 version: offered.head.version,
             })
             .collect();
-        pass.dropping = !changes.is_empty();
         cx.notify(Notice::Strays(strays));
-        let view = cx.view();
-        let is_replica = |key: &Key| {
-            let mine = view.as_ref().map(|view| view.target(&key.point()));
-            mine.is_some_and(|replicas| replicas.contains(&cx.me))
-        };
-        for change in &changes {
-            let Change::Drop { key, .. } = change else {
-                continue;
-            };
-            assert!(!is_replica(key), "a copy drops nothing of its own");
-        }
-        if changes.is_empty() {
-            self.next_page(cx);
-        } else {
-            let count = changes.len();
-            let batch = Batch {
-                changes,
-                high_water: None,
-                patient: true,
-            };
-            cx.store(batch, StorePurpose::Dropped(count));
-            self.next_page(cx);
-        }
+        drop_items(cx, changes);
+        self.next_page(cx);
     }
 
     pub(in crate::board) fn on_items_dropped(
@@ -316,16 +293,12 @@ impl Repair {
                 cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
             }
         }
-        if let Some(pass) = self.handoff.pass.as_mut() {
-            pass.dropping = false;
-        }
     }
 
     pub(super) fn next_page(&mut self, cx: &mut Context) {
         let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
-        pass.dropping = false;
         if pass.more {
             let after = pass.after.clone();
             self.load_handoff_page(cx, after);
@@ -446,5 +419,28 @@ impl Repair {
                 cx.rearm(cx.now.time + HINT_REVIEW_TIME, Timer::HintReview);
             }
         }
+    }
+}
+
+/// Stores the drops of displaced items, if there are any.
+fn drop_items(cx: &mut Context, changes: Vec<Change>) {
+    let view = cx.view();
+    let is_replica = |key: &Key| {
+        let mine = view.as_ref().map(|view| view.target(&key.point()));
+        mine.is_some_and(|replicas| replicas.contains(&cx.me))
+    };
+    let drops_own = |change: &Change| matches!(change, Change::Drop { key, .. } if is_replica(key));
+    assert!(
+        !changes.iter().any(drops_own),
+        "a copy drops nothing of its own"
+    );
+    if !changes.is_empty() {
+        let count = changes.len();
+        let batch = Batch {
+            changes,
+            high_water: None,
+            patient: true,
+        };
+        cx.store(batch, StorePurpose::Dropped(count));
     }
 }

@@ -309,7 +309,7 @@ fn a_key_that_is_empty_or_too_long_is_refused() {
 fn reserved_and_unassigned_types_are_reported_by_number() {
     let known: Vec<u8> = (HELLO..=MARK)
         .chain([SYNC_REQUEST, SYNC_RESPONSE, STRONG, PROGRAM, READ_HEAD])
-        .chain([CODE, ERROR, PRIVACY, FILE, INTEGRITY])
+        .chain([CODE, ERROR, PRIVACY, FILE, INTEGRITY, BLOCK])
         .collect();
     for kind in 0..=u8::MAX {
         let payload = Bytes::new();
