@@ -17,22 +17,32 @@ use crate::store::group;
 const BATCHES_MIN: usize = 8;
 /// Interval at which the queue is emptied. Waking for each batch would cost more processor time.
 const POLL_INTERVAL: Duration = Duration::from_micros(500);
-/// The wait ends when no batch has arrived for this long.
-const QUIET_TIME: Duration = Duration::from_micros(1_500);
+/// A commit that takes longer has mostly waited for the disk. It is then worth waiting as long
+/// again for the clients. After a shorter one, that would leave the processor idle.
+const SLOW_COMMIT_TIME: Duration = Duration::from_millis(6);
 
 /// The group that is worth waiting for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expected {
     batches: usize,
+    /// The wait ends when no batch has arrived for this long.
+    quiet_time: Duration,
     time_max: Duration,
 }
 
 impl Expected {
     /// Returns what to wait for after a group of this size and duration.
     pub(super) fn after(batches: usize, commit_time: Duration) -> Self {
+        let quiet_time = (commit_time / 2).min(limit::COMMIT_WAIT_MAX);
         Expected {
             batches: if batches >= BATCHES_MIN { batches } else { 0 },
-            time_max: (commit_time / 2).min(limit::COMMIT_WAIT_MAX),
+            quiet_time,
+            time_max: quiet_time
+                * if commit_time >= SLOW_COMMIT_TIME {
+                    2
+                } else {
+                    1
+                },
         }
     }
 }
@@ -85,7 +95,7 @@ impl Committer {
                 _ if self.carried.is_some() => now,
                 false => began + limit::COMMIT_WAIT_MAX,
                 true if group.batches.len() >= expected.batches => now,
-                true => (began + expected.time_max).min(last_arrival + QUIET_TIME),
+                true => (began + expected.time_max).min(last_arrival + expected.quiet_time),
             };
             let left = until.saturating_duration_since(now);
             if left.is_zero() {
