@@ -425,9 +425,26 @@ fn check_blocks_exist(world: &World) {
     }
 }
 
+/// The records that a board has set aside. They keep their blocks until the owner decides.
+fn records_aside(node: &Node) -> Vec<(Key, Record)> {
+    let load = Load::Aside {
+        after: None,
+        items_max: usize::MAX,
+    };
+    let store = node.store.as_ref().ok();
+    match store.map(|store| store.load(&node.card.disk, &load)) {
+        Some(Ok(Loaded::Page { items, next: None })) => {
+            items.into_iter().map(|it| (it.key, it.record)).collect()
+        }
+        None => Vec::new(),
+        other => panic!("the records that are set aside load as {other:?}"),
+    }
+}
+
 fn check_no_garbage(world: &World) {
     let boards = || world.up().into_iter().map(|index| &world.nodes[index]);
-    let all = boards().flat_map(|it| [records(it, key::OBJECTS), records(it, key::PARTS)].concat());
+    let live = |it| [records(it, key::OBJECTS), records(it, key::PARTS)].concat();
+    let all = boards().flat_map(|it| [live(it), records_aside(it)].concat());
     let named = all.filter_map(|(key, record)| extents_of(&key, &record.value?));
     let named: BTreeSet<Extent> = named.flatten().collect();
     for block in boards().flat_map(|node| node.store.iter().flat_map(|store| store.keys())) {
