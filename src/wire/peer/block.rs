@@ -40,7 +40,7 @@ pub enum BlockMessage {
 pub struct Comparing {
     /// The step, as older releases send it.
     pub body: SyncRequest,
-    /// What happens to the blocks of files.
+    /// How the pass treats the blocks of files.
     pub blocks: Blocks,
     /// The first eight bytes of each key range's digest. Empty if they are not compared.
     pub ranges: Vec<[u8; 8]>,

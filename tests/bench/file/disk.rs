@@ -24,7 +24,7 @@ const FLUSHES_FIELD: usize = 15;
 /// A mounted disk. Drop it after the processes that use it.
 pub struct Disk(TempDir);
 
-/// What a disk has been asked to do since it was mounted.
+/// The requests that a disk has received since it was mounted.
 #[derive(Clone, Copy, Debug)]
 pub struct Requests {
     /// Commits of the file system's journal.

@@ -38,7 +38,7 @@ pub(super) struct Committer {
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
-    /// What the last group suggests about the next one.
+    /// The estimate for the next group, taken from the last one.
     expected: Expected,
     /// A batch that did not fit into the last group.
     carried: Option<(StoreId, Batch)>,
