@@ -142,6 +142,21 @@ fn partial_ring_refuses_files_and_says_why() {
     assert_eq!(raise(&mut world, 0), Err(refusal));
 }
 
+#[test]
+fn new_board_joins_a_raised_ring_without_founding_its_own() {
+    for _ in 0..16 {
+        let mut world = World::new(3);
+        (0..2).for_each(|board| world.start(board));
+        world.converge(&[0, 1], SECOND * 4);
+        put(&mut world, 0, "a", (1, 10_000)).unwrap();
+        let before = world.overview(0).cluster;
+        world.start(2);
+        world.converge(&all(3), SECOND / 4);
+        assert_eq!(world.overview(2).cluster, before);
+        assert_eq!(crate::file::blocks(&world), [1; 3]);
+    }
+}
+
 /// Sites and councils depend on the ring's id. Which id is lower is random in each round.
 #[test]
 fn raised_ring_keeps_its_id_when_a_board_that_ran_alone_joins() {

@@ -280,7 +280,7 @@ impl Board {
             .files
             .follow(&mut self.cx, theirs.is_some() && mine == theirs);
         if yields && self.cx.files.is_raised {
-            self.member.yield_cluster(&mut self.cx);
+            self.member.expect_reconnect(&mut self.cx);
         }
         has_followed
     }

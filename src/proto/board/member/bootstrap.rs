@@ -62,6 +62,7 @@ impl Member {
                 last_seen: now.time,
                 first_seen: first,
                 diskless,
+                is_reconnecting: false,
             },
         );
     }
@@ -100,10 +101,24 @@ impl Member {
         }
     }
 
+    /// Prepares to join a ring after a raise, which closes all links to its boards.
+    pub(in crate::board) fn expect_reconnect(&mut self, cx: &mut Context) {
+        if cx.phase != Phase::Alone {
+            return self.yield_cluster(cx);
+        }
+        self.membership.has_met_ring = true;
+        for discovered in self.membership.discovered.values_mut() {
+            discovered.is_reconnecting = true;
+        }
+    }
+
     /// Handles a failed connection to a discovered board.
     pub(in crate::board) fn hint_failed(&mut self, cx: &mut Context, id: Option<&Id>) {
-        if let Some(id) = id.filter(|_| cx.phase == Phase::Alone) {
-            self.membership.discovered.remove(id);
+        let discovered = &mut self.membership.discovered;
+        if let Some(id) = id.filter(|_| cx.phase == Phase::Alone)
+            && !(discovered.get_mut(id)).is_some_and(|it| std::mem::take(&mut it.is_reconnecting))
+        {
+            discovered.remove(id);
         }
         if cx.phase == Phase::Alone {
             cx.rearm(cx.now.time, Timer::Bootstrap);
@@ -208,8 +223,8 @@ impl Member {
 
     pub(in crate::board) fn found_cluster(&mut self, cx: &mut Context) {
         let mut id = ClusterId(cx.rng.random());
-        if cx.data.awaits_ring {
-            // The former ring must survive a merge, even if its own id has the yielding prefix.
+        if std::mem::take(&mut self.membership.has_met_ring) || cx.data.awaits_ring {
+            // The other ring must survive a merge, even if its own id has the yielding prefix.
             id.0[..YIELDING_ID_PREFIX.len() + 4].fill(0xff);
         }
         let cluster = Cluster {

@@ -73,6 +73,8 @@ struct DiscoveredBoard {
     first_seen: Time,
     /// The board is diskless, so it will not found a ring.
     diskless: bool,
+    /// This board closes the link itself, which is no sign that the hint is wrong.
+    is_reconnecting: bool,
 }
 
 /// The board's membership state.
@@ -90,6 +92,8 @@ pub(in crate::board) struct Membership {
     pub(in crate::board) refused: Option<(String, Time)>,
     join_address: Option<SocketAddr>,
     founding: bool,
+    /// This board has met a ring before it had one. If it founds one, the other must survive.
+    has_met_ring: bool,
     reconnect: Backoff,
     /// Storage members that were sent a range request, with the time of the latest one.
     requested: Table<Id, Time>,
@@ -150,6 +154,7 @@ impl Default for Membership {
             refused: None,
             join_address: None,
             founding: false,
+            has_met_ring: false,
             reconnect: RECONNECT,
             requested: Table::new(),
             confirmed: BTreeSet::new(),
