@@ -144,16 +144,16 @@ fn partial_ring_refuses_files_and_says_why() {
 
 #[test]
 fn new_board_joins_a_raised_ring_without_founding_its_own() {
-    for _ in 0..16 {
-        let mut world = World::new(3);
-        (0..2).for_each(|board| world.start(board));
-        world.converge(&[0, 1], SECOND * 4);
+    for members in [1, 2].repeat(8) {
+        let mut world = World::new(members + 1);
+        (0..members).for_each(|board| world.start(board));
+        world.converge(&all(members), SECOND * 4);
         put(&mut world, 0, "a", (1, 10_000)).unwrap();
         let before = world.overview(0).cluster;
-        world.start(2);
-        world.converge(&all(3), SECOND / 4);
-        assert_eq!(world.overview(2).cluster, before);
-        assert_eq!(crate::file::blocks(&world), [1; 3]);
+        world.start(members);
+        world.converge(&all(members + 1), SECOND / 4);
+        assert_eq!(world.overview(members).cluster, before);
+        assert_eq!(crate::file::blocks(&world), vec![1; members + 1]);
     }
 }
 

@@ -55,6 +55,7 @@ impl Member {
         let diskless = discovered
             .get(&id)
             .is_some_and(|discovered| discovered.diskless);
+        let expected_failures = discovered.get(&id).map_or(0, |it| it.expected_failures);
         discovered.insert(
             id,
             DiscoveredBoard {
@@ -62,7 +63,7 @@ impl Member {
                 last_seen: now.time,
                 first_seen: first,
                 diskless,
-                is_reconnecting: false,
+                expected_failures,
             },
         );
     }
@@ -108,17 +109,19 @@ impl Member {
         }
         self.membership.has_met_ring = true;
         for discovered in self.membership.discovered.values_mut() {
-            discovered.is_reconnecting = true;
+            // Each side may have opened a link.
+            discovered.expected_failures = 2;
         }
     }
 
     /// Handles a failed connection to a discovered board.
     pub(in crate::board) fn hint_failed(&mut self, cx: &mut Context, id: Option<&Id>) {
         let discovered = &mut self.membership.discovered;
-        if let Some(id) = id.filter(|_| cx.phase == Phase::Alone)
-            && !(discovered.get_mut(id)).is_some_and(|it| std::mem::take(&mut it.is_reconnecting))
-        {
-            discovered.remove(id);
+        if let Some(id) = id.filter(|_| cx.phase == Phase::Alone) {
+            match discovered.get_mut(id).filter(|it| it.expected_failures > 0) {
+                Some(board) => board.expected_failures -= 1,
+                None => _ = discovered.remove(id),
+            }
         }
         if cx.phase == Phase::Alone {
             cx.rearm(cx.now.time, Timer::Bootstrap);

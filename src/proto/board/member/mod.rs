@@ -73,8 +73,8 @@ struct DiscoveredBoard {
     first_seen: Time,
     /// The board is diskless, so it will not found a ring.
     diskless: bool,
-    /// This board closes the link itself, which is no sign that the hint is wrong.
-    is_reconnecting: bool,
+    /// The links that a raise closes, which is no sign that the hint is wrong.
+    expected_failures: u8,
 }
 
 /// The board's membership state.
