@@ -114,6 +114,7 @@
 //! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
 //! | DeCube peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
+//! | files: history, undo | `{base,proto}/object/history`, `service/file/history/` |
 //! | files: transfers, media server | `service/{file,upnp/media}/` |
 //! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
 //! | the council | `wire/council/`; `council/`; `service/council/` |
@@ -158,11 +159,13 @@
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
 //!   board has shown that no record and no transfer refers to it.
 //! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
-//!   of the old objects, where it stays for its days.
+//!   of the old objects or the history, where it stays for its days.
+//! - In a bucket with history, a write is logged before it is visible. Its entry leaves the log
+//!   only by way of the trash, unless it is thinned or the owner keeps no trash.
 //! - A site sends a vote in a council only after it has stored it, and never signs two messages for
 //!   one step. While fewer than a third of the sites lie, each height has one block.
-//! - A store changes to format 3 only when its ring is raised, and never while an update is on
-//!   trial.
+//! - A store changes to format 3 or 4 only when its ring is raised, and never while an update is
+//!   on trial. Only an administrator's choice raises a ring to format 4.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
 //! - Discovery only provides hints. A board is trusted only after its signed hello is verified.
 //! - No payload of a link or datagram is parsed before its tag is verified, and none is accepted
@@ -172,7 +175,8 @@
 //! - A board that adopts another ring's cluster key brings no password or session with it.
 //! - A value is returned with exactly the bytes that were stored.
 //! - No input from the network makes a board panic, grow without bound or stop answering.
-//! - An idle ring whose membership does not change writes to disk only for its daily scrub.
+//! - An idle ring whose membership does not change writes to disk only for its daily scrub, and
+//!   to count the hours while a trash ages.
 
 /// Exports the listed names of each layer. Its other public names serve only the layers above it.
 macro_rules! export {

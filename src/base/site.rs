@@ -195,6 +195,8 @@ pub enum CopyProblem {
 
 /// Begins the reason that names a file without room. Older sites know no other variants.
 const NO_ROOM: &str = "there is no room for ";
+/// Begins the reason that passes the warning of a copy's history to its source.
+const CHANGED: &str = "much has changed since ";
 
 #[doc(hidden)]
 impl CopyProblem {
@@ -207,6 +209,19 @@ impl CopyProblem {
     pub fn large_key(&self) -> Option<&str> {
         match self {
             CopyProblem::Local(reason) => reason.strip_prefix(NO_ROOM),
+            _ => None,
+        }
+    }
+
+    /// Returns the report that much of a copy has changed since a time, in milliseconds since 1970.
+    pub fn changed(time_ms: u64) -> Self {
+        CopyProblem::Local(format!("{CHANGED}{time_ms}"))
+    }
+
+    /// Returns the time of a [`CopyProblem::changed`].
+    pub fn changed_ms(&self) -> Option<u64> {
+        match self {
+            CopyProblem::Local(reason) => reason.strip_prefix(CHANGED)?.parse().ok(),
             _ => None,
         }
     }

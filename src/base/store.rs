@@ -43,6 +43,9 @@ pub const META_OTHERS: &str = "others";
 /// Meta name of an empty marker which records that the board is raised. Setting it changes the
 /// store to format 3, which may hold own keys. It is never removed.
 pub const META_RAISED: &str = "raised";
+/// Like [`META_RAISED`], for store format 4.
+#[doc(hidden)]
+pub const META_HISTORY: &str = "history";
 /// Meta name of the removed boards that may return with files.
 pub const META_AWAITED: &str = "awaited";
 /// The damage marker of a store that lacks data but holds nothing stale: a table could not be read,

@@ -17,7 +17,10 @@ const GROUPS: [(&str, &[&str]); 11] = [
         "Counters, sets and maps",
         &["count", "add", "discard", "field"],
     ),
-    ("Files", &["cp", "ls", "mv", "rm", "share"]),
+    (
+        "Files",
+        &["cp", "ls", "mv", "rm", "share", "history", "undo"],
+    ),
     ("Locks and change notifications", &["lock", "watch"]),
     (
         "Backup and recovery",
@@ -61,6 +64,7 @@ pub(super) fn with_groups(command: Command) -> Command {
 pub(super) fn reserved(word: &str) -> Option<Failure> {
     let next = match word {
         "timer" | "cron" => "to schedule a job, see `roundel script --help`",
+        "trash" | "versions" => "see `roundel ls --removed` and `roundel ls --versions`",
         "hook" | "webhook" => "to create a webhook, see `roundel key hook --help`",
         "incr" | "incrby" | "decr" | "decrby" => "to change a counter, use `roundel count KEY BY`",
         "sadd" | "srem" => "to change a set, use `roundel add` and `roundel discard`",

@@ -119,6 +119,10 @@ enum Verb {
     Mv(file::copy::MoveArgs),
     /// Create a link to a file, or make a bucket public.
     Share(file::share::Args),
+    /// Keep the removed and replaced files of a bucket.
+    History(file::history::Args),
+    /// Bring back removed files, or a bucket as it was earlier.
+    Undo(file::undo::Args),
     /// Show the health of a board and whether it is safe to unplug.
     Status(status::Args),
     /// Verify the stored data, and list damaged files.
@@ -299,6 +303,8 @@ impl Verb {
                 Verb::Ls(args) => file::list::run(args, out).await,
                 Verb::Rm(args) => file::remove::run(args, out).await,
                 Verb::Share(args) => file::share::run(args, out).await,
+                Verb::History(args) => file::history::run(args, out).await,
+                Verb::Undo(args) => file::undo::run(args, out).await,
                 Verb::Status(args) => status::run(args, out).await,
                 Verb::Check(args) => check::run(args, out).await,
                 Verb::Ring(args) => ring::run(args, out).await,

@@ -196,13 +196,25 @@ pub(crate) fn confirm(keys: &str) -> Result<(), Failure> {
             "nothing was removed; add --yes to confirm",
         ));
     }
+    let question = format!("Remove {keys}? This cannot be undone.");
+    ask(&question).map_err(|failure| failure.with_what("cancelled; nothing was removed"))
+}
+
+/// Asks a question on the terminal. Fails unless the answer is yes.
+pub(crate) fn ask(question: &str) -> Result<(), Failure> {
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(Failure::usage(
+            format!("there is no terminal on which to ask: {question}"),
+            "nothing was changed; add --yes to confirm",
+        ));
+    }
     let mut answer = String::new();
-    let asked = write_remark(&format!("Remove {keys}? This cannot be undone. [y/N] "))
-        .and_then(|()| stdin().read_line(&mut answer));
+    let asked =
+        write_remark(&format!("{question} [y/N] ")).and_then(|()| stdin().read_line(&mut answer));
     if asked.is_ok() && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
         return Ok(());
     }
-    let what = "cancelled; nothing was removed";
+    let what = "cancelled; nothing was changed";
     Err(Failure::new(Kind::Failed, what, ""))
 }
 

@@ -1,4 +1,5 @@
-//! Connects the UPnP media server to the board, to SSDP and to a publisher of its events.
+//! Starts the tasks that only a ring with files needs: the UPnP media server, with SSDP and a
+//! publisher of its events, and the upkeep of history.
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -32,5 +33,16 @@ impl Node {
             }
         });
         task.abort_handle()
+    }
+
+    /// Returns the upkeep of file history, which a ring without it never wakes. It holds the
+    /// service too.
+    pub(super) fn keep_histories(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (service, mut history) = (self.service.clone(), self.handle.history());
+        async move {
+            if history.wait_for(|has_history| *has_history).await.is_ok() {
+                Box::pin(roundel_service::keep_histories(service)).await;
+            }
+        }
     }
 }

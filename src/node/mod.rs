@@ -157,8 +157,8 @@ fn create_board(
     let rng = seeded(info.seed, 1);
     let board = Board::new(settings, Box::new(identity), clock.now(), rng);
     let mut protocols = session::protocols(has_aes_instructions());
-    // The board lists this protocol once it is told that its image is not on trial.
-    protocols.retain(|protocol| *protocol != session::VERSION_RAISED);
+    // The board lists these protocols once it is told that its image is not on trial.
+    protocols.retain(|it| ![session::VERSION_RAISED, session::VERSION_HISTORY].contains(it));
     Ok((board.with_protocols(protocols), clock))
 }
 
@@ -373,8 +373,10 @@ impl Node {
         let media_server = node.start_media_server();
         let (service, targets) = (node.service.clone(), process.targets.clone());
         let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
+        let histories = tokio::spawn(node.keep_histories());
         let result = node.serve(process, signals).await;
         media_server.abort();
+        histories.abort();
         notifier.abort();
         health.set(None);
         node.shut_down().await;

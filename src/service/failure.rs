@@ -15,6 +15,7 @@ use roundel_base::merge::{Kind, MergeError};
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
 use roundel_base::version::Version;
 use roundel_proto::object::ObjectError;
+use roundel_proto::object::history::HistoryError;
 use roundel_wire::jsonrpc::{Code, ErrorObject, Json};
 
 /// A failed request.
@@ -257,6 +258,8 @@ impl From<ObjectError> for Failure {
             | ObjectError::InvalidPartOrder
             | ObjectError::PartTooSmall(_)
             | ObjectError::MetadataTooLarge => Code::InvalidParams,
+            ObjectError::History(HistoryError::NoSuchVersion) => Code::NotFound,
+            ObjectError::History(_) => Code::InvalidParams,
             ObjectError::ListIncomplete => Code::Unavailable,
             ObjectError::Full(_) => Code::TooLarge,
             ObjectError::BlockLost | ObjectError::Unreadable => Code::InternalError,

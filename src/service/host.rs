@@ -14,7 +14,7 @@ use roundel_wire::jsonrpc::Request;
 
 use crate::call::Denial;
 use crate::context::CallContext;
-use crate::file::{FileError, ServiceRing};
+use crate::file::{FileError, Histories, ServiceRing};
 use crate::method::Outcome;
 use crate::quota::Source;
 use crate::{Backend, Environment, Failure, Service};
@@ -62,6 +62,7 @@ impl<'a, B: Backend> Host<'a, B> {
         fn env() -> &Environment;
         async fn overview() -> Result<Box<Overview>, CallError>;
         fn objects() -> Objects<ServiceRing<B>>;
+        fn histories() -> Histories<'_, B>;
         fn is_bucket_marked(bucket: &BucketName) -> bool;
         async fn mark_bucket(bucket: &BucketName, is_public: bool, context: &CallContext)
             -> Result<(), Failure>;

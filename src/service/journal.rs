@@ -20,7 +20,7 @@ use roundel_base::text::counted;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
-pub(super) const EVENTS: [&str; 27] = [
+pub(super) const EVENTS: [&str; 28] = [
     "founded",
     "joined",
     "merged",
@@ -48,6 +48,7 @@ pub(super) const EVENTS: [&str; 27] = [
     "log_occurred",
     "site",
     "council",
+    "history",
 ];
 
 /// The number of characters of a key that an entry shows.

@@ -94,6 +94,8 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 
 pub use failure::Failure;
+#[doc(hidden)]
+pub use file::keep_histories;
 
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
@@ -302,7 +304,13 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(unreadable);
                 let of_sites = self.sites().problems().into_iter().map(|it| it.1);
                 let of_sites = of_sites.chain(self.council().problems());
-                let texts = of_sites.chain(self.notifier().problems().into_iter().map(|it| it.1));
+                self.histories().refresh().await;
+                let keyed = self
+                    .notifier()
+                    .problems()
+                    .into_iter()
+                    .chain(self.histories().problems());
+                let texts = of_sites.chain(keyed.map(|it| it.1));
                 (overview.health.troubles).extend(texts.map(HealthProblem::Site));
                 Ok(overview)
             }

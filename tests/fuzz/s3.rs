@@ -53,6 +53,7 @@ pub fn xml(bytes: &[u8]) {
     let errors = [
         document::chosen_parts(bytes).err(),
         document::check_bucket_configuration(bytes).err(),
+        document::versioning(bytes).err(),
     ];
     errors.iter().flatten().for_each(check_error);
     let Ok(request) = document::deletions(bytes) else {

@@ -131,9 +131,10 @@ pub fn worker(bytes: &[u8]) {
     }
 }
 
-/// Paths, queries, forms and bare values of simple HTTP clients.
+/// Paths, queries, forms and bare values of simple HTTP clients, and the times in them.
 pub fn form(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
+    let _ = roundel::proto::schedule::zone::moment::parse(&text, "Europe/Berlin", 1 << 41);
     assert_eq!(form::decode(&form::encode(&text)).as_deref(), Ok(&*text));
     for (_, value) in form::parameters(&text).unwrap_or_default() {
         if let Ok(json) = form::json_of_text(&value) {

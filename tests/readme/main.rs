@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 36] = [
+const PAGES: [(&str, &str); 37] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -51,6 +51,7 @@ const PAGES: [(&str, &str); 36] = [
     page!("json-rpc"),
     page!("http"),
     page!("files"),
+    page!("history"),
     page!("s3"),
     page!("recovery"),
     page!("notifications"),

@@ -64,6 +64,15 @@ impl Inbox {
         message.to_owned()
     }
 
+    /// Like [`Inbox::expect`], but skips other messages.
+    #[track_caller]
+    pub fn expect_later(&self, event: &str, text: &str) -> String {
+        let messages = std::iter::from_fn(|| self.messages.recv_timeout(DEADLINE).ok());
+        let of_event = messages.take(100).filter(|it| it["event"] == event);
+        let mut texts = of_event.filter_map(|it| it["message"].as_str().map(str::to_owned));
+        texts.find(|it| it.contains(text)).expect(text)
+    }
+
     /// Asserts that no message arrives for some time.
     #[track_caller]
     pub fn expect_silence(&self, time: Duration) {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::history::{HistoryCall, Role};
 use super::name::Extent;
 use crate::id::Id;
 use crate::item::{Item, Key, Record};
@@ -35,6 +36,9 @@ pub enum FileCall {
     Usage,
     /// Answered by [`FileReply::PeerTime`].
     PeerTime,
+    /// A call on behalf of file history.
+    #[doc(hidden)]
+    History(HistoryCall),
 }
 
 /// The reply to a [`FileCall`].
@@ -50,6 +54,9 @@ pub enum FileReply {
     Usage(Box<Usage>),
     /// The median of the other boards' clocks in milliseconds since 1970, if any is set.
     PeerTime(Option<u64>),
+    /// The reply to `HistoryCall::Role`.
+    #[doc(hidden)]
+    Role(Role),
 }
 
 /// Proof that a transfer was running at some time. It expires after half the freeing delay, and

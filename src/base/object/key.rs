@@ -16,7 +16,7 @@ pub const PARTIALS: &str = "rt";
 /// The first letter of the keys of blocks. They sort after all other keys.
 pub const BLOCKS: &str = "x";
 
-fn own(text: &str) -> Key {
+pub(crate) fn own(text: &str) -> Key {
     Key::own(text).expect("a bucket, a key and an id fit an own key")
 }
 

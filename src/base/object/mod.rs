@@ -16,9 +16,11 @@
 //! | `x` extent, block number | a block |
 //!
 //! Ids and numbers are lower-case hex of fixed width. Values are a layout byte, then postcard.
+//! [`history`] adds the letters `h`, `t` and `v`.
 
 mod call;
 mod filter;
+pub mod history;
 pub mod key;
 mod name;
 mod record;
@@ -28,8 +30,10 @@ pub use filter::ExtentFilter;
 pub use name::{BucketName, Extent, NameError, ObjectName, UploadId};
 pub use record::{
     Bucket, Checksum, ChecksumAlgorithm, Content, Metadata, Object, Part, Partial, Stored, Upload,
-    UploadedPart, extents_of, is_stored_field, metadata_bytes,
+    UploadedPart, is_stored_field, metadata_bytes,
 };
+
+use crate::item::{Key, Value};
 
 /// Bytes of a block. Only the last block of an extent is shorter.
 pub const BLOCK_BYTES: usize = crate::limit::VALUE_BYTES_MAX;
@@ -43,3 +47,21 @@ pub const KEY_BYTES_MAX: usize = 1_024;
 pub const PARTS_MAX: u16 = 10_000;
 /// Bytes of each part but the last, as in S3.
 pub const PART_BYTES_MIN: u64 = 5 * 1_024 * 1_024;
+
+/// Returns the extents that an item refers to, or belongs to if it is a block. Returns `None` if
+/// its record cannot be decoded, so that it might refer to any extent.
+pub fn extents_of(key: &Key, value: &Value) -> Option<Vec<Extent>> {
+    let has_letter = |letter: &&str| key::rest(key, letter).is_some();
+    if [key::OBJECTS, history::LOG, history::TRASH]
+        .iter()
+        .any(has_letter)
+    {
+        Some(history::object_of(key, value)?.map_or_else(Vec::new, |it| it.content.extents()))
+    } else if key::rest(key, key::PARTS).is_some() {
+        Some(vec![UploadedPart::from_value(value)?.part.extent])
+    } else if key::rest(key, key::PARTIALS).is_some() {
+        Some(Partial::from_value(value)?.object.content.extents())
+    } else {
+        Some(Vec::from_iter(key::extent_of(key)))
+    }
+}

@@ -6,12 +6,11 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::key;
 use super::name::{Extent, UploadId};
-use crate::item::{Key, Value};
+use crate::item::Value;
 
 /// The first byte of every stored record.
-const LAYOUT: u8 = 1;
+pub(crate) const LAYOUT: u8 = 1;
 
 /// A record that is stored as the value of an own key.
 pub trait Stored: Serialize + DeserializeOwned {
@@ -207,24 +206,10 @@ impl Stored for Object {}
 impl Stored for Upload {}
 impl Stored for UploadedPart {}
 
-/// Returns the extents that an item refers to, or belongs to if it is a block. Returns `None` if
-/// its record cannot be decoded, so that it might refer to any extent.
-pub fn extents_of(key: &Key, value: &Value) -> Option<Vec<Extent>> {
-    if key::rest(key, key::OBJECTS).is_some() {
-        Some(Object::from_value(value)?.content.extents())
-    } else if key::rest(key, key::PARTS).is_some() {
-        Some(vec![UploadedPart::from_value(value)?.part.extent])
-    } else if key::rest(key, key::PARTIALS).is_some() {
-        Some(Partial::from_value(value)?.object.content.extents())
-    } else {
-        Some(Vec::from_iter(key::extent_of(key)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::object::{METADATA_BYTES_MAX, ObjectName, PARTS_MAX};
+    use crate::object::{METADATA_BYTES_MAX, ObjectName, PARTS_MAX, extents_of, key};
 
     fn object(parts: u16) -> Object {
         let part = |number| Part {
@@ -268,6 +253,6 @@ mod tests {
     fn undecodable_record_may_refer_to_any_extent() {
         let key = key::object(&ObjectName::parse("abc/d").unwrap());
         assert_eq!(extents_of(&key, &object(2).to_value()).unwrap().len(), 2);
-        assert_eq!(extents_of(&key, &Value::Binary(vec![2, 0].into())), None);
+        assert_eq!(extents_of(&key, &Value::Binary(vec![3, 0].into())), None);
     }
 }

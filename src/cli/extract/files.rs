@@ -11,35 +11,41 @@ use md5::{Digest, Md5};
 use serde_json::json;
 
 use super::Report;
+use super::version::{Found, Selection, own_prefix, select};
 use crate::failure::Failure;
 use crate::file::spelling::{PART, path_of};
 use crate::output::out::{Out, escaped};
 use crate::output::progress::Progress;
-use roundel_base::item::{Item, Key};
-use roundel_base::object::{BLOCK_BYTES, Content, Object, ObjectName, Stored, key};
+use roundel_base::object::{BLOCK_BYTES, Content, Object, key};
 use roundel_base::time::WallTime;
 use roundel_runtime::store::extract::{Block, Extraction};
+use roundel_wire::s3::date;
 
-fn own_prefix(letter: &str, rest: &str) -> Vec<u8> {
-    [&[Key::OWN_MARK], letter.as_bytes(), rest.as_bytes()].concat()
-}
-
-fn decode(item: &Item) -> Option<(ObjectName, Object)> {
-    key::object_name(&item.key).zip(Object::from_value(item.record.value.as_ref()?))
+/// Returns the name under which a file is listed and written. An old version ends in its time.
+fn shown_name((name, id, _): &Found, selection: Selection) -> String {
+    match selection {
+        Selection::Old => format!(
+            "{name}.{}.{:.8}",
+            date::basic(id.time_ms()),
+            &id.to_string()[8..]
+        ),
+        _ => name.clone(),
+    }
 }
 
 /// Prints the time, size and name of each file.
 pub(super) fn list(
     data: &Extraction,
-    prefix: &str,
+    (prefix, selection): (&str, Selection),
     is_json: bool,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    for item in data.items(&own_prefix(key::OBJECTS, prefix)) {
-        let Some((name, object)) = decode(&item?) else {
+    for found in select(data, prefix, selection) {
+        let found = found?;
+        let (name, Some(object)) = (shown_name(&found, selection), &found.2) else {
             continue;
         };
-        let (name, size, time_ms) = (name.to_string(), object.size(), object.time_ms);
+        let (size, time_ms) = (object.size(), object.time_ms);
         match is_json {
             true => writeln!(
                 out,
@@ -52,26 +58,27 @@ pub(super) fn list(
     Ok(())
 }
 
-/// Writes every file with this prefix below `root`. Only a full target disk ends that early.
+/// Writes every selected file with this prefix below `root`. Only a full disk ends that early.
 pub(super) fn write_all(
     data: &Extraction,
-    prefix: &str,
+    (prefix, selection): (&str, Selection),
     root: &Path,
     report: &mut Report,
 ) -> io::Result<()> {
     fs::create_dir(root)?;
     let mut progress = Progress::new("extracting", "files", None);
-    for item in data.items(&own_prefix(key::OBJECTS, prefix)) {
-        let item = item?;
-        let written = decode(&item).ok_or_else(|| io::Error::other("its record cannot be decoded"));
-        match written.and_then(|(name, object)| write_file(data, &name, &object, root, report)) {
+    for found in select(data, prefix, selection) {
+        let found = found?;
+        let name = shown_name(&found, selection);
+        let object = found
+            .2
+            .ok_or_else(|| io::Error::other("its record cannot be decoded"));
+        match object.and_then(|object| write_file(data, (&name, selection), &object, root, report))
+        {
             Err(error) if error.kind() == ErrorKind::StorageFull => return Err(error),
             Err(error) => {
                 let _ = fs::remove_file(root.join(PART));
-                report.add_problem(&format!(
-                    "{}: not written: {error}",
-                    &item.key.as_str()[1..]
-                ))?;
+                report.add_problem(&format!("{name}: not written: {error}"))?;
             }
             Ok(()) => progress.advance(1),
         }
@@ -79,9 +86,27 @@ pub(super) fn write_all(
     Ok(())
 }
 
+/// Keeps the content of the files that were not selected out of `unnamed`, and counts the old
+/// versions among them.
+pub(super) fn skip_others(
+    data: &Extraction,
+    selection: Selection,
+    report: &mut Report,
+) -> io::Result<()> {
+    let current = (!matches!(selection, Selection::Current)).then_some(Selection::Current);
+    for other in [Selection::Old].into_iter().chain(current) {
+        for found in select(data, "", other) {
+            let extents = found?.2.map(|it| it.content.extents()).unwrap_or_default();
+            extents.into_iter().try_for_each(|it| data.mark_named(it))?;
+            report.old_versions += u64::from(matches!(other, Selection::Old));
+        }
+    }
+    Ok(())
+}
+
 fn write_file(
     data: &Extraction,
-    name: &ObjectName,
+    (name, selection): (&str, Selection),
     object: &Object,
     root: &Path,
     report: &mut Report,
@@ -92,11 +117,7 @@ fn write_file(
     let _unsupported = time.map(|it| file.set_modified(it));
     // The damage may be confined to the header of a block, so the MD5 has the last word.
     let is_whole = md5 == object.md5;
-    let is_taken = |prefix: &str| {
-        data.items(&own_prefix(key::OBJECTS, prefix))
-            .next()
-            .is_some()
-    };
+    let is_taken = |prefix: &str| select(data, prefix, selection).next().is_some();
     let mut stored_as = name.to_string();
     while !is_whole && is_taken(&stored_as) {
         stored_as += ".partial";

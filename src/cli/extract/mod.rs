@@ -9,6 +9,7 @@
 mod files;
 mod keys;
 mod source;
+mod version;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write};
@@ -17,11 +18,15 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use self::version::Selection;
 use crate::failure::{Failure, Kind};
 use crate::file::download::unwritable;
 use crate::file::location::SCHEME;
 use crate::file::walk::shown;
 use crate::output::out::{Out, counted, escaped, format_bytes, note};
+use roundel_base::time::WallTime;
+use roundel_base::version::Stamp;
+use roundel_proto::schedule::zone::moment;
 use roundel_runtime::store::extract::{Extraction, Source};
 
 /// Arguments of `roundel extract`.
@@ -48,6 +53,13 @@ pub(crate) struct Args {
     /// Take only the files whose BUCKET/KEY starts with this, and no keys.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
+    /// Take the files as they were at this time (UTC), such as tuesday or 2026-12-22. A bucket
+    /// without history has only the files that have not changed since.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    as_of: Option<u64>,
+    /// Take the removed and replaced versions instead of the files. Each name ends in its time.
+    #[arg(long, conflicts_with = "as_of")]
+    versions: bool,
     /// Combine the stores of different rings.
     #[arg(long)]
     merge: bool,
@@ -56,12 +68,18 @@ pub(crate) struct Args {
     pub(crate) json: bool,
 }
 
+fn parse_time(text: &str) -> Result<u64, moment::MomentError> {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    moment::parse(text, "UTC", now.as_millis() as u64)
+}
+
 /// The totals of an extraction, and the file that lists its problems.
 #[derive(Serialize)]
 struct Report {
     files: u64,
     bytes: u64,
     unnamed: u64,
+    old_versions: u64,
     keys: u64,
     problems: u64,
     #[serde(skip)]
@@ -121,11 +139,24 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     }
     let prefix = args.prefix.as_deref().unwrap_or_default();
     let prefix = prefix.strip_prefix(SCHEME).unwrap_or(prefix);
+    args.as_of
+        .inspect(|it| note(&format!("as of {} UTC", WallTime(*it))));
+    let selection = match (args.as_of, args.versions) {
+        (Some(time_ms), _) => Selection::AsOf(Stamp::new(time_ms, u16::MAX)),
+        (None, true) => Selection::Old,
+        (None, false) => Selection::Current,
+    };
     if args.list {
         damaged.iter().for_each(|text| note(text));
-        return files::list(&data, prefix, args.json, out);
+        return files::list(&data, (prefix, selection), args.json, out);
     }
-    let report = write(&data, sources, &damaged, prefix, &to).map_err(unwritable)?;
+    let report = write(&data, sources, &damaged, (prefix, selection), &to).map_err(unwritable)?;
+    if report.old_versions > 0 && matches!(selection, Selection::Current) {
+        let versions = counted(report.old_versions, "old version");
+        note(&format!(
+            "left out {versions}; --as-of and --versions extract them"
+        ));
+    }
     match args.json {
         true => writeln!(out, "{}", serde_json::json!(report))?,
         false => writeln!(out, "{} to {}", summary(&report), shown(&to))?,
@@ -152,13 +183,14 @@ fn write(
     data: &Extraction,
     sources: Vec<Vec<Source>>,
     damaged: &[String],
-    prefix: &str,
+    (prefix, selection): (&str, Selection),
     to: &Path,
 ) -> io::Result<Report> {
     let mut report = Report {
         files: 0,
         bytes: 0,
         unnamed: 0,
+        old_versions: 0,
         keys: 0,
         problems: 0,
         file: BufWriter::new(File::create(to.join("report.txt"))?),
@@ -166,10 +198,11 @@ fn write(
     damaged
         .iter()
         .try_for_each(|text| report.add_problem(text))?;
-    files::write_all(data, prefix, &to.join("files"), &mut report)?;
+    files::write_all(data, (prefix, selection), &to.join("files"), &mut report)?;
     if prefix.is_empty() {
         let sources = sources.into_iter().flatten().collect();
         keys::write(data, sources, &to.join("backup.jsonl"), &mut report)?;
+        files::skip_others(data, selection, &mut report)?;
         files::write_unnamed(data, &to.join("unnamed"), &mut report)?;
     }
     let summary = summary(&report);

@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::batch::{Batch, Detail};
 use super::destination::Destination;
+use super::earlier::EarlierArgs;
 use super::job::{Action, Job};
 use super::listing::Listing;
 use super::location::{Location, SCHEME};
@@ -39,6 +40,7 @@ Examples:
   roundel cp holiday.mp4 ring:videos/
   roundel cp -r photos ring:photos/2026
   roundel cp -r ring:photos/2026 restored
+  roundel cp -r --as-of tuesday ring:photos old
   tar cz notes | roundel cp - ring:backup/notes.tar.gz")]
 pub(crate) struct Args {
     /// The files to copy, or with -r a folder.
@@ -56,6 +58,11 @@ pub(crate) struct Args {
     /// Print no progress and no summary.
     #[arg(short, long, conflicts_with_all = ["verbose", "json"])]
     quiet: bool,
+    #[command(flatten)]
+    earlier: EarlierArgs,
+    /// Copy this version of a file, as `roundel ls --versions` names it.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["as_of", "recursive"])]
+    version_id: Option<String>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
     #[arg(skip)]
@@ -109,6 +116,8 @@ pub(crate) async fn run_move(args: MoveArgs, out: &mut Out) -> Result<(), Failur
             recursive: true,
             verbose,
             quiet: false,
+            earlier: EarlierArgs::default(),
+            version_id: None,
             client,
             is_move: true,
         },
@@ -151,7 +160,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let sources = args.from.iter().map(|from| End::parse(from));
     let sources = sources.collect::<Result<Vec<_>, _>>()?;
     check_usage(&sources, &to, args.recursive)?;
+    let is_earlier = args.earlier.as_of.is_some() || args.version_id.is_some();
+    if is_earlier && sources.iter().any(|it| matches!(it, End::Local(_))) {
+        let what = "only files in the ring have earlier versions";
+        return Err(Failure::usage(what, "leave out --as-of and --version-id"));
+    }
     let mut session = Session::connect(&args.client).await?;
+    let mut earlier = args.earlier.resolve(session.client()).await?;
+    earlier.extend(args.version_id.as_deref().map(|id| ("version", id.into())));
+    session.read_earlier(earlier);
     if matches!(to, End::Local(_)) {
         session.allow_degraded();
     }

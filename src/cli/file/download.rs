@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::etag::EtagCheck;
 use super::meter::Gauge;
-use super::session::{Attempts, STALL_TIMEOUT, Session, Stat, request};
+use super::session::{Attempts, STALL_TIMEOUT, Session, Stat};
 use crate::failure::{Failure, Kind};
 use roundel_base::object::ObjectName;
 
@@ -59,7 +59,7 @@ pub(super) async fn download(
 
 impl Download<'_> {
     async fn resume(&mut self, session: &mut Session, name: &ObjectName) -> Result<(), Failure> {
-        let mut request = request(Method::GET, name);
+        let mut request = session.reading(Method::GET, name);
         if self.received > 0 {
             let range = HeaderValue::try_from(format!("bytes={}-", self.received));
             let range = range.expect("a number is printable");

@@ -83,7 +83,8 @@ impl Job {
             )),
             Action::Copy(to) => {
                 params["to"] = to.to_string().into();
-                let replaces = session.stat(to).await?.is_some();
+                session.add_earlier(&mut params);
+                let replaces = session.stat_of(to, false).await?.is_some();
                 let copied = session.call("_copy_object", &params).await;
                 let copied = copied.map_err(suggest_recursion)?;
                 if is_move {

@@ -5,6 +5,7 @@ use std::io::Write;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::earlier::{self, EarlierArgs};
 use super::listing::{Entry, Listing};
 use super::location::{Location, SCHEME};
 use super::session::Session;
@@ -26,7 +27,9 @@ columns are separated by tabs and sizes are in bytes. To list keys and values, u
 Examples:
   roundel ls
   roundel ls ring:photos/2026
-  roundel ls -r ring:photos")]
+  roundel ls -r ring:photos
+  roundel ls --removed ring:photos
+  roundel ls --versions ring:photos/2026/a.jpg")]
 pub(crate) struct Args {
     /// The bucket, folder or file to list [default: the buckets].
     #[arg(value_name = "ring:BUCKET/FOLDER")]
@@ -37,6 +40,14 @@ pub(crate) struct Args {
     /// Add up the files of each bucket or folder. On a terminal, buckets always show their size.
     #[arg(short, long)]
     sizes: bool,
+    /// List the trash: the removed files, each with the time of its removal.
+    #[arg(long, requires = "location", conflicts_with_all = ["as_of", "sizes", "versions"])]
+    removed: bool,
+    /// List all versions of a file or of the files in a folder, from the newest, with their ids.
+    #[arg(long, requires = "location", conflicts_with_all = ["as_of", "sizes"])]
+    versions: bool,
+    #[command(flatten)]
+    earlier: EarlierArgs,
     /// Has no effect: the listing is always long.
     #[arg(short, hide = true)]
     long: bool,
@@ -59,6 +70,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let location = location.transpose()?;
     let mut session = Session::connect(&args.client).await?;
     session.allow_degraded();
+    if args.earlier.as_of.is_some() && (location.is_none() || args.sizes) {
+        let what = "--as-of needs a bucket, and cannot add up folders";
+        return Err(Failure::usage(
+            what,
+            "name ring:BUCKET, and leave out --sizes",
+        ));
+    }
+    let earlier = args.earlier.resolve(session.client()).await?;
+    session.read_earlier(earlier);
     let has_sizes = args.sizes || (location.is_none() && out.is_terminal && !args.client.json);
     let mut printer = Printer {
         summing: has_sizes.then(|| session.another()),
@@ -74,6 +94,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return list_buckets(&mut session, &mut printer).await;
     };
     let bucket = location.bucket.as_str();
+    if args.removed || args.versions {
+        return list_versions(&mut session, &location, args.removed, &mut printer).await;
+    }
     if let Some(entry) = Listing::find(&mut session, &location).await? {
         printer.file(bucket, &entry)?;
     }
@@ -98,6 +121,48 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             format!("there is no file or folder {location}"),
             format!("list the bucket with `roundel ls ring:{bucket}`"),
         ));
+    }
+    Ok(())
+}
+
+/// Prints the versions, or the last ones if they are removed, of a file and of all below it.
+async fn list_versions(
+    session: &mut Session,
+    location: &Location,
+    is_removed: bool,
+    printer: &mut Printer<'_>,
+) -> Result<(), Failure> {
+    let file = (!location.is_folder()).then(|| ("key", location.key.clone()));
+    for (member, text) in file
+        .into_iter()
+        .chain([("prefix", location.as_folder().key)])
+    {
+        let mut params =
+            json!({"bucket": location.bucket.as_str(), member: text, "removed": is_removed});
+        loop {
+            let page = earlier::call(session.client(), "_list_versions", params.clone()).await?;
+            session.note_synced(&page);
+            for row in page["versions"].as_array().into_iter().flatten() {
+                printer.version(row, is_removed)?;
+            }
+            if page["next"].as_str() <= params["after"].as_str() {
+                break;
+            }
+            params["after"] = page["next"].clone();
+        }
+    }
+    session.check_complete()?;
+    match (printer.lines, is_removed) {
+        (0, true) if !printer.json => note(&format!("the trash has no file of {location}")),
+        (0, false) => {
+            let what = format!("there is no version of {location}");
+            return Err(Failure::new(
+                Kind::NotFound,
+                what,
+                "list the files with `roundel ls`",
+            ));
+        }
+        _ => {}
     }
     Ok(())
 }
@@ -150,6 +215,25 @@ impl Printer<'_> {
         });
         let size = self.size(entry.size);
         self.line(&object, Some(entry.time_ms), &size, &entry.key)
+    }
+
+    fn version(&mut self, row: &Value, is_removed: bool) -> Result<(), Failure> {
+        let size = row["size"]
+            .as_u64()
+            .map_or("removed".to_owned(), |it| self.size(it));
+        let text = |member: &str| row[member].as_str().unwrap_or_default();
+        let (time, detail) = match (is_removed, self.out.is_terminal) {
+            (true, _) => (&row["removed_ms"], size),
+            (false, true) => (
+                &row["written_ms"],
+                format!("{size:>10}  {}", escaped(text("version"))),
+            ),
+            (false, false) => (
+                &row["written_ms"],
+                format!("{size}\t{}", escaped(text("version"))),
+            ),
+        };
+        self.line(row, time.as_u64(), &detail, text("key"))
     }
 
     async fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {

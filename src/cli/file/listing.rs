@@ -83,8 +83,13 @@ impl Listing {
     async fn first(session: &mut Session, prefix: Location) -> Result<Option<Entry>, Failure> {
         let mut listing = Listing::new(&prefix, true);
         (listing.prefix, listing.page_size) = (prefix, 1);
-        let page = listing.next(session).await?;
-        Ok(page.and_then(|page| page.objects.into_iter().next()))
+        // A page of an earlier state may be empty although more follows.
+        while let Some(page) = listing.next(session).await? {
+            if let Some(entry) = page.objects.into_iter().next() {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
     }
 
     /// Fetches the next page. Returns `None` after the last one.

@@ -1,8 +1,9 @@
-//! The verbs for files: `cp`, `ls`, `rm` and `share`.
+//! The verbs for files: `cp`, `ls`, `rm`, `share`, `history` and `undo`.
 //!
 //! | Module | |
 //! |---|---|
-//! | [`copy`], [`list`], [`remove`], [`share`] | the verbs |
+//! | [`copy`], [`list`], [`remove`], [`share`], [`history`], [`undo`] | the verbs |
+//! | [`earlier`] | the option `--as-of` |
 //! | [`location`], [`spelling`] | `ring:BUCKET/KEY`; the local path of each key |
 //! | [`plan`], [`walk`], [`listing`] | the files to work on, found one at a time |
 //! | [`batch`], [`job`], [`meter`] | several files at once; one file; the progress line |
@@ -15,7 +16,9 @@ mod batch;
 pub(crate) mod copy;
 mod destination;
 pub(crate) mod download;
+pub(crate) mod earlier;
 mod etag;
+pub(crate) mod history;
 mod job;
 pub(crate) mod list;
 mod listing;
@@ -29,5 +32,6 @@ pub(crate) mod share;
 mod source;
 pub(crate) mod spelling;
 pub(crate) mod state;
+pub(crate) mod undo;
 mod upload;
 pub(crate) mod walk;

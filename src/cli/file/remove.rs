@@ -14,7 +14,7 @@ use super::session::Session;
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, counted, format_bytes};
-use crate::remove::confirm;
+use crate::remove::{ask, confirm};
 
 const FOR_KEYS: &str = "`roundel rm` removes files; to remove keys, use `roundel remove KEY` or \
     `roundel remove --prefix PREFIX`";
@@ -93,11 +93,11 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let Amount { files, bytes } = Plan::new(&selections).measure(&mut session).await?;
         let can_ask = stdin().is_terminal() && stderr().is_terminal();
         if can_ask && files > 0 && !args.yes && !args.force {
-            confirm(&format!(
-                "{} ({})",
-                counted(files, "file"),
-                format_bytes(bytes)
-            ))?;
+            let files = format!("{} ({})", counted(files, "file"), format_bytes(bytes));
+            match all_have_trash(&mut session, &locations).await {
+                true => ask(&format!("Remove {files}? `roundel undo` brings them back."))?,
+                false => confirm(&files)?,
+            }
         }
         total = Some(Amount { files, bytes });
     }
@@ -132,6 +132,17 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         batch.print(&summary);
     }
     batch.finish("removed")
+}
+
+async fn all_have_trash(session: &mut Session, locations: &[Location]) -> bool {
+    let state = super::earlier::call(session.client(), "_get_history", json!({}))
+        .await
+        .unwrap_or_default();
+    let rows = state["buckets"].as_array().map_or(&[][..], Vec::as_slice);
+    locations.iter().all(|location| {
+        rows.iter()
+            .any(|it| it["name"] == location.bucket.as_str() && it["keep_s"] != 0)
+    })
 }
 
 /// Finds the file with this name and, with `-r`, the folder.

@@ -39,6 +39,9 @@ use roundel_wire::conditional::parse_date;
 use roundel_wire::form;
 use roundel_wire::jsonrpc::Code;
 
+/// An earlier state or version, as the parameters of methods and of `/files`.
+pub(super) type Earlier = Vec<(&'static str, Value)>;
+
 /// A transfer fails after this time without progress. A busy board queues it for up to 30 s.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(40);
 /// The delay before a board is tried a second time.
@@ -71,6 +74,8 @@ struct Ring {
     synced_ms: OnceLock<u64>,
     /// Set if the command only reads, so that such a listing is better than none.
     may_degrade: OnceLock<()>,
+    /// Set if the command reads an earlier state or version.
+    earlier: OnceLock<Earlier>,
 }
 
 /// The failed attempts of one operation.
@@ -150,6 +155,7 @@ impl Session {
             current: AtomicUsize::new(0),
             synced_ms: OnceLock::new(),
             may_degrade: OnceLock::new(),
+            earlier: OnceLock::new(),
         })))
     }
 
@@ -161,6 +167,7 @@ impl Session {
             current: AtomicUsize::new(0),
             synced_ms: OnceLock::new(),
             may_degrade: OnceLock::new(),
+            earlier: OnceLock::new(),
         }))
     }
 
@@ -202,6 +209,35 @@ impl Session {
         self.ring.may_degrade.get_or_init(|| ());
     }
 
+    /// Makes all listings, downloads and copies read an earlier state or version.
+    pub(super) fn read_earlier(&self, earlier: Earlier) {
+        self.ring.earlier.get_or_init(|| earlier);
+    }
+
+    /// Adds that state or version to the parameters of a method that reads.
+    pub(super) fn add_earlier(&self, params: &mut Value) {
+        for (name, value) in self.ring.earlier.get().into_iter().flatten() {
+            params[*name] = value.clone();
+        }
+    }
+
+    /// Returns a request that reads a file in that state or version.
+    pub(super) fn reading(&self, method: Method, name: &ObjectName) -> Request<RequestBody> {
+        let pairs = self
+            .ring
+            .earlier
+            .get()
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| {
+                format!(
+                    "{name}={}",
+                    value.as_str().map_or(value.to_string(), form::encode)
+                )
+            });
+        request_with(method, name, &Vec::from_iter(pairs).join("&"))
+    }
+
     /// Calls `list_objects`.
     pub(super) async fn list(&mut self, mut params: Value) -> Result<Box<RawValue>, Failure> {
         #[derive(Deserialize)]
@@ -209,6 +245,7 @@ impl Session {
             synced_ms: u64,
         }
         const METHOD: &str = "_list_objects";
+        self.add_earlier(&mut params);
         // Older boards refuse the parameter, so it is sent only once it is needed.
         let mut failure = None;
         if self.ring.synced_ms.get().is_none() {
@@ -232,6 +269,13 @@ impl Session {
         Ok(result)
     }
 
+    /// Records the member `synced_ms` of another listing.
+    pub(super) fn note_synced(&self, page: &Value) {
+        if let Some(synced_ms) = page["synced_ms"].as_u64() {
+            self.ring.synced_ms.get_or_init(|| synced_ms);
+        }
+    }
+
     /// Fails with "unavailable" if a listing may have omitted files.
     pub(super) fn check_complete(&self) -> Result<(), Failure> {
         let Some(synced_ms) = self.ring.synced_ms.get() else {
@@ -249,12 +293,22 @@ impl Session {
     /// Returns the size and entity tag of a file, or `None` if the board does not give them. The
     /// transfer that follows then reports the reason, which a response to HEAD lacks.
     pub(super) async fn stat(&mut self, name: &ObjectName) -> Result<Option<Stat>, Failure> {
+        self.stat_of(name, true).await
+    }
+
+    /// Like [`Session::stat`], for a file that is about to be written, unless `is_source`.
+    pub(super) async fn stat_of(
+        &mut self,
+        name: &ObjectName,
+        is_source: bool,
+    ) -> Result<Option<Stat>, Failure> {
         let mut attempts = Attempts::default();
         loop {
-            let sent = timeout(
-                STALL_TIMEOUT,
-                self.client().send(request(Method::HEAD, name)),
-            );
+            let head = match is_source {
+                true => self.reading(Method::HEAD, name),
+                false => request(Method::HEAD, name),
+            };
+            let sent = timeout(STALL_TIMEOUT, self.client().send(head));
             let failure = match sent.await {
                 Ok(Ok(response)) if response.status() == 200 => return Ok(Stat::of(&response)),
                 Ok(Ok(_)) => return Ok(None),
@@ -375,7 +429,16 @@ pub(crate) async fn check_support(client: &mut Client) -> Result<(), Failure> {
 
 /// Returns a request for a file, without a body.
 pub(super) fn request(method: Method, name: &ObjectName) -> Request<RequestBody> {
-    let path = format!("/files/{}/{}", name.bucket(), form::encode(name.key()));
+    request_with(method, name, "")
+}
+
+fn request_with(method: Method, name: &ObjectName, query: &str) -> Request<RequestBody> {
+    let mark = if query.is_empty() { "" } else { "?" };
+    let path = format!(
+        "/files/{}/{}{mark}{query}",
+        name.bucket(),
+        form::encode(name.key())
+    );
     let request = Request::builder().method(method).uri(path);
     let request = request.body(RequestBody::Whole(Bytes::new()));
     request.expect("an encoded name is a valid target")

@@ -16,6 +16,7 @@ pub(crate) const METHOD: &str = "_get_file_state";
 pub(crate) struct FileState {
     pub(crate) bytes: u64,
     unfinished_bytes: u64,
+    history_bytes: u64,
     room_bytes: u64,
     writable_bytes: u64,
     limited_by: Option<String>,
@@ -71,6 +72,11 @@ impl FileState {
         }
         let mut lines = vec![self.describe_room()];
         lines.extend(self.unfinished().map(|text| (Severity::Normal, text)));
+        if self.history_bytes > 0 {
+            let bytes = format_bytes(self.history_bytes);
+            let text = format!("removed and replaced files take {bytes}; see `roundel history`");
+            lines.push((Severity::Normal, text));
+        }
         if self.under_replicated_bytes > 0 {
             lines.push(match self.lacks_replicas() {
                 true => (Severity::Warning, self.describe_replicas()),

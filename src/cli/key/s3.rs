@@ -121,6 +121,9 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
              restore, and never with a program that deletes what is not listed, like `rclone sync`",
         );
     }
+    if let (Some(bucket), "write", false) = (&args.bucket, &*args.scope, args.restore) {
+        recommend_history(client, bucket).await;
+    }
     // This address has just worked from here, which the one that the board announces may not.
     let endpoint = origin(client.address(), state.cluster.private);
     if endpoint.starts_with("https:") {
@@ -145,6 +148,20 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
         writeln!(out, "export {variable}={}", quoted(value))?;
     }
     Ok(())
+}
+
+async fn recommend_history(client: &mut Client, bucket: &str) {
+    let state = crate::file::earlier::call(client, "_get_history", json!({"bucket": bucket}));
+    let Ok(state) = state.await else {
+        return;
+    };
+    if state["buckets"][0]["keep_s"].as_u64() < Some(1) && state["default_keep_s"].is_null() {
+        note(&format!(
+            "whoever steals this key can delete the files; `roundel history ring:{} --keep 30d` \
+             lets you undo that",
+            escaped(bucket)
+        ));
+    }
 }
 
 fn well_known_pair(access: &str, args: &Args) -> Pair {

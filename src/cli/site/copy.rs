@@ -6,6 +6,8 @@ use super::{call, report, size};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::Failure;
+use crate::file::earlier;
+use crate::file::history::confirm_raise;
 use crate::output::out::{Out, note};
 
 /// Arguments of `roundel site keep`.
@@ -28,6 +30,9 @@ pub(super) struct Args {
     /// Keep removed and replaced files for this many days. A new copy has 30.
     #[arg(long, value_name = "DAYS")]
     keep_days: Option<u32>,
+    /// Keep a history instead of BUCKET.old, so that the other ring can restore an earlier state.
+    #[arg(long)]
+    history: bool,
     /// Bring the copy up to date now.
     #[arg(long)]
     now: bool,
@@ -35,7 +40,8 @@ pub(super) struct Args {
     #[arg(long)]
     accept_removals: bool,
     /// Stop copying. The files stay, in an ordinary bucket.
-    #[arg(long, conflicts_with_all = ["max", "bucket", "keep_days", "now", "accept_removals"])]
+    #[arg(long)]
+    #[arg(conflicts_with_all = ["max", "bucket", "keep_days", "history", "now", "accept_removals"])]
     stop: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
@@ -44,7 +50,14 @@ pub(super) struct Args {
 /// Defines the copy, without waiting for its data.
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let Args { site, share, .. } = args;
+    if args.history {
+        confirm_raise(
+            &earlier::call(board, "_get_history", json!({})).await?,
+            false,
+        )?;
+    }
     let params = json!({
+        "history": args.history.then_some(true),
         "site": site, "share": share, "max_bytes": args.max, "bucket": args.bucket,
         "keep_days": args.keep_days, "now": args.now.then_some(true),
         "accept_removals": args.accept_removals.then_some(true), "stop": args.stop.then_some(true),

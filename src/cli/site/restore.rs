@@ -11,8 +11,10 @@ use super::{call, report, sites};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
+use crate::file::earlier;
 use crate::output::out::{Out, escaped, note};
 use crate::output::progress::StatusLine;
+use roundel_base::time::WallTime;
 
 /// Each poll makes the board ask all other boards.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -42,11 +44,19 @@ pub(super) struct Args {
     /// Restore the removed and replaced files instead, in folders that are named by date.
     #[arg(long, requires = "share")]
     old: bool,
+    /// Restore the last complete copy before this time, such as tuesday or 3d. The site must keep
+    /// its copy with --history.
+    #[arg(long, value_name = "TIME", conflicts_with = "old")]
+    as_of: Option<String>,
+    /// Restore only the files whose keys begin with this, such as 2026/.
+    #[arg(long, requires = "share", conflicts_with = "old")]
+    prefix: Option<String>,
     /// Return at once. `roundel site` shows the progress.
     #[arg(long)]
     no_wait: bool,
     /// Cancel a restore. What has arrived stays.
-    #[arg(long, requires = "share", conflicts_with_all = ["to", "old", "no_wait"])]
+    #[arg(long, requires = "share")]
+    #[arg(conflicts_with_all = ["to", "old", "as_of", "prefix", "no_wait"])]
     stop: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
@@ -58,10 +68,15 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         Some(share) => vec![share.clone()],
         None => kept_shares(board, &args.site).await?,
     };
+    let as_of = match &args.as_of {
+        Some(text) => Some(earlier::resolve(board, "as of", text).await?),
+        None => None,
+    };
     // All are started first, so that an interruption of this command stops none of them.
     let (mut started, mut refused) = (Vec::new(), Ok(()));
     for share in &shares {
         let params = json!({"site": args.site, "share": share, "to": args.to,
+            "as_of": as_of, "prefix": args.prefix,
             "old": args.old.then_some(true), "stop": args.stop.then_some(true)});
         match call(board, "_restore_copy", params).await {
             Ok(result) => started.push((share, result)),
@@ -125,7 +140,11 @@ async fn finish(
         members.insert("objects".to_owned(), copy.objects.into());
         members.insert("bytes".to_owned(), copy.bytes.into());
     }
-    let text = format!("restored {} from {site} to {target}", copy.contents());
+    let mut text = format!("restored {} from {site} to {target}", copy.contents());
+    if let Some(time_ms) = copy.whole_at.filter(|_| args.as_of.is_some()) {
+        text += &format!(", as the copy was at {} UTC", WallTime(time_ms));
+        result["as_of"] = time_ms.into();
+    }
     if copy.missing > 0 {
         let next = escaped(copy.problem.as_deref().unwrap_or_default());
         return Err(Failure::new(

@@ -3,7 +3,8 @@
 use super::Board;
 use super::bucket::{Form, check_mutation};
 use super::context::CallPurpose;
-use super::own::uses_own_keys;
+use super::file::Format;
+use super::own::{reads_history_record, uses_own_keys};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::integrity::CheckCall;
@@ -32,12 +33,15 @@ impl Board {
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         match call {
+            Call::Get { key, consistency } if reads_history_record(&key, consistency) => {
+                self.read_nearest(id, key)
+            }
             _ if !self.cx.files.is_raised && uses_own_keys(&call) => {
                 self.answer_without_files(&call).map(Some)
             }
             Call::Strong(StrongCall::Etcd(ref etcd)) if self.needs_raise(etcd) => self
                 .files
-                .raise_ring(&mut self.cx, id, Some(Box::new(call))),
+                .raise_ring(&mut self.cx, id, Format::Files, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
             Call::Check(CheckCall::Resume) => {
                 self.member.stop_waiting(&mut self.cx);
@@ -136,7 +140,9 @@ impl Board {
         if let Call::Mutate { key, mutation, .. } = &call {
             check_mutation(cx, key, mutation)?;
             if !cx.files.is_raised && mutation.kind().is_some() {
-                return self.files.raise_ring(cx, id, Some(Box::new(call)));
+                return self
+                    .files
+                    .raise_ring(cx, id, Format::Files, Some(Box::new(call)));
             }
         }
         match call {

@@ -5,6 +5,7 @@ use std::cell::Cell;
 
 use super::Board;
 use super::context::Phase;
+use super::file::Format;
 use super::link::session::LinkSession;
 use super::link::{LinkEvent, Received, State};
 use super::outbox::LinkId;
@@ -47,17 +48,21 @@ impl Board {
 
     /// Records that the running image is no longer on trial, so that the board may be raised.
     pub fn handle_trial_end(&mut self) {
-        if !self.cx.protocols.contains(&session::VERSION_RAISED) {
-            self.cx.protocols.push(session::VERSION_RAISED);
-            self.cx.protocols.sort_unstable();
-        }
+        let protocols = &mut self.cx.protocols;
+        protocols.extend([session::VERSION_RAISED, session::VERSION_HISTORY]);
+        protocols.sort_unstable();
+        protocols.dedup();
     }
 
     fn listed_protocols(&self) -> Vec<u8> {
         let mut protocols = self.cx.protocols.clone();
         if self.cx.files.is_raised {
-            protocols.retain(|it| *it > session::VERSION_RAISED);
-            protocols.insert(0, session::VERSION_RAISED);
+            let first = match self.cx.files.has_history {
+                true => session::VERSION_HISTORY,
+                false => session::VERSION_RAISED,
+            };
+            protocols.retain(|it| *it > session::VERSION_RAISED && *it != first);
+            protocols.insert(0, first);
         }
         protocols
     }
@@ -275,11 +280,15 @@ impl Board {
     /// both, and they depend on its id, so it must survive the merge.
     fn follow_raised(&mut self, hello: &Hello) -> bool {
         let (mine, theirs) = (self.cx.ring_id(), hello.cluster.as_ref().map(|it| it.id));
+        let format = match session::has_history(&hello.versions) {
+            true => Format::History,
+            false => Format::Files,
+        };
         let yields = !self.cx.files.is_raised && self.cx.is_alone() && mine < theirs;
-        let has_followed = self
-            .files
-            .follow(&mut self.cx, theirs.is_some() && mine == theirs);
-        if yields && self.cx.files.is_raised {
+        let is_new = self.cx.phase == Phase::Alone && !format.is_reached(&self.cx);
+        let is_same_ring = theirs.is_some() && mine == theirs;
+        let has_followed = self.files.follow(&mut self.cx, format, is_same_ring);
+        if (yields || is_new && theirs.is_some()) && has_followed {
             self.member.expect_reconnect(&mut self.cx);
         }
         has_followed

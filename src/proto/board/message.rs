@@ -301,7 +301,7 @@ impl Board {
             self.strong.handle_unsupported(&mut self.cx, from);
         }
         if kind == Message::FILE {
-            self.files.on_ready(&mut self.cx, from, false);
+            self.files.on_unready(&mut self.cx, from);
         }
         if kind == Message::PROGRAM {
             self.program.refused_by(&mut self.cx, from);

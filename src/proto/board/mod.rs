@@ -107,8 +107,8 @@ use roundel_base::program::Program;
 use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
-    Batch, Load, LoadId, META_AWAITED, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM,
-    META_RAISED, META_RECONCILED, META_ROSTER, META_VOTE, StoreId,
+    Batch, Load, LoadId, META_AWAITED, META_DAMAGE, META_DUTY, META_HISTORY, META_OTHERS,
+    META_PROGRAM, META_RAISED, META_RECONCILED, META_ROSTER, META_VOTE, StoreId,
 };
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_base::version::Stamp;
@@ -214,6 +214,7 @@ impl Board {
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
         if metas.contains_key(META_RAISED) {
+            self.cx.files.has_history = metas.contains_key(META_HISTORY);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }
         let vote = metas.remove(META_VOTE);

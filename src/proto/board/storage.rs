@@ -79,6 +79,7 @@ impl Board {
                 self.files
                     .on_mark_loaded(&mut self.cx, (leader, cycle), result)
             }
+            LoadPurpose::OwnRecord(call, key) => self.on_own_record(call, key, result),
             LoadPurpose::Usage { from } => self.files.on_usage_loaded(&mut self.cx, from, result),
             LoadPurpose::Data(purpose) => {
                 self.integrity.handle_loaded(&mut self.cx, purpose, result)

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use super::history::View;
 use super::list::{Cursor, ListRequest};
 use super::{ObjectError, Objects, Ring, decode};
 use roundel_base::call::Consistency;
 use roundel_base::limit;
+use roundel_base::object::history::{Head, Versioning};
 use roundel_base::object::{Bucket, BucketName, Stored, key};
 
 /// The record of a bucket that exists only because it has objects.
@@ -22,6 +24,17 @@ impl<R: Ring> Objects<R> {
         name: &BucketName,
         time_ms: u64,
     ) -> Result<bool, ObjectError> {
+        self.create_bucket_with(name, time_ms, true).await
+    }
+
+    /// Like [`Objects::create_bucket`], with or without the ring's default history.
+    #[doc(hidden)]
+    pub async fn create_bucket_with(
+        &self,
+        name: &BucketName,
+        time_ms: u64,
+        has_default_history: bool,
+    ) -> Result<bool, ObjectError> {
         self.raise().await?;
         // In a ring of two with one board offline the read is uncertain, but the write succeeds.
         let known = self
@@ -29,6 +42,10 @@ impl<R: Ring> Objects<R> {
             .await;
         if let Ok(Some(_)) = known {
             return Ok(false);
+        }
+        // This comes first, so that no bucket exists without its default.
+        if has_default_history && (known.is_ok() || self.check_bucket(name).await.is_err()) {
+            Box::pin(self.apply_default(name)).await?;
         }
         self.write(key::bucket(name), Bucket { time_ms }.to_value())
             .await?;
@@ -59,15 +76,20 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    /// Deletes an empty bucket, and aborts its multipart uploads.
+    /// Deletes an empty bucket, and aborts its multipart uploads. The owner's history stays.
     ///
     /// # Errors
     /// [`ObjectError::BucketNotEmpty`], or as [`Objects::bucket`].
     pub async fn delete_bucket(&self, name: &BucketName) -> Result<(), ObjectError> {
-        if self.has_objects(name).await? {
+        let is_versioned = self.versioning(name).await? != Versioning::Off;
+        if self.has_objects(name).await? || (is_versioned && self.has_versions(name).await?) {
             return Err(ObjectError::BucketNotEmpty);
         }
         self.abort_all(name).await?;
+        if is_versioned {
+            self.write_record(Some(name), &Versioning::Off, Consistency::Quorum)
+                .await?;
+        }
         let removed = self.remove(key::bucket(name)).await?;
         removed.map(drop).ok_or(ObjectError::NoSuchBucket)
     }
@@ -107,15 +129,31 @@ impl<R: Ring> Objects<R> {
         let mut objects = Cursor::new(key::OBJECTS, "");
         // More than one item, so that a run of tombstones does not take a scan each.
         while let Some(page) = objects.next_page(self, 64).await? {
-            for (name, _) in &page {
+            let mut last = "";
+            for (name, head) in &page {
                 let bucket = name.split('/').next().unwrap_or_default();
-                if let Ok(name) = BucketName::new(bucket) {
-                    all.entry(name).or_insert(UNRECORDED);
+                if std::mem::replace(&mut last, bucket) != bucket
+                    && let Ok(name) = BucketName::new(bucket)
+                    && !all.contains_key(&name)
+                    && (!Head::is_lookup(head) || self.has_objects(&name).await?)
+                {
+                    all.insert(name, UNRECORDED);
                 }
                 objects.skip_all(&format!("{bucket}/"));
             }
         }
         Ok(all.into_iter().collect())
+    }
+
+    async fn has_versions(&self, name: &BucketName) -> Result<bool, ObjectError> {
+        let mut request = ListRequest::first(1);
+        loop {
+            let listing = self.list_history(name, &request, View::S3).await?;
+            request.after = listing.next;
+            if !listing.entries.is_empty() || request.after.is_none() {
+                return Ok(!listing.entries.is_empty());
+            }
+        }
     }
 
     async fn has_objects(&self, name: &BucketName) -> Result<bool, ObjectError> {

@@ -19,10 +19,11 @@
 
 use std::time::Duration;
 
-use super::{ObjectError, Objects, Ring, decode, unexpected_reply, version_and_copies};
+use super::{Change, ObjectError, Objects, Ring, decode, unexpected_reply, version_and_copies};
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply, Unavailability};
 use roundel_base::item::{Item, Key, Record, Value};
-use roundel_base::object::{FileCall, FileReply, Hold, Object, ObjectName, Stored, key};
+use roundel_base::object::history::Head;
+use roundel_base::object::{FileCall, FileReply, Object, ObjectName, Stored, key};
 use roundel_base::rate::Backoff;
 use roundel_base::strong::request::{self, Answer, LeaseBinding, Outcome, Revision, Step};
 use roundel_base::version::Version;
@@ -76,21 +77,26 @@ struct Claim {
 }
 
 impl<R: Ring> Objects<R> {
-    /// Writes an object, or a tombstone for `None`, if the condition holds.
+    /// Writes an object or a tombstone, if the condition holds.
     pub(super) async fn write_if(
         &self,
         name: &ObjectName,
-        object: Option<&Object>,
-        hold: Option<Hold>,
+        change: Change<'_>,
         condition: &Condition,
     ) -> Result<(Version, usize), ObjectError> {
         let (claim, record_key) = (key::claim(name), key::object(name));
         let (revision, version) = self.claim(&claim, &record_key, condition).await?;
-        let extents = object.map_or_else(Vec::new, |it| it.content.extents());
-        if !extents.is_empty() {
-            self.hold(extents, hold).await?;
+        let mut value = change.object.map(Stored::to_value);
+        if change.at.is_some() {
+            Box::pin(self.log_head(name, change.hold)).await?;
+            (value, _) = Box::pin(self.log_change(name, change, version)).await?;
         }
-        let value = object.map(Stored::to_value);
+        let extents = change
+            .object
+            .map_or_else(Vec::new, |it| it.content.extents());
+        if !extents.is_empty() || change.at.is_some() {
+            self.hold(extents, change.hold).await?;
+        }
         let item = Item {
             key: record_key,
             record: Record { version, value },
@@ -166,7 +172,14 @@ impl<R: Ring> Objects<R> {
             return Err(unexpected_reply());
         };
         let value = record.as_ref().and_then(|record| record.value.as_ref());
-        condition.check(value.map(decode::<Object>).transpose()?.as_ref())?;
+        let current = match (value, key::object_name(key)) {
+            (Some(value), Some(name)) if Head::is_lookup(value) => {
+                let first = Box::pin(self.first_entry(&name, false)).await?;
+                first.and_then(|row| row.entry.object)
+            }
+            _ => value.map(decode::<Object>).transpose()?,
+        };
+        condition.check(current.as_ref())?;
         Ok(record.map(|record| record.version))
     }
 

@@ -2,7 +2,9 @@
 
 use roundel_base::call::CallError;
 use roundel_base::limit;
+use roundel_base::object::BucketName;
 use roundel_base::object::{METADATA_BYTES_MAX, PARTS_MAX};
+use roundel_base::time::WallTime;
 
 /// Why a procedure on files failed. Front ends translate it to codes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,4 +65,53 @@ pub enum ObjectError {
     /// The board could not serve a call, usually for lack of replicas. A write may have happened.
     #[error(transparent)]
     Ring(#[from] CallError),
+    /// A procedure on history failed.
+    #[doc(hidden)]
+    #[error(transparent)]
+    History(#[from] HistoryError),
+}
+
+/// The reason why a procedure on history fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HistoryError {
+    /// The bucket logs no writes.
+    #[error(
+        "the bucket {0} has no history; switch it on with `roundel history ring:{0} --keep 30d`"
+    )]
+    Off(BucketName),
+    /// The ring lacks store format 4.
+    #[error(
+        "versioning needs a newer storage format, which only the ring's owner can choose; run \
+         `roundel history ring:{0} --keep 30d` once"
+    )]
+    NotRaised(BucketName),
+    /// The file has no version with this id.
+    #[error("this version does not exist; list the versions with `roundel ls --versions`")]
+    NoSuchVersion,
+    /// The version is a delete marker.
+    #[error("this version records a removal and has no content; choose an earlier one")]
+    Marker,
+    /// The time lies after the present. Both are in milliseconds since 1970.
+    #[error(
+        "this time is in the future; choose one from {} to {} UTC",
+        WallTime(*oldest_ms), WallTime(*now_ms)
+    )]
+    Future {
+        /// The oldest complete state.
+        oldest_ms: u64,
+        /// The present.
+        now_ms: u64,
+    },
+    /// The time lies before the oldest complete state.
+    #[error(
+        "the history is complete only from {} to {} UTC; choose such a time, or add --partial to \
+         get what is left",
+        WallTime(oldest_ms + 999), WallTime(*now_ms)
+    )]
+    TooOld {
+        /// The oldest complete state.
+        oldest_ms: u64,
+        /// The present.
+        now_ms: u64,
+    },
 }

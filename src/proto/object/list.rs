@@ -7,9 +7,10 @@ use roundel_base::limit;
 use roundel_base::object::{
     BucketName, Checksum, Object, ObjectName, Upload, UploadId, key, metadata_bytes,
 };
+use roundel_base::version::Version;
 
 /// Items of the first scan after a folder was skipped. The next folder is probably large too.
-const PAGE_ITEMS_MIN: usize = 32;
+pub(super) const PAGE_ITEMS_MIN: usize = 32;
 
 /// A request for a page of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,12 +64,26 @@ pub struct Entry {
     pub metadata_bytes: usize,
 }
 
+impl Entry {
+    pub(super) fn new(key: &str, object: Object) -> Self {
+        Entry {
+            key: key.to_owned(),
+            size: object.size(),
+            etag: object.etag(),
+            time_ms: object.time_ms,
+            metadata_bytes: metadata_bytes(&object.metadata),
+            checksum: object.checksum,
+        }
+    }
+}
+
 /// A position in the records with one first letter. Names are keys without that letter.
 pub(super) struct Cursor {
     letter: &'static str,
     prefix: String,
     /// `None` at the end.
     after: Option<Key>,
+    accepts_degraded: bool,
 }
 
 impl Cursor {
@@ -78,11 +93,25 @@ impl Cursor {
             letter,
             after: (prefix.len() <= limit::OWN_KEY_BYTES_MAX).then(|| key::before(letter)),
             prefix,
+            accepts_degraded: false,
         }
     }
 
+    /// Chooses whether pages are returned that may miss an acknowledged record.
+    pub(super) fn accepting_degraded(self, accepts_degraded: bool) -> Self {
+        Cursor {
+            accepts_degraded,
+            ..self
+        }
+    }
+
+    /// Skips all names before `name`.
+    pub(super) fn start_at(&mut self, name: &str) {
+        self.skip_to(&before(name));
+    }
+
     /// Skips all names up to and including `name`.
-    fn skip_to(&mut self, name: &str) {
+    pub(super) fn skip_to(&mut self, name: &str) {
         let mut text = self.letter.to_owned();
         // No key is this long, so the rest does not affect the order.
         for character in name.chars() {
@@ -98,8 +127,7 @@ impl Cursor {
 
     /// Skips all names that start with `prefix`.
     pub(super) fn skip_all(&mut self, prefix: &str) {
-        let padding = std::iter::repeat_n(char::MAX, limit::OWN_KEY_BYTES_MAX / 4);
-        self.skip_to(&prefix.chars().chain(padding).collect::<String>());
+        self.skip_to(&after_all(prefix));
     }
 
     /// Returns the next names and values, or `None` at the end. A page may be empty.
@@ -108,6 +136,20 @@ impl Cursor {
         objects: &Objects<R>,
         limit: usize,
     ) -> Result<Option<Vec<(String, Value)>>, ObjectError> {
+        let page = self.next_records(objects, limit).await?;
+        Ok(page.map(|page| {
+            page.into_iter()
+                .map(|(name, value, _)| (name, value))
+                .collect()
+        }))
+    }
+
+    /// Like [`Cursor::next_page`], with the versions.
+    pub(super) async fn next_records<R: Ring>(
+        &mut self,
+        objects: &Objects<R>,
+        limit: usize,
+    ) -> Result<Option<Vec<(String, Value, Version)>>, ObjectError> {
         let Some(after) = self.after.take() else {
             return Ok(None);
         };
@@ -117,7 +159,9 @@ impl Cursor {
             limit: limit.min(limit::PAGE_ITEMS_MAX),
         };
         let items = match objects.ring.call(Call::ScanItems(request)).await? {
-            Reply::Page { degraded: true, .. } => return Err(ObjectError::ListIncomplete),
+            Reply::Page { degraded: true, .. } if !self.accepts_degraded => {
+                return Err(ObjectError::ListIncomplete);
+            }
             Reply::Page { items, next, .. } => {
                 self.after = next;
                 items
@@ -128,6 +172,7 @@ impl Cursor {
             Some((
                 key::rest(&item.key, self.letter)?.to_owned(),
                 item.record.value?,
+                item.record.version,
             ))
         });
         Ok(Some(named.collect()))
@@ -144,15 +189,7 @@ impl<R: Ring> Objects<R> {
         bucket: &BucketName,
         request: &ListRequest,
     ) -> Result<Listing<Entry>, ObjectError> {
-        let entry = |key: &str, object: Object| Entry {
-            key: key.to_owned(),
-            size: object.size(),
-            etag: object.etag(),
-            time_ms: object.time_ms,
-            metadata_bytes: metadata_bytes(&object.metadata),
-            checksum: object.checksum,
-        };
-        self.list_with(bucket, request, entry).await
+        self.list_with(bucket, request, Entry::new).await
     }
 
     /// Like [`Objects::list`], with the entry that a function makes of each key and record.
@@ -210,8 +247,11 @@ impl<R: Ring> Objects<R> {
         // One more than the limit shows whether more follows.
         let mut page_items = (limit + 1).max(PAGE_ITEMS_MIN);
         while limit > 0
-            && let Some(page) = cursor.next_page(self, page_items).await?
+            && let Some(mut page) = cursor.next_page(self, page_items).await?
         {
+            if letter == key::OBJECTS {
+                page = self.resolve_lookups(page).await?;
+            }
             let mut last_folder = None;
             for (name, value) in &page {
                 let key = name.split_once('/').map_or("", |(_, key)| key);
@@ -251,8 +291,22 @@ impl<R: Ring> Objects<R> {
     }
 }
 
+/// Returns a text that follows all names with this prefix, and precedes all later ones.
+pub(crate) fn after_all(prefix: &str) -> String {
+    let padding = std::iter::repeat_n(char::MAX, limit::OWN_KEY_BYTES_MAX / 4);
+    prefix.chars().chain(padding).collect()
+}
+
+/// Returns a text that directly precedes this name, which has no NUL.
+pub(crate) fn before(name: &str) -> String {
+    let mut start = name.to_owned();
+    let last = start.pop().map_or(0, u32::from);
+    start.extend((0..last).rev().find_map(char::from_u32));
+    after_all(&start)
+}
+
 /// Returns the folder into which a key is combined. The id after an upload's key does not count.
-fn folder_of<'k>(key: &'k str, request: &ListRequest) -> Option<&'k str> {
+pub(super) fn folder_of<'k>(key: &'k str, request: &ListRequest) -> Option<&'k str> {
     let ListRequest {
         prefix, delimiter, ..
     } = request;

@@ -14,11 +14,14 @@
 //! | abort | removes only the latter, so it cannot harm a finished object |
 //! | list | a scan of the records, which fails if it could miss an acknowledged object |
 //!
-//! A write with a [`Condition`] also takes a strong key; see `condition`.
+//! A write with a [`Condition`] also takes a strong key; see `condition`. In a bucket with
+//! history, every write is logged first; see `history`.
 
 mod bucket;
 mod condition;
 mod error;
+#[doc(hidden)]
+pub mod history;
 mod list;
 mod multipart;
 mod pipeline;
@@ -30,12 +33,14 @@ use std::time::Duration;
 pub use condition::Condition;
 pub use error::ObjectError;
 pub use list::{Entry, ListRequest, Listing};
+pub(crate) use list::{after_all, before};
 pub use multipart::{Assembly, Completion};
 pub use transfer::{Reader, Writer, Written};
 
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
 use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
 use roundel_base::item::{Key, Value};
+use roundel_base::object::history::{RunningTime, Versioning};
 use roundel_base::object::{
     BucketName, Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object,
     ObjectName, Stored, Usage, extents_of, key, metadata_bytes,
@@ -93,6 +98,23 @@ pub struct Objects<R> {
     ring: R,
 }
 
+/// A write of a name.
+#[derive(Clone, Copy, Debug)]
+struct Change<'a> {
+    /// The object, or `None` to remove the name.
+    object: Option<&'a Object>,
+    /// The hold under which the object's content was written or read.
+    hold: Option<Hold>,
+    /// The reading of the bucket's counter, or `None` if it has no history.
+    at: Option<RunningTime>,
+    /// The bucket's S3 versioning.
+    versioning: Versioning,
+    /// An undo makes it.
+    is_undo: bool,
+    /// The write may use the space that blocks leave free.
+    may_use_reserve: bool,
+}
+
 impl<R: Ring> Objects<R> {
     /// Creates the procedures for a board.
     pub fn new(ring: R) -> Self {
@@ -119,7 +141,7 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// [`ObjectError::NoSuchKey`] or [`ObjectError::NoSuchBucket`] only if that is certain.
     pub async fn get(&self, name: &ObjectName) -> Result<Object, ObjectError> {
-        match self.read(key::object(name), Consistency::Quorum).await? {
+        match self.current(name).await?.and_then(|row| row.entry.object) {
             Some(object) => Ok(object),
             None => {
                 self.check_bucket(name.bucket()).await?;
@@ -157,9 +179,7 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// As [`Objects::get`].
     pub async fn source(&self, name: &ObjectName) -> Result<Source, ObjectError> {
-        let hold = self.hold(Vec::new(), None).await?;
-        let object = self.get(name).await?;
-        Ok(Source { object, hold })
+        self.source_version(name, None).await
     }
 
     /// Writes a copy that shares the blocks of its source. The caller may have changed the time and
@@ -186,12 +206,17 @@ impl<R: Ring> Objects<R> {
         name: &ObjectName,
         condition: &Condition,
     ) -> Result<Option<Version>, ObjectError> {
+        let change = self.change(name, None, None).await?;
+        if change.at.is_some() {
+            let written = Box::pin(self.write_logged(name, change, condition)).await?;
+            return Ok(written.map(|(version, _)| version));
+        }
         let key = key::object(name);
         let has_blocks = self.has_blocks(&key).await;
         let removed = match condition {
             Condition::None => self.remove(key).await,
             _ => {
-                let written = self.write_if(name, None, None, condition).await;
+                let written = self.write_if(name, change, condition).await;
                 written.map(|(version, _)| Some(version))
             }
         };
@@ -246,12 +271,19 @@ impl<R: Ring> Objects<R> {
         condition: &Condition,
     ) -> Result<Committed, ObjectError> {
         check_metadata(&object.metadata)?;
-        let key = key::object(name);
-        let replaces_blocks = self.has_blocks(&key).await;
+        let (key, change) = (
+            key::object(name),
+            self.change(name, Some(&object), hold).await?,
+        );
+        let replaces_blocks = change.at.is_none() && self.has_blocks(&key).await;
         let extents = object.content.extents();
-        let written = match condition {
-            Condition::None => self.write_held(key, object.to_value(), hold).await,
-            _ => self.write_if(name, Some(&object), hold, condition).await,
+        let written = match (change.at, condition) {
+            (Some(_), _) => {
+                let written = Box::pin(self.write_logged(name, change, condition)).await;
+                written.and_then(|it| it.ok_or_else(unexpected_reply))
+            }
+            (None, Condition::None) => self.write_held(key, object.to_value(), hold).await,
+            (None, _) => self.write_if(name, change, condition).await,
         };
         if replaces_blocks || (written.is_err() && !extents.is_empty()) {
             self.note_garbage().await;

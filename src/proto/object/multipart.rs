@@ -154,9 +154,7 @@ impl<R: Ring> Objects<R> {
         let stored = self.parts(id).await?;
         let upload = match self.upload(name, id).await {
             Err(ObjectError::NoSuchUpload) => {
-                let object = self
-                    .read::<Object>(key::object(name), Consistency::Quorum)
-                    .await?;
+                let object = self.current(name).await?.and_then(|row| row.entry.object);
                 let object = object.filter(|object| object.upload == Some(id));
                 return object
                     .map(Completion::Done)

@@ -42,6 +42,10 @@ pub const VERSION_RAISED: u8 = 4;
 pub const VERSION_ENCRYPTED: u8 = 5;
 /// Two boards that both list this protocol exchange reports about their data and disks.
 pub(crate) const VERSION_INTEGRITY: u8 = 6;
+/// Protocol 4 with file history. A board lists it if it has store format 4 or may get it, and in
+/// the first case it no longer lists 4.
+#[doc(hidden)]
+pub const VERSION_HISTORY: u8 = 7;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
 /// a hello with another field, and ignore a number that they do not know.
 pub const FEATURE_AES: u8 = 128;
@@ -54,14 +58,25 @@ pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
     let aes = has_aes_instructions.then_some(FEATURE_AES);
     let all = VERSIONS
         .into_iter()
-        .chain([VERSION_RAISED, VERSION_ENCRYPTED, VERSION_INTEGRITY])
+        .chain([
+            VERSION_RAISED,
+            VERSION_ENCRYPTED,
+            VERSION_INTEGRITY,
+            VERSION_HISTORY,
+        ])
         .chain(aes);
     all.collect()
 }
 
 /// Returns whether the board that lists these protocols is raised.
 pub fn is_raised(protocols: &[u8]) -> bool {
-    protocols.contains(&VERSION_RAISED) && !protocols.iter().any(|it| VERSIONS.contains(it))
+    (protocols.contains(&VERSION_RAISED) || protocols.contains(&VERSION_HISTORY))
+        && !protocols.iter().any(|it| VERSIONS.contains(it))
+}
+
+/// Returns whether the board that lists these protocols has store format 4.
+pub(crate) fn has_history(protocols: &[u8]) -> bool {
+    is_raised(protocols) && !protocols.contains(&VERSION_RAISED)
 }
 
 /// The reason why a session rejects a frame. The sender is not notified.
@@ -293,7 +308,9 @@ impl Handshake {
     }
 
     fn check(&self, theirs: &Hello) -> Result<(), HandshakeError> {
-        let mut base = VERSIONS.into_iter().chain([VERSION_RAISED]);
+        let mut base = VERSIONS
+            .into_iter()
+            .chain([VERSION_RAISED, VERSION_HISTORY]);
         if !base.any(|version| self.is_common(theirs, version)) {
             return Err(HandshakeError::Versions {
                 got: theirs.versions.clone(),

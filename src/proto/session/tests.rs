@@ -114,7 +114,7 @@ fn listing(identity: &Identity, incarnation: u8, versions: &[u8]) -> Hello {
 fn links_use_the_best_cipher_that_both_ends_list() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
     let (aes, plain, older) = (protocols(true), protocols(false), VERSIONS.to_vec());
-    assert_eq!(plain, [2, 3, 4, 5, 6]);
+    assert_eq!(plain, [2, 3, 4, 5, 6, 7]);
     for (mine, theirs, expected) in [
         (&aes, &aes, Some(Algorithm::Aes256Gcm)),
         (&aes, &plain, Some(Algorithm::ChaCha20Poly1305)),

@@ -6,15 +6,17 @@
 use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};
 
-use crate::object::{ListRequest, ObjectError, Objects, Ring, unexpected_reply};
+use super::complete::pass_before;
+use crate::object::history::Selector;
+use crate::object::{ListRequest, ObjectError, Objects, Ring, after_all, before, unexpected_reply};
 use roundel_base::call::{Call, CallError, Consistency, PageRequest, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::merge::{self, Kind, Mutation};
-use roundel_base::object::{BucketName, ObjectName, metadata_bytes};
+use roundel_base::object::{BucketName, KEY_BYTES_MAX, ObjectName, metadata_bytes};
 use roundel_base::site::Share;
 use roundel_base::strong::is_strong;
-use roundel_base::version::Version;
+use roundel_base::version::{Stamp, Version};
 use roundel_wire::jsonrpc::Json;
 use roundel_wire::site::{
     Chunk, Comparison, Description, HEADS_BYTES_MAX, HEADS_MAX, Head, Refusal, Request, reason,
@@ -45,11 +47,21 @@ impl<R: Ring> Collection<'_, R> {
         after: Option<&str>,
         until: Option<&str>,
     ) -> Result<(Vec<Head>, bool), ObjectError> {
+        self.heads_at(after, until, None).await
+    }
+
+    /// Like [`Collection::heads`], for the state at a time if one is given.
+    async fn heads_at(
+        &self,
+        after: Option<&str>,
+        until: Option<&str>,
+        time: Option<Stamp>,
+    ) -> Result<(Vec<Head>, bool), ObjectError> {
         let (mut heads, mut after) = (Vec::new(), after.map(str::to_owned));
         let is_beyond = |key: &str| until.is_some_and(|until| key > until);
         loop {
             let (page, next) = match self.share {
-                Share::Bucket(bucket) => self.list_bucket(bucket, after).await?,
+                Share::Bucket(bucket) => self.list_bucket(bucket, after, time).await?,
                 Share::Keys(prefix) => self.list_keys(prefix, after).await?,
             };
             heads.extend(page.into_iter().take_while(|head| !is_beyond(&head.key)));
@@ -66,12 +78,13 @@ impl<R: Ring> Collection<'_, R> {
         &self,
         bucket: &BucketName,
         after: Option<String>,
+        time: Option<Stamp>,
     ) -> Result<(Vec<Head>, Option<String>), ObjectError> {
         let request = ListRequest {
             after,
             ..ListRequest::first(HEADS_MAX)
         };
-        let listing = self.objects.list(bucket, &request).await?;
+        let listing = self.objects.list_at(bucket, &request, time).await?;
         let heads = listing.entries.into_iter().map(|entry| Head {
             key: entry.key,
             size: entry.size,
@@ -117,6 +130,18 @@ impl<R: Ring> Collection<'_, R> {
     /// # Errors
     /// The refusal to send.
     pub async fn respond(&self, request: &Request, now_ms: u64) -> Result<Bytes, Refusal> {
+        let time = match (request, self.share) {
+            (
+                Request::Compare { origin, .. } | Request::Read { origin, .. },
+                Share::Bucket(bucket),
+            ) => match origin.part() {
+                (_, Some(time_ms)) => {
+                    Some(Box::pin(pass_before(self.objects, bucket, time_ms)).await?)
+                }
+                _ => None,
+            },
+            _ => None,
+        };
         match request {
             Request::Call { .. } => Err(Refusal::NotShared),
             Request::Compare {
@@ -125,9 +150,17 @@ impl<R: Ring> Collection<'_, R> {
                 digest,
                 ..
             } => {
-                let listed = self.heads(after.as_deref(), until.as_deref()).await;
+                let listed = self
+                    .heads_at(after.as_deref(), until.as_deref(), time)
+                    .await;
                 let (heads, has_more) = listed.map_err(refusal)?;
-                Ok(compare(heads, has_more, *digest, now_ms).encode())
+                Ok(compare(
+                    heads,
+                    has_more,
+                    *digest,
+                    time.map_or(now_ms, Stamp::wall_ms),
+                )
+                .encode())
             }
             Request::Read {
                 key,
@@ -142,7 +175,7 @@ impl<R: Ring> Collection<'_, R> {
                     length: u64::from(*length),
                 };
                 let (description, bytes) = match self.share {
-                    Share::Bucket(bucket) => self.read_object(bucket, key, wanted).await?,
+                    Share::Bucket(bucket) => self.read_object(bucket, (key, time), wanted).await?,
                     Share::Keys(prefix) => self.read_key(prefix, key, wanted).await?,
                 };
                 let description = (*offset == 0).then_some(description);
@@ -154,11 +187,15 @@ impl<R: Ring> Collection<'_, R> {
     async fn read_object(
         &self,
         bucket: &BucketName,
-        key: &str,
+        (key, time): (&str, Option<Stamp>),
         wanted: Wanted<'_>,
     ) -> Result<(Description, Bytes), Refusal> {
         let name = ObjectName::new(bucket.clone(), key).map_err(|_| Refusal::Removed)?;
-        let object = self.objects.get(&name).await.map_err(refusal)?;
+        let object = self
+            .objects
+            .get_version(&name, time.map(Selector::AsOf))
+            .await
+            .map_err(refusal)?;
         let parts = object.content.parts().iter().map(|part| part.size);
         let description = Description {
             size: object.size(),
@@ -201,6 +238,18 @@ impl<R: Ring> Collection<'_, R> {
             Err(error) => Err(refusal(error.into())),
         }
     }
+}
+
+/// Returns the key after which the keys with a prefix begin, and the one with which they end.
+#[doc(hidden)]
+pub fn bounds(prefix: &str) -> [Option<String>; 2] {
+    [before, after_all].map(|bound| {
+        let mut key = bound(prefix);
+        while key.len() > KEY_BYTES_MAX {
+            key.pop();
+        }
+        Some(key).filter(|_| !prefix.is_empty())
+    })
 }
 
 /// The bytes that a read asks for.

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | [`link`] | the state machine of one link: requests, priorities, the rate, pings |
 //! | [`collection`] | a bucket or a key prefix as a list of objects; answers a copy's requests |
+//! | `complete` | the times at which a copy with history was complete |
 //! | [`copy`] | a pass, which brings a copy up to date or restores one |
 //!
 //! `wire/site` has the messages. `service/site` pairs rings and checks rights, and `runtime/site`
 //! owns the connections.
 
 pub mod collection;
+mod complete;
 pub mod copy;
 pub mod link;

@@ -22,6 +22,7 @@ pub struct Handle {
     pub(super) hints: mpsc::Sender<Hint>,
     pub(super) changes: watch::Receiver<()>,
     pub(super) raised: watch::Receiver<bool>,
+    pub(super) history: watch::Receiver<bool>,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) program: watch::Receiver<Arc<Program>>,
 }
@@ -62,6 +63,12 @@ impl Handle {
     /// Subscribes to whether the board is raised, so that the ring may have files.
     pub fn raised(&self) -> watch::Receiver<bool> {
         self.raised.clone()
+    }
+
+    /// Subscribes to whether the store has format 4, so that buckets may have history.
+    #[doc(hidden)]
+    pub fn history(&self) -> watch::Receiver<bool> {
+        self.history.clone()
     }
 
     /// Subscribes to the cluster keys.

@@ -237,7 +237,7 @@ impl Driver {
         let (changed, changes) = watch::channel(());
         let (keys_in, keys) = watch::channel(keys_of(&parts.board));
         let (program_in, program) = watch::channel(Arc::default());
-        let (owner, raised) = (parts.owner, parts.store.raised());
+        let (owner, raised, history) = (parts.owner, parts.store.raised(), parts.store.history());
         owner.set_generation(parts.board.keys().generation());
         let (keyrings, keyrings_written) =
             keyring::writer_with_owner(parts.keyring, Some(owner.clone()));
@@ -283,6 +283,7 @@ impl Driver {
                 hints: hints_in,
                 changes,
                 raised,
+                history,
                 keys,
                 program,
             },

@@ -204,6 +204,8 @@ pub(super) struct Db {
     pub is_newly_damaged: bool,
     /// The store has format 3.
     pub is_raised: bool,
+    /// The store has format 4.
+    pub has_history: bool,
 }
 
 impl Db {
@@ -234,6 +236,7 @@ impl Db {
             path: path.to_owned(),
             is_newly_damaged: false,
             is_raised: false,
+            has_history: false,
         };
         if db.database.keyspace_exists(ROWS) {
             db.make_rows().map_err(fail)?;

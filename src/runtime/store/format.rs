@@ -29,7 +29,7 @@
 //! Format 1 has no hash tree; the tree is added when such a store is opened. Format 3 adds own
 //! keys, kind 3, and two more numbers in `.counts`: the bytes of files, and those of them outside
 //! the database. Own keys do not count as items. A store changes to format 3 only when its ring is
-//! raised, and never back.
+//! raised, and never back. Format 4 differs only in its own keys (`base/object/history`).
 
 use bytes::Bytes;
 
@@ -40,8 +40,10 @@ use roundel_base::range::KeyRange;
 use roundel_base::tree::Sum;
 use roundel_base::version::{Stamp, Version};
 
-/// The newest format of everything in the store's directory: that of a raised board.
-pub const STORE_FORMAT: u32 = 3;
+/// The newest format of everything in the store's directory: that of a ring with file history.
+pub const STORE_FORMAT: u32 = 4;
+/// The format of a ring that is raised for files.
+pub(super) const STORE_FORMAT_FILES: u32 = 3;
 /// The format of a store whose ring is not raised. Older releases read it.
 pub const STORE_FORMAT_UNRAISED: u32 = 2;
 /// The kind of a record whose value is a file.

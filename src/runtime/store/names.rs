@@ -15,9 +15,12 @@ use super::entry::{PatchedFile, evict};
 use super::space::Space;
 use super::{format, large, manifest, table};
 use roundel_base::item::{Item, Key};
+use roundel_base::object::history;
 use roundel_base::object::{extents_of, key};
 
 const FILE: &str = "names";
+/// The kinds of records in the dump, in the order of their keys.
+const LETTERS: [&str; 4] = [history::RECORDS, key::OBJECTS, history::TRASH, history::LOG];
 
 /// Replaces the dump, unless it is current and intact. It stops once `check` fails.
 pub(super) fn dump(
@@ -27,7 +30,8 @@ pub(super) fn dump(
     check: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     let each_block = |take: &mut dyn FnMut(&[u8]) -> io::Result<()>| {
-        for guard in db.items.prefix(key::before(key::OBJECTS).to_bytes()) {
+        let records = |letter| db.items.prefix(key::before(letter).to_bytes());
+        for guard in LETTERS.into_iter().flat_map(records) {
             check()?;
             let (name, record) = guard.into_inner().map_err(io::Error::other)?;
             take(&table::encode_block(&name, &record))?;
@@ -60,7 +64,8 @@ pub(super) fn read(store: &Path, take: &mut dyn FnMut(Item) -> io::Result<()>) -
         return Ok(());
     };
     let read = table::read(file, &mut |entry| {
-        let key = Key::from_bytes(entry.key).filter(|it| key::object_name(it).is_some());
+        let key = Key::from_bytes(entry.key)
+            .filter(|it| key::object_name(it).is_some() || history::is_history_key(it));
         let record = entry.value.and_then(|it| format::decode(it).ok());
         key.zip(record)
             .map_or(Ok(()), |(key, record)| take(Item { key, record }))

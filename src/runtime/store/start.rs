@@ -16,10 +16,12 @@ use nix::fcntl::{Flock, FlockArg};
 use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
-use super::format::{self, STORE_FORMAT, STORE_FORMAT_UNRAISED};
+use super::format::{self, STORE_FORMAT, STORE_FORMAT_FILES, STORE_FORMAT_UNRAISED};
 use super::{committed, journal, large, manifest, memtable, names, rescue, salvage};
 use crate::datadir::is_storage_failure;
 use roundel_base::item::Key;
+use roundel_base::object::history;
+use roundel_base::object::key;
 use roundel_base::store::META_DAMAGE;
 
 /// The log target of this module. It is fixed, because log filters refer to it.
@@ -28,6 +30,8 @@ const TARGET: &str = "roundel_runtime::store::medium";
 /// The version assumed for a format file that has lost its number. The store is then upgraded like
 /// an old one.
 const FORMAT_LOST: u32 = 0;
+/// An empty file beside the format file of format 4, which stands in for it if it is lost.
+const HISTORY_MARKER: &str = "history";
 
 /// Opens the store below `path`, or creates one if there is none.
 ///
@@ -82,26 +86,38 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     let large = fs::read_dir(path.join(large::DIRECTORY));
     let (has_large, has_blocks) = (large.is_ok(), large.is_ok_and(|mut it| it.next().is_some()));
     let has_own_keys = || db.items.prefix([Key::OWN_MARK]).next().is_some();
-    db.is_raised = match found {
+    let has_marker = path.join(HISTORY_MARKER).exists();
+    let has_history_keys = || {
+        db.items
+            .prefix(key::before(history::RECORDS).to_bytes())
+            .next()
+            .is_some()
+    };
+    // The marker or an empty directory may be left from a raise that a power cut interrupted.
+    db.has_history = match found {
         Some(STORE_FORMAT) => true,
-        // An empty directory may be left from a raise that a power cut interrupted.
+        Some(FORMAT_LOST) | None => has_marker || has_history_keys(),
+        _ => has_history_keys(),
+    };
+    db.is_raised = match found {
+        _ if db.has_history => true,
+        Some(STORE_FORMAT_FILES) => true,
         Some(STORE_FORMAT_UNRAISED) => has_blocks || (has_large && has_own_keys()),
         _ => has_large,
     };
-    if db.is_raised && found == Some(STORE_FORMAT_UNRAISED) {
-        write_format(path, STORE_FORMAT)?;
-    }
+    let format = match (db.has_history, db.is_raised) {
+        (true, _) => STORE_FORMAT,
+        (_, true) => STORE_FORMAT_FILES,
+        _ => STORE_FORMAT_UNRAISED,
+    };
     if found.is_some_and(|format| format < STORE_FORMAT_UNRAISED) {
         let added = db.write_tree(&db.scan_tree());
         added.map_err(|error| database_error(path, error))?;
-        write_format(
-            path,
-            if db.is_raised {
-                STORE_FORMAT
-            } else {
-                STORE_FORMAT_UNRAISED
-            },
-        )?;
+    }
+    if db.has_history && !has_marker {
+        raise_for_history(path)?;
+    } else if found.is_some_and(|found| found != format) {
+        write_format(path, format)?;
     }
     if db.is_raised && !has_large {
         large::create_directory(&path.join(large::DIRECTORY)).map_err(fail)?;
@@ -115,6 +131,13 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
 /// in for a format file that is lost.
 pub(super) fn raise(path: &Path) -> Result<(), OpenError> {
     large::create_directory(&path.join(large::DIRECTORY)).map_err(|error| io_error(path, error))?;
+    write_format(path, STORE_FORMAT_FILES)
+}
+
+/// Changes the store from format 3 to 4. The marker comes first, for the same reason.
+pub(super) fn raise_for_history(path: &Path) -> Result<(), OpenError> {
+    let marked = crate::datadir::write_atomically(&path.join(HISTORY_MARKER), b"");
+    marked.map_err(|error| io_error(path, error))?;
     write_format(path, STORE_FORMAT)
 }
 
@@ -122,7 +145,8 @@ pub(super) fn raise(path: &Path) -> Result<(), OpenError> {
 pub fn format_in_use(path: &Path) -> u32 {
     match check_format(path) {
         Ok(Some(format)) if format != FORMAT_LOST => format.max(STORE_FORMAT_UNRAISED),
-        _ if path.join(large::DIRECTORY).exists() => STORE_FORMAT,
+        _ if path.join(HISTORY_MARKER).exists() => STORE_FORMAT,
+        _ if path.join(large::DIRECTORY).exists() => STORE_FORMAT_FILES,
         _ => STORE_FORMAT_UNRAISED,
     }
 }

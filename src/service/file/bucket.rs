@@ -164,12 +164,16 @@ impl<B: Backend> Service<B> {
 
     /// Adds the bytes that no listing shows to the message of a full ring.
     pub(crate) async fn explain_full(&self, message: &str) -> String {
-        match self.objects().unfinished_bytes().await.div_ceil(1_000_000) {
-            0 => message.to_owned(),
-            mb => format!(
-                "{message}. Unfinished uploads take {mb} MB; `roundel rm --unfinished` drops them"
-            ),
-        }
+        let mb = self.objects().unfinished_bytes().await.div_ceil(1_000_000);
+        let unfinished =
+            format!("Unfinished uploads take {mb} MB; `roundel rm --unfinished` drops them");
+        self.histories().refresh().await;
+        let parts = [
+            Some(message.to_owned()),
+            (mb > 0).then_some(unfinished),
+            self.histories().describe_room(),
+        ];
+        Vec::from_iter(parts.into_iter().flatten()).join(". ")
     }
 
     /// Implements `get_file_state`.
@@ -182,6 +186,7 @@ impl<B: Backend> Service<B> {
             0 => 0,
             _ => self.objects().unfinished_bytes().await,
         };
+        self.histories().refresh().await;
         let boards = usage.freeing_waits_for.iter();
         let names = boards.clone().map(|(_, name)| name.as_str());
         let awaited = boards.map(|(id, name)| json!({"id": id.to_string(), "name": name}));
@@ -189,6 +194,7 @@ impl<B: Backend> Service<B> {
             "raised": usage.is_raised,
             "bytes": usage.bytes,
             "unfinished_bytes": unfinished_bytes,
+            "history_bytes": self.histories().bytes(),
             "room_bytes": usage.room_bytes,
             "writable_bytes": usage.writable_bytes,
             "limited_by": usage.limited_by,

@@ -3,6 +3,7 @@
 use roundel_base::call::CallError;
 use roundel_base::site::SiteName;
 use roundel_proto::object::ObjectError;
+use roundel_proto::object::history::HistoryError;
 
 use crate::Failure;
 use crate::quota::Overload;
@@ -76,6 +77,10 @@ fn status_of(error: &ObjectError) -> u16 {
         | ObjectError::InvalidPartOrder
         | ObjectError::PartTooSmall(_)
         | ObjectError::MetadataTooLarge => 400,
+        ObjectError::History(HistoryError::NoSuchVersion) => 404,
+        ObjectError::History(HistoryError::Marker) => 405,
+        ObjectError::History(HistoryError::NotRaised(_)) => 501,
+        ObjectError::History(_) => 400,
         ObjectError::ListIncomplete => 503,
         ObjectError::Full(_) | ObjectError::Ring(CallError::Full | CallError::NoRoom(_)) => 507,
         ObjectError::BlockLost | ObjectError::Unreadable => 500,

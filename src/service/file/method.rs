@@ -19,6 +19,7 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Fallback;
 use super::checksum::Sums;
+use super::history::list_request;
 use crate::context::CallContext;
 use crate::method::{Args, FileMethod, Method, Outcome};
 use crate::{Backend, Failure, Service};
@@ -39,11 +40,16 @@ impl<B: Backend> Service<B> {
     ) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
             // Reads check their bucket themselves, because it may be public.
-            if method.scope == Scope::Write && op != FileMethod::DropUploads {
+            if method.scope == Scope::Write
+                && !matches!(op, FileMethod::DropUploads | FileMethod::History(_))
+            {
                 self.check_bucket_reach(context.caller, &args.bucket_required("bucket")?)?;
             }
             let result = match op {
                 FileMethod::DropUploads => self.drop_uploads(context).await,
+                FileMethod::History(op) => {
+                    Box::pin(self.histories().run_method(op, args, context)).await
+                }
                 FileMethod::SumObjects => self.sum_objects(args, context.caller).await,
                 FileMethod::RaiseRing => self.raise_ring(context).await,
                 FileMethod::GetFileState => self.file_state(context.caller).await,
@@ -92,16 +98,10 @@ impl<B: Backend> Service<B> {
         fallback: Fallback,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let request = ListRequest {
-            prefix: args.prefix()?,
-            delimiter: args.text_of("delimiter")?.unwrap_or_default().into_owned(),
-            after: args.text_of("after")?.map(Into::into),
-            limit: args
-                .number("limit", 1, limit::PAGE_ITEMS_MAX)?
-                .unwrap_or(limit::PAGE_ITEMS_MAX),
-        };
+        let request = list_request(args)?;
         let Some(bucket) = args.bucket("bucket")? else {
-            return match request == ListRequest::first(limit::PAGE_ITEMS_MAX) {
+            let is_current = args.raw("as_of").is_none_or(|it| it.is_null());
+            return match is_current && request == ListRequest::first(limit::PAGE_ITEMS_MAX) {
                 true => self.list_buckets(context.caller, fallback).await,
                 false => Err(Failure::params(
                     "the list of buckets has no filters or pages; give a 'bucket', or leave the \
@@ -111,8 +111,12 @@ impl<B: Backend> Service<B> {
         };
         self.may_read_bucket(context.caller, &bucket)?;
         let objects = self.objects_with(fallback);
-        let listing = objects.list(&bucket, &request).await?;
-        if listing.entries.is_empty() && listing.folders.is_empty() {
+        let time = self
+            .histories()
+            .as_of(&bucket, args, context.caller)
+            .await?;
+        let listing = objects.list_at(&bucket, &request, time).await?;
+        if listing.entries.is_empty() && listing.folders.is_empty() && time.is_none() {
             objects.bucket(&bucket).await?;
         }
         let rows = listing.entries.iter().map(
@@ -140,7 +144,14 @@ impl<B: Backend> Service<B> {
             }
         };
         self.may_read_bucket(context.caller, name.bucket())?;
-        let object = self.objects_with(Fallback::Found).get(&name).await?;
+        let version = self
+            .histories()
+            .selector(name.bucket(), args, context.caller)
+            .await?;
+        let object = self
+            .objects_with(Fallback::for_read(version.is_some()))
+            .get_version(&name, version)
+            .await?;
         check_size(object.size())?;
         let content = self.read_content(&name, &object).await?;
         let mut result = describe(&name, &object);
@@ -229,7 +240,11 @@ impl<B: Backend> Service<B> {
         let to = self.writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
         self.check_bucket_reach(context.caller, to.bucket())?;
         let objects = self.objects();
-        let mut source = objects.source(&from).await?;
+        let version = self
+            .histories()
+            .selector(from.bucket(), args, context.caller)
+            .await?;
+        let mut source = objects.source_version(&from, version).await?;
         let time_ms = self.write_time_ms().await;
         source.object.time_ms = time_ms;
         if context.dry.is_some() {
@@ -293,7 +308,7 @@ impl<B: Backend> Service<B> {
         Ok(name)
     }
 
-    async fn create_missing_bucket(
+    pub(super) async fn create_missing_bucket(
         &self,
         bucket: &BucketName,
         time_ms: u64,

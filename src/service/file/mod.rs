@@ -12,6 +12,7 @@
 //! | `checksum` | computes checksums, on another thread for large content |
 //! | `download` | answers GET and HEAD |
 //! | `archive`, `zip` | a folder as a ZIP archive; the records of that format |
+//! | `history` | the trash and versions: their methods, warnings and upkeep |
 //! | `total` | the size and age of a folder |
 //! | `media_type`, `dlna` | the content type of a file; what televisions need |
 //! | `damage` | remembers files whose blocks are lost |
@@ -26,6 +27,7 @@ mod damage;
 pub(crate) mod dlna;
 mod download;
 mod error;
+mod history;
 pub(crate) mod media_type;
 mod method;
 mod slot;
@@ -49,6 +51,8 @@ use roundel_proto::object::{Objects, Ring};
 pub(crate) use access::object_url;
 pub(crate) use archive::Archive;
 pub(crate) use error::FileError;
+pub use history::run as keep_histories;
+pub(crate) use history::{Histories, exact_time, parse_version};
 pub(crate) use survivor::Fallback;
 pub(crate) use total::Total;
 pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
@@ -65,6 +69,7 @@ pub(crate) const CHUNK_BUCKET: &str = "cas";
 pub(crate) struct FileState {
     slots: Arc<Mutex<slot::Slots>>,
     damaged: damage::Damaged,
+    history: history::HistoryState,
     /// Held by the one archive that may have many files.
     large_archive: Arc<tokio::sync::Mutex<()>>,
     /// The last request to this board with each S3 key.
@@ -100,6 +105,10 @@ impl<B: Backend> Service<B> {
     /// Like [`Service::objects`], for a request that changes nothing.
     pub(crate) fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing<B>> {
         Objects::new(ServiceRing(self.clone(), fallback))
+    }
+
+    pub(crate) fn histories(&self) -> Histories<'_, B> {
+        Histories::new(self, &self.shared.files.history)
     }
 
     /// Returns the ring's time in milliseconds since 1970, or `None` if no board's clock is set.

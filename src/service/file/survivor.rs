@@ -26,6 +26,17 @@ pub(crate) enum Fallback {
     Degraded(Arc<OnceLock<u64>>),
 }
 
+impl Fallback {
+    /// Returns the choice for a download. Old versions are found by listings, and no sync program
+    /// reads them.
+    pub(crate) fn for_read(is_earlier: bool) -> Self {
+        match is_earlier {
+            true => Fallback::Degraded(Arc::default()),
+            false => Fallback::Found,
+        }
+    }
+}
+
 impl<B: Backend> ServiceRing<B> {
     /// Executes a call of a procedure on files.
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {

@@ -3,20 +3,22 @@
 //! The key is percent-decoded once and never normalised. `/files/BUCKET?key=KEY` is equivalent, for
 //! keys that a client would normalise. Writing needs the scope write. So does reading, unless the
 //! bucket is public or the request has a share link. Rights are checked first, so that a refusal
-//! does not reveal whether a file exists.
+//! does not reveal whether a file exists. `?version=ID` and `?as_of=TIME` read from the bucket's
+//! history, which always needs the scope write.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::object::{BucketName, NameError, Object, ObjectName};
+use roundel_proto::object::history::Selector;
 use roundel_proto::object::{Attributes, Committed, Condition, ObjectError};
 use roundel_wire::form::{self, FormError};
 use roundel_wire::jsonrpc::Code;
 
 use crate::call::Denial;
-use crate::file::{Archive, FileError, UploadPlan, Uploaded};
-use crate::file::{stored_headers, write_condition};
+use crate::file::{Archive, Fallback, FileError, UploadPlan, Uploaded};
+use crate::file::{parse_version, stored_headers, write_condition};
 use crate::quota::has_credentials;
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Failure, Service};
@@ -82,6 +84,9 @@ impl From<FormError> for Rejection {
 struct Target {
     name: ObjectName,
     is_download: bool,
+    /// The parameter that names a version or a time, and its value.
+    earlier: Option<(String, String)>,
+    is_partial: bool,
     /// The first other parameter. It belongs to a share link, or is a mistake.
     other: Option<String>,
 }
@@ -90,8 +95,12 @@ impl Target {
     fn parse(path: &str, query: &str) -> Result<Self, Rejection> {
         let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
         let (mut key, mut is_download, mut other) = (form::decode(key)?, false, None);
+        let (mut earlier, mut is_partial) = (None, false);
         for (name, value) in form::parameters(query)? {
             match name.as_str() {
+                "version" | "as_of" if earlier.is_none() => earlier = Some((name, value)),
+                "version" | "as_of" => return Err(Rejection::bad("give one 'version' or 'as_of'")),
+                "partial" => (is_partial, other) = (true, other.or(Some(name))),
                 "key" if key.is_empty() => key = value,
                 "key" => return Err(Rejection::bad("the file is named twice; leave out 'key'")),
                 "download" => is_download = true,
@@ -105,6 +114,8 @@ impl Target {
         Ok(Target {
             name: ObjectName::new(BucketName::new(&form::decode(bucket)?)?, &key)?,
             is_download,
+            earlier,
+            is_partial,
             other,
         })
     }
@@ -132,7 +143,7 @@ impl<B: Backend> Service<B> {
         self.admit_writer(request, target.name.bucket(), caller)
             .await?;
         self.check_writable(target.name.bucket())?;
-        if let Some(other) = target.other {
+        if let Some(other) = target.other.or(target.earlier.map(|it| it.0)) {
             return Err(Rejection::bad(format!(
                 "this request has no parameter '{other:.64}'; write a '?' in a name as %3F"
             )));
@@ -218,6 +229,10 @@ impl<B: Backend> Service<B> {
         caller: Caller,
     ) -> Result<StreamAnswer, Rejection> {
         let name = &target.name;
+        if target.earlier.is_some() {
+            self.check_privacy(caller, request.is_confidential())?;
+            self.histories().check_reader(caller, name.bucket())?;
+        }
         let needs_share = match self.check_reader(request, name.bucket(), caller) {
             Ok(()) => false,
             Err(denial) if target.other.is_none() => return Err(denial.into()),
@@ -227,9 +242,13 @@ impl<B: Backend> Service<B> {
             Err(_) => true,
         };
         self.admit(request, has_credentials(caller)).await?;
+        let version = match &target.earlier {
+            Some(earlier) => Some(Box::pin(self.select_version(target, earlier)).await?),
+            None => None,
+        };
         let object = self
-            .objects_with(crate::file::Fallback::Found)
-            .get(name)
+            .objects_with(Fallback::for_read(version.is_some()))
+            .get_version(name, version)
             .await;
         let is_shared = |it: &Object| self.check_share(name, it, request.path_and_query().1);
         if needs_share && !object.as_ref().is_ok_and(is_shared) {
@@ -247,9 +266,28 @@ impl<B: Backend> Service<B> {
             answer.headers.set("content-disposition", disposition);
         }
         Ok(match needs_share {
+            _ if version.is_some() => keep_private(answer),
             true => answer.with("cache-control", "private, no-cache"),
             false => self.restrict_reuse(answer, name.bucket()),
         })
+    }
+
+    async fn select_version(
+        &self,
+        target: &Target,
+        (name, value): &(String, String),
+    ) -> Result<Selector, Rejection> {
+        if name == "version" {
+            return parse_version(value).map_err(Rejection::bad);
+        }
+        let time_ms = self
+            .histories()
+            .parse_time(value)
+            .await
+            .map_err(Rejection::bad)?;
+        let objects = self.objects_with(Fallback::for_read(true));
+        let time = objects.moment(target.name.bucket(), time_ms, target.is_partial);
+        Ok(Selector::AsOf(time.await?))
     }
 
     /// Keeps other sites from embedding a private file, and caches from serving it unchecked.
@@ -257,9 +295,7 @@ impl<B: Backend> Service<B> {
         match self.is_bucket_public(bucket) {
             true if answer.headers.get("cache-control").is_some() => answer,
             true => answer.with("cache-control", "no-cache"),
-            false => answer
-                .with("cache-control", "private, no-cache")
-                .with("cross-origin-resource-policy", "same-origin"),
+            false => keep_private(answer),
         }
     }
 
@@ -361,6 +397,12 @@ impl<B: Backend> Service<B> {
             _ => answer,
         }
     }
+}
+
+fn keep_private(answer: StreamAnswer) -> StreamAnswer {
+    answer
+        .with("cache-control", "private, no-cache")
+        .with("cross-origin-resource-policy", "same-origin")
 }
 
 /// Lists the parts of a multipart upload as `SIZE*COUNT,…`, from which a client computes the ETag.

@@ -29,14 +29,42 @@ pub enum FileMethod {
     DropUploads,
     /// `sum_objects`.
     SumObjects,
+    /// A method for the history of buckets.
+    #[doc(hidden)]
+    History(HistoryMethod),
 }
 
-const BUCKET: Param = Param::required("bucket", "a bucket's name");
+/// A method that `service/file/history` implements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HistoryMethod {
+    /// Reports the settings, the totals and the warnings.
+    Get,
+    /// Changes the settings.
+    Set,
+    /// Lists versions, or removed files.
+    ListVersions,
+    /// Writes an earlier state again.
+    Undo,
+    /// Drops old versions.
+    Purge,
+}
+
+pub(super) const BUCKET: Param = Param::required("bucket", "a bucket's name");
 const KEY: Param = Param::required("key", "the file's name in the bucket");
+pub(super) const AS_OF: Param = Param::optional(
+    "as_of",
+    "an earlier time, in ms or as text; needs history and the scope write",
+);
+pub(super) const PARTIAL: Param = Param::optional(
+    "partial",
+    "true: accept a time whose files have partly expired",
+);
+const VERSION: Param = Param::optional("version", "an id from list_versions, instead of as_of");
 /// The result of a method that writes a file.
 const WRITTEN: &str = "{bucket, key, size, etag, time_ms}";
 
-const fn method(
+pub(super) const fn method(
     name: &'static str,
     scope: Scope,
     op: FileMethod,
@@ -78,6 +106,8 @@ pub(super) const METHODS: &[Method] = &[
                 "degraded",
                 "true: accept the only board left; adds synced_ms",
             ),
+            AS_OF,
+            PARTIAL,
         ],
         "{objects: [{key, size, etag, time_ms}], folders, next} or {buckets: [{name, public, \
          time_ms}]}",
@@ -103,6 +133,9 @@ pub(super) const METHODS: &[Method] = &[
             BUCKET,
             KEY,
             Param::optional("encoding", "\"base64\" (the default) or \"text\""),
+            AS_OF,
+            PARTIAL,
+            VERSION,
         ],
         "{bucket, key, size, etag, time_ms, value_base64 or text}",
         "Reads a file of up to 512 KiB. A private bucket needs the scope write.",
@@ -124,7 +157,14 @@ pub(super) const METHODS: &[Method] = &[
         "copy_object",
         Scope::Write,
         FileMethod::CopyObject,
-        &[BUCKET, KEY, Param::required("to", "\"BUCKET/KEY\"")],
+        &[
+            BUCKET,
+            KEY,
+            Param::required("to", "\"BUCKET/KEY\""),
+            AS_OF,
+            PARTIAL,
+            VERSION,
+        ],
         WRITTEN,
         "Copies a file of any size without moving data, and creates the new bucket if needed.",
     ),
@@ -185,7 +225,7 @@ pub(super) const METHODS: &[Method] = &[
         &[],
         "{raised, bytes, room_bytes, writable_bytes, limited_by, under_replicated_bytes, \
          bytes_by_replicas, accepts_two_replicas, freeing_waits_for, awaited, damaged_buckets, \
-         unfinished_bytes}",
+         unfinished_bytes, history_bytes}",
         "Reports the space that files take, the room that is left, and missing replicas.",
     ),
     method(

@@ -12,6 +12,7 @@ mod check;
 mod council;
 mod credential;
 mod file;
+mod history;
 mod key;
 mod label;
 mod machine;
@@ -39,7 +40,8 @@ pub use argument::Args;
 pub(crate) use argument::seconds;
 pub(crate) use bucket::{check_value_size, page_result, value as put_value};
 pub use council::CouncilMethod;
-pub use file::FileMethod;
+pub use file::{FileMethod, HistoryMethod};
+#[doc(hidden)]
 pub(crate) use label::{Label, labels};
 pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
 pub use notify::NotifyMethod;
@@ -180,8 +182,10 @@ impl Method {
                     | ProgramMethod::GetDelays
                     | ProgramMethod::GetCredentials
                     | ProgramMethod::ListS3Keys
-            ) | Run::File(FileMethod::ShareObject)
-                | Run::Notify(NotifyMethod::List)
+            ) | Run::File(
+                FileMethod::ShareObject
+                    | FileMethod::History(HistoryMethod::Get | HistoryMethod::ListVersions)
+            ) | Run::Notify(NotifyMethod::List)
         );
         self.scope > Scope::Read && !is_read_only
     }
@@ -204,6 +208,7 @@ impl Table {
             merge::METHODS,
             strong::METHODS,
             file::METHODS,
+            history::METHODS,
             site::METHODS,
             council::METHODS,
             state::METHODS,

@@ -9,24 +9,25 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 
 /// The JSON type of each parameter, by name. A name means the same in every method, except for
 /// those in [`TYPE_EXCEPTIONS`].
-const TYPES: [(&str, &str); 8] = [
+const TYPES: [(&str, &str); 9] = [
     (
         "string",
         "access_key action admit after allow as at base64 bucket bytes_base64 certificate code \
          cond consistency count delimiter dest disk dismiss enc encoding event fingerprint grant \
          group head_base64 id invitation key kind label lang language method mode name node origin \
-         password peer prefix scope secret service share site split sponsoring_node src store \
-         text through to type unshare url user usn value_base64 zone",
+         password path peer prefix scope secret service share site split sponsoring_node src \
+         store text through to type unshare url user usn value_base64 version zone",
     ),
     (
         "integer",
-        "after_s agree by duration every_s expires_s held keep_days lease limit max_bytes number \
-         offset rate_kib replicas since timeout ttl_s wait_s wrap",
+        "after_s agree by duration every_s expires_s held keep_days keep_s lease limit max_bytes \
+         number offset rate_kib replicas since timeout ttl_s wait_s wrap",
     ),
     (
         "boolean",
-        "accept_removals degraded downgrade dry each exact expired force last local loop map_port \
-         now old on parallel paused public replace restore resume retry serve stop sweep triggers",
+        "accept_removals default degraded downgrade dry each exact expired force history last \
+         local loop map_port now old on parallel partial paused public remove_new removed replace \
+         restore resume retry serve stop sweep triggers warn",
     ),
     (
         "array",
@@ -35,13 +36,14 @@ const TYPES: [(&str, &str); 8] = [
     ("string array", "reach"),
     ("object", "headers"),
     ("string null", "expect"),
+    ("string integer", "as_of time written_after"),
     (
         "string number boolean array object null",
         "defaults params val value weekdays",
     ),
 ];
 /// Method, parameter and type.
-const TYPE_EXCEPTIONS: [(&str, &str, &str); 7] = [
+const TYPE_EXCEPTIONS: [(&str, &str, &str); 10] = [
     ("put_entry", "expect", "integer null"),
     ("remove_entry", "expect", "integer null"),
     ("get_node_events", "after", "integer"),
@@ -49,6 +51,9 @@ const TYPE_EXCEPTIONS: [(&str, &str, &str); 7] = [
     ("get_script_log", "after", "integer"),
     ("set_fields", "fields", "object"),
     ("set_program", "triggers", "array"),
+    ("set_history", "dismiss", "boolean"),
+    ("undo_objects", "count", "boolean"),
+    ("purge_history", "count", "boolean"),
 ];
 
 /// The discovery method.

@@ -107,6 +107,7 @@ impl<B: Backend> Notifier<'_, B> {
         let me = &format!("{} ({})", overview.name, overview.id.short());
         let mut named = self.host.site_problems();
         named.extend(self.problems());
+        named.extend(self.host.histories().problems());
         // A board without a disk has a temporary identity, which ends when it is repaired.
         for member in overview
             .members

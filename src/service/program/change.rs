@@ -80,6 +80,7 @@ impl<B: Backend> Service<B> {
         version: Version,
         hops: u8,
     ) {
+        self.histories().note_write(name.bucket());
         if !removed {
             self.notifier().note_write(name.bucket().as_str());
         }

@@ -84,8 +84,13 @@ impl<B: Backend> S3Call<B> {
     pub(super) fn check_read(&self, bucket: &BucketName) -> Result<(), Error> {
         match self.service.is_bucket_public(bucket) {
             true => Ok(()),
-            false => self.check_key(Scope::Read, Some(bucket)),
+            false => self.check_private_read(bucket),
         }
+    }
+
+    /// Checks the right to read what is never public, such as old versions.
+    pub(super) fn check_private_read(&self, bucket: &BucketName) -> Result<(), Error> {
+        self.check_key(Scope::Read, Some(bucket))
     }
 
     /// Uploads check this again before they commit, because the key may have been removed.

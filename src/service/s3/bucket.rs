@@ -7,18 +7,19 @@ use std::task::Poll;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_wire::s3::document::{self, Deletion};
 use roundel_wire::s3::xml::Writer;
-use roundel_wire::s3::{Code, Error, ListQuery, Setting, WriteCondition, check_version, date};
+use roundel_wire::s3::{Code, Error, ListQuery, Setting, WriteCondition, date};
 
 use super::call::{Outcome, S3Call};
 use super::error::failed;
 use super::response::{self, REGION, add_user};
+use super::version::Deleted;
 use crate::Backend;
 use crate::stream::StreamAnswer;
 
 /// The objects of a DeleteObjects request that are deleted at the same time, and share commits.
 const CONCURRENT_DELETIONS_MAX: usize = 16;
 
-type DeletionFuture<'a> = Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>>;
+type DeletionFuture<'a> = Pin<Box<dyn Future<Output = Result<Deleted, Error>> + Send + 'a>>;
 
 impl<B: Backend> S3Call<B> {
     /// Lists the buckets that the client may read.
@@ -81,12 +82,13 @@ impl<B: Backend> S3Call<B> {
                 let message = "buckets have no tags; do not ask for them";
                 Err(Error::new(Code::NoSuchTagSet, message))
             }
+            Setting::Versioning => self.get_versioning(bucket).await,
             _ => self.fixed_answer(bucket, setting),
         }
     }
 
     pub(super) async fn object_setting(&self, name: &ObjectName, setting: Setting) -> Outcome {
-        self.objects().get(name).await.map_err(failed)?;
+        self.read_version(name).await?;
         self.fixed_answer(name.bucket(), setting)
     }
 
@@ -110,6 +112,10 @@ impl<B: Backend> S3Call<B> {
                 if let Some(version) = &deletion.version {
                     xml.text("VersionId", version);
                 }
+                if let Ok(Deleted { marker: Some(id) }) = &result {
+                    xml.text("DeleteMarker", "true");
+                    xml.text("DeleteMarkerVersionId", id);
+                }
                 if let Err(error) = result {
                     xml.text("Code", error.code.as_str());
                     xml.text("Message", &error.message);
@@ -123,11 +129,10 @@ impl<B: Backend> S3Call<B> {
 
     fn delete_one<'a>(&'a self, bucket: &'a BucketName, it: &'a Deletion) -> DeletionFuture<'a> {
         Box::pin(async move {
-            check_version(it.version.as_deref())?;
             let name = ObjectName::new(bucket.clone(), &it.key)?;
             let etag = it.etag.as_deref();
             let condition = etag.map_or(WriteCondition::None, WriteCondition::matching);
-            self.remove(&name, condition).await
+            self.remove(&name, it.version.as_deref(), condition).await
         })
     }
 
@@ -195,7 +200,7 @@ fn acl(is_public: bool) -> Writer {
 }
 
 /// Runs the deletions concurrently, and returns their results in order.
-async fn join(mut running: Vec<DeletionFuture<'_>>) -> Vec<Result<(), Error>> {
+async fn join(mut running: Vec<DeletionFuture<'_>>) -> Vec<Result<Deleted, Error>> {
     let mut results = vec![None; running.len()];
     poll_fn(|context| {
         for (future, result) in running.iter_mut().zip(&mut results) {

@@ -1,6 +1,7 @@
 //! Translates failures to S3's error codes, and counts requests by their outcome.
 
 use roundel_proto::object::ObjectError;
+use roundel_proto::object::history::HistoryError;
 use roundel_wire::jsonrpc;
 use roundel_wire::s3::{Code, Error};
 
@@ -20,6 +21,10 @@ impl From<FileError> for Error {
             FileError::Object(ObjectError::InvalidPartOrder) => Code::InvalidPartOrder,
             FileError::Object(ObjectError::PartTooSmall(_)) => Code::EntityTooSmall,
             FileError::Object(ObjectError::MetadataTooLarge) => Code::MetadataTooLarge,
+            FileError::Object(ObjectError::History(HistoryError::NoSuchVersion)) => {
+                Code::NoSuchVersion
+            }
+            FileError::Object(ObjectError::History(HistoryError::Marker)) => Code::MethodNotAllowed,
             FileError::Body(BodyError::TooSlow) => Code::RequestTimeout,
             FileError::Body(BodyError::Broken) => Code::IncompleteBody,
             FileError::Overloaded(_) | FileError::Busy => Code::SlowDown,
@@ -59,9 +64,18 @@ pub(super) fn wrong_signature(what: &str) -> Error {
     Error::new(Code::SignatureDoesNotMatch, message)
 }
 
-/// Returns the response for an error.
+/// Returns the response for an error. Its details named `x-amz-*` are header fields.
 pub(super) fn answer(error: &Error, request_id: &str) -> StreamAnswer {
+    let mut error = error.clone();
+    let fields = Vec::from_iter(
+        error
+            .details
+            .extract_if(.., |it| it.0.starts_with("x-amz-")),
+    );
     let answer = StreamAnswer::new(error.code.status(), XML, error.emit(request_id));
+    let answer = fields
+        .into_iter()
+        .fold(answer, |it, (name, value)| it.with(name, value));
     match error.details.iter().find(|(name, _)| *name == SIZE) {
         Some((_, size)) => answer.with("content-range", format!("bytes */{size}")),
         None => answer,

@@ -19,6 +19,12 @@ impl<B: Backend> S3Call<B> {
             after: query.after.clone(),
             limit: query.limit,
         };
+        if query.kind == ListKind::Versions
+            && let Some(answer) =
+                Box::pin(self.list_versions(bucket, query, request.clone())).await?
+        {
+            return Ok(answer);
+        }
         let (xml, is_empty) = if let ListKind::Uploads { id_marker } = &query.kind {
             request.after = request.after.map(|key| match id_marker.as_str() {
                 "" => format!("{key}\u{1}"),
@@ -67,20 +73,25 @@ fn entries(bucket: &BucketName, query: &ListQuery, page: &Listing<Entry>) -> Wri
             xml.text("IsLatest", "true");
         }
         xml.text("LastModified", &date::extended(entry.time_ms));
-        xml.text("ETag", &quoted_etag(&entry.etag));
-        if let Some(sum) = &entry.checksum {
-            xml.text("ChecksumAlgorithm", checksum::format(sum.algorithm).name);
-            xml.text("ChecksumType", checksum::type_name(sum.is_composite));
-        }
-        xml.value("Size", &entry.size);
-        if has_owner {
-            add_user(&mut xml, "Owner", "");
-        }
-        xml.text("StorageClass", "STANDARD");
+        add_file(&mut xml, entry, has_owner);
         xml.close();
     }
     add_folders(&mut xml, query, &page.folders);
     xml
+}
+
+/// Adds the elements of an object that follow its date.
+pub(super) fn add_file(xml: &mut Writer, entry: &Entry, has_owner: bool) {
+    xml.text("ETag", &quoted_etag(&entry.etag));
+    if let Some(sum) = &entry.checksum {
+        xml.text("ChecksumAlgorithm", checksum::format(sum.algorithm).name);
+        xml.text("ChecksumType", checksum::type_name(sum.is_composite));
+    }
+    xml.value("Size", &entry.size);
+    if has_owner {
+        add_user(xml, "Owner", "");
+    }
+    xml.text("StorageClass", "STANDARD");
 }
 
 /// Adds where the page begins, and where the next one does.
@@ -157,7 +168,7 @@ pub(super) fn add_upload(xml: &mut Writer, id: UploadId, upload: &Upload) {
     }
 }
 
-fn add_query(xml: &mut Writer, query: &ListQuery, is_truncated: bool) {
+pub(super) fn add_query(xml: &mut Writer, query: &ListQuery, is_truncated: bool) {
     xml.text("Prefix", &query.shown(&query.prefix));
     if !query.delimiter.is_empty() {
         xml.text("Delimiter", &query.shown(&query.delimiter));
@@ -168,7 +179,7 @@ fn add_query(xml: &mut Writer, query: &ListQuery, is_truncated: bool) {
     xml.value("IsTruncated", &is_truncated);
 }
 
-fn add_folders(xml: &mut Writer, query: &ListQuery, folders: &[String]) {
+pub(super) fn add_folders(xml: &mut Writer, query: &ListQuery, folders: &[String]) {
     for folder in folders {
         xml.open("CommonPrefixes", "");
         xml.text("Prefix", &query.shown(folder));

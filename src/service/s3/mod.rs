@@ -11,6 +11,7 @@
 //! | `cors` | presigned URLs in pages of other sites |
 //! | `body` | decodes and verifies bodies |
 //! | `bucket`, `list`, `object`, `multipart` | the operations |
+//! | `version` | versioning |
 //! | `response` | the parts that responses share, and the response of a slow operation |
 //! | `error` | failures as S3's codes |
 
@@ -24,6 +25,7 @@ mod list;
 mod multipart;
 mod object;
 mod response;
+mod version;
 
 use bytes::Bytes;
 
@@ -154,7 +156,12 @@ impl<B: Backend> S3Call<B> {
             _ if self.is_read() => return Ok(Bytes::new()),
             Operation::Object(_, Put(..) | PutPart(..)) => return Ok(Bytes::new()),
             Operation::Object(_, Complete(_)) => return self.read_document(None).await,
-            Operation::Bucket(_, BucketOperation::Create | BucketOperation::DeleteObjects) => true,
+            Operation::Bucket(
+                _,
+                BucketOperation::Create
+                | BucketOperation::DeleteObjects
+                | BucketOperation::SetVersioning,
+            ) => true,
             _ => false,
         };
         let document = self.read_document(self.payload.checksum.clone()).await?;
@@ -187,6 +194,7 @@ impl<B: Backend> S3Call<B> {
             BucketOperation::Delete => self.delete_bucket(bucket).await,
             BucketOperation::List(query) => self.list(bucket, &query).await,
             BucketOperation::DeleteObjects => self.delete_objects(bucket, document).await,
+            BucketOperation::SetVersioning => self.set_versioning(bucket, document).await,
             BucketOperation::Setting(setting) => self.bucket_setting(bucket, setting).await,
         }
     }
@@ -236,7 +244,7 @@ fn label(operation: &Operation) -> &'static str {
             BucketOperation::Delete => "s3_delete_bucket",
             BucketOperation::List(_) => "s3_list",
             BucketOperation::DeleteObjects => "s3_delete_objects",
-            BucketOperation::Setting(_) => "s3_bucket_setting",
+            BucketOperation::Setting(_) | BucketOperation::SetVersioning => "s3_bucket_setting",
         },
         Operation::Object(_, operation) => match operation {
             ObjectOperation::Get { .. } => "s3_get_object",

@@ -78,7 +78,9 @@ impl<B: Backend> S3Call<B> {
             answer.headers.set("etag", etag);
             set_checksum(&mut answer, sum.as_ref(), None);
         }
-        Ok(answer.with(COPIES, copies.to_string()))
+        Ok(self
+            .with_source_version(answer)
+            .with(COPIES, copies.to_string()))
     }
 
     pub(super) async fn complete(
@@ -111,7 +113,7 @@ impl<B: Backend> S3Call<B> {
         let committed = committed.await.map_err(failed)?;
         self.notify_written(name, &committed).await;
         let answer = self.completed(name, &committed.object);
-        Ok(answer.with(COPIES, committed.copies.to_string()))
+        Ok(self.acknowledge(answer, name, &committed).await)
     }
 
     pub(super) async fn abort(&self, name: &ObjectName, id: UploadId) -> Outcome {

@@ -3,13 +3,15 @@
 use std::ops::Range;
 
 use roundel_base::object::{ChecksumAlgorithm, Content, Metadata, Object, ObjectName};
-use roundel_proto::object::{Attributes, Committed, Source, check_metadata};
+use roundel_proto::object::history::HistoryError;
+use roundel_proto::object::{Attributes, Committed, ObjectError, Source, check_metadata};
 use roundel_wire::s3::xml::Writer;
 use roundel_wire::s3::{Code, CopySource, Error, WriteCondition, date};
 
 use super::call::{Outcome, S3Call, condition};
 use super::error::failed;
-use super::response::{self, COPIES, add_checksum, quoted_etag, set_checksum};
+use super::response::{self, add_checksum, quoted_etag, set_checksum};
+use super::version::{DELETE_MARKER, VERSION_ID};
 use crate::Backend;
 use crate::file::Uploaded;
 use crate::stream::StreamAnswer;
@@ -22,12 +24,15 @@ impl<B: Backend> S3Call<B> {
         overrides: &Metadata,
         has_checksum: bool,
     ) -> Outcome {
-        let mut object = self.objects().get(name).await.map_err(failed)?;
+        let (mut object, version) = self.read_version(name).await?;
         let range = part.map(|it| select_part(&mut object, it)).transpose()?;
         let answer = self
             .service
             .answer_object(&self.request, name, &object, range);
         let mut answer = answer.await?;
+        if let Some(id) = version {
+            answer.headers.set(VERSION_ID, id);
+        }
         if answer.status == 304 {
             return Ok(answer);
         }
@@ -58,11 +63,11 @@ impl<B: Backend> S3Call<B> {
         self.check_destination(name, &metadata).await?;
         let algorithm = self.payload.algorithm;
         let uploaded = self.store_body(algorithm, false).await?;
-        let Committed { object, copies, .. } =
-            self.commit(name, uploaded, metadata, wanted).await?;
+        let committed = self.commit(name, uploaded, metadata, wanted).await?;
+        let object = &committed.object;
         let mut answer = StreamAnswer::empty(200).with("etag", quoted_etag(&object.etag()));
         set_checksum(&mut answer, object.checksum.as_ref(), Some(1));
-        Ok(answer.with(COPIES, copies.to_string()))
+        Ok(self.acknowledge(answer, name, &committed).await)
     }
 
     /// Copies an object. No data moves, unless the client asks for another checksum.
@@ -75,7 +80,8 @@ impl<B: Backend> S3Call<B> {
     ) -> Outcome {
         let algorithm = self.payload.algorithm;
         let has_class = self.head.field("x-amz-storage-class").is_some();
-        if from.name == *name && metadata.is_none() && algorithm.is_none() && !has_class {
+        let is_same = from.name == *name && self.source_version().is_none();
+        if is_same && metadata.is_none() && algorithm.is_none() && !has_class {
             let message = "copying an object onto itself changes nothing; name another key, or \
                            send x-amz-metadata-directive: REPLACE";
             return Err(Error::new(Code::InvalidRequest, message));
@@ -84,7 +90,7 @@ impl<B: Backend> S3Call<B> {
         let metadata = metadata.unwrap_or_else(|| source.object.metadata.clone());
         self.check_destination(name, &metadata).await?;
         let stored = source.object.checksum.as_ref().map(|it| it.algorithm);
-        let Committed { object, copies, .. } = if algorithm.is_none() || algorithm == stored {
+        let committed = if algorithm.is_none() || algorithm == stored {
             (source.object.time_ms, source.object.metadata) = (self.time_ms, metadata);
             let (objects, wanted) = (self.objects(), condition(wanted));
             let committed = objects.copy(source, name, &wanted).await.map_err(failed)?;
@@ -95,37 +101,61 @@ impl<B: Backend> S3Call<B> {
             let uploaded = self.store_copy(source, whole, algorithm, false).await?;
             self.commit(name, uploaded, metadata, wanted).await?
         };
-        let mut xml = Writer::new("CopyObjectResult");
+        let (mut xml, object) = (Writer::new("CopyObjectResult"), &committed.object);
         xml.text("LastModified", &date::extended(object.time_ms));
         xml.text("ETag", &quoted_etag(&object.etag()));
         let parts = object.content.parts().len();
         add_checksum(&mut xml, object.checksum.as_ref(), Some(parts));
-        Ok(response::document(xml).with(COPIES, copies.to_string()))
+        let answer = self
+            .acknowledge(response::document(xml), name, &committed)
+            .await;
+        Ok(self.with_source_version(answer))
     }
 
     pub(super) async fn delete(&self, name: &ObjectName, wanted: WriteCondition) -> Outcome {
         let objects = self.objects();
         objects.check_bucket(name.bucket()).await.map_err(failed)?;
-        self.remove(name, wanted).await?;
-        Ok(StreamAnswer::empty(204))
+        let id = self.head.parameter("versionId");
+        let (deleted, answer) = (
+            self.remove(name, id, wanted).await?,
+            StreamAnswer::empty(204),
+        );
+        Ok(match (deleted.marker, id) {
+            (Some(id), _) => answer.with(DELETE_MARKER, "true").with(VERSION_ID, id),
+            (None, Some(id)) => answer.with(VERSION_ID, id),
+            (None, None) => answer,
+        })
     }
 
-    /// Deletes an object if it exists, and notifies the triggers.
-    pub(super) async fn remove(
-        &self,
-        name: &ObjectName,
-        wanted: WriteCondition,
-    ) -> Result<(), Error> {
-        let (objects, wanted) = (self.objects(), condition(wanted));
-        if let Some(version) = objects.delete(name, &wanted).await.map_err(failed)? {
-            self.service.notify_object(name, None, version).await;
+    fn source_version(&self) -> Option<&str> {
+        Some(
+            self.head
+                .field("x-amz-copy-source")?
+                .split_once("?versionId=")?
+                .1,
+        )
+    }
+
+    /// Repeats the version that a copy has named as its source.
+    pub(super) fn with_source_version(&self, answer: StreamAnswer) -> StreamAnswer {
+        match self.source_version() {
+            Some(id) => answer.with("x-amz-copy-source-version-id", id),
+            None => answer,
         }
-        Ok(())
     }
 
     /// Reads the source of a copy, and checks the conditions on it.
     pub(super) async fn source(&self, from: &CopySource) -> Result<Source, Error> {
-        let source = self.objects().source(&from.name).await.map_err(failed)?;
+        let version = self
+            .selector(from.name.bucket(), self.source_version())
+            .await?;
+        let source = self.objects().source_version(&from.name, version).await;
+        let source = source.map_err(|error| match error {
+            ObjectError::History(HistoryError::Marker) => {
+                Error::new(Code::InvalidRequest, error.to_string())
+            }
+            error => failed(error),
+        })?;
         match from.accepts(&source.object.etag(), source.object.time_ms) {
             true => Ok(source),
             false => Err(Error::new(

@@ -12,11 +12,13 @@ use bytes::Bytes;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::member::ClusterId;
+use roundel_base::object::BucketName;
+use roundel_base::object::history::Warning;
 use roundel_base::rate::Backoff;
 use roundel_base::site::CopyStatus;
 use roundel_base::time::{Now, Time};
 use roundel_proto::site::copy::{self, Host, Outcome, Plan, Response, Rules};
-use roundel_wire::site::{Comparison, Hello, Request};
+use roundel_wire::site::{Comparison, Hello, Refusal, Request, VERSION_HISTORY};
 
 use super::Sites;
 use super::definition::SiteCopy;
@@ -87,9 +89,13 @@ struct PassHost<'a, B: Backend> {
 
 impl<B: Backend> Host for PassHost<'_, B> {
     fn request(&self, request: Request) -> Response {
-        let Request::Compare { .. } = request else {
+        let Request::Compare { origin, .. } = &request else {
             return self.link.request(request);
         };
+        if origin.part().1.is_some() && !self.has_history() {
+            let reason = "it runs a release without history, and must be updated";
+            return Box::pin(std::future::ready(Err(Refusal::Unavailable(reason.into()))));
+        }
         let (response, is_public) = (self.link.request(request), self.is_public.clone());
         let note = move |it: &Bytes| is_public.store(Comparison::is_public(it), Ordering::Relaxed);
         Box::pin(async move { response.await.inspect(note) })
@@ -97,6 +103,16 @@ impl<B: Backend> Host for PassHost<'_, B> {
 
     fn now(&self) -> Now {
         self.sites.host.now()
+    }
+
+    fn has_history(&self) -> bool {
+        self.link
+            .peer()
+            .is_some_and(|it| it.versions.contains(&VERSION_HISTORY))
+    }
+
+    fn warn(&self, bucket: &BucketName, warning: &Warning) {
+        self.sites.host.histories().note_warning(bucket, warning);
     }
 
     fn report(&self, status: &CopyStatus) {
@@ -223,6 +239,7 @@ impl<B: Backend> Sites<'_, B> {
             if let Some(bucket) = copy.bucket()
                 && public
                 && copy.target == *copy.origin.share()
+                && copy.origin.part().0.is_empty()
             {
                 self.host.mark_bucket(bucket, true, context).await?;
             }

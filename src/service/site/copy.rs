@@ -3,13 +3,14 @@
 use serde_json::{Value, json};
 
 use roundel_base::object::BucketName;
+use roundel_base::object::history::Settings;
 use roundel_base::program::Kind;
 use roundel_base::rng::RngExt;
 use roundel_base::site::{COPIES_MAX, CopyProblem, Share};
-use roundel_proto::site::collection::Collection;
+use roundel_proto::site::collection::{Collection, bounds};
 use roundel_proto::site::copy::CopyState;
 use roundel_wire::jsonrpc::Code;
-use roundel_wire::site::{Hello, Origin};
+use roundel_wire::site::{Hello, Origin, VERSION_HISTORY};
 
 use super::Sites;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
@@ -75,8 +76,37 @@ impl<B: Backend> Sites<'_, B> {
         if is_new {
             self.claim_buckets(&copy, context).await?;
         }
+        if context.dry.is_none() {
+            self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
+                .await?;
+        }
         self.store_copy(&copy, context).await?;
         Ok(describe(&copy))
+    }
+
+    /// Starts the history of a copy, or gives it the copy's new number of days.
+    async fn set_copy_history(
+        &self,
+        copy: &SiteCopy,
+        starts: bool,
+        has_days: bool,
+    ) -> Result<(), Failure> {
+        let (objects, Some((bucket, wanted))) = (
+            self.host.objects(),
+            copy.bucket().zip(copy.settings.as_ref()),
+        ) else {
+            return Ok(());
+        };
+        let old = objects.nearest::<Settings>(bucket).await?;
+        if starts || (has_days && old.is_some_and(|it| it.is_copy)) {
+            let settings = Settings {
+                keep_s: u64::from(wanted.keep_days) * 86_400,
+                warns: old.is_none_or(|it| it.warns),
+                is_copy: true,
+            };
+            objects.set_history(Some(bucket), settings).await?;
+        }
+        Ok(())
     }
 
     fn site_and_share(&self, args: &Args<'_>) -> Result<(Site, Share), Failure> {
@@ -173,7 +203,7 @@ impl<B: Backend> Sites<'_, B> {
                     .copies
                     .iter()
                     .any(|it| it.target == share && !it.done);
-            if is_taken || (state.source != source && !self.is_empty(&share).await?) {
+            if is_taken || (state.source != source && !self.is_empty(&share, "").await?) {
                 return Err(Failure::params(format!(
                     "the bucket {name} is in use; choose another one with --bucket"
                 )));
@@ -187,15 +217,19 @@ impl<B: Backend> Sites<'_, B> {
         }
         state.acceptance = 0;
         if context.dry.is_none() {
-            objects.create_bucket(&bucket, copy.time_ms).await?;
+            objects
+                .create_bucket_with(&bucket, copy.time_ms, false)
+                .await?;
             state.write(&objects, &bucket).await?;
         }
         Ok(())
     }
 
-    async fn is_empty(&self, share: &Share) -> Result<bool, Failure> {
-        let objects = &self.host.objects();
-        let (heads, _) = Collection { objects, share }.heads(None, None).await?;
+    async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
+        let (objects, [after, until]) = (&self.host.objects(), bounds(prefix));
+        let (heads, _) = Collection { objects, share }
+            .heads(after.as_deref(), until.as_deref())
+            .await?;
         Ok(heads.is_empty())
     }
 
@@ -245,7 +279,7 @@ impl<B: Backend> Sites<'_, B> {
         };
         let reason = "these files need a bucket; name an empty one with --to";
         let target = target.ok_or_else(|| Failure::params(reason))?;
-        let origin = if is_old { Origin::Old } else { Origin::Copy }(share.clone());
+        let origin = self.origin_of_restore(&site, &share, args).await?;
         match self
             .definitions()
             .copy(&site.name, &share, true)
@@ -264,14 +298,15 @@ impl<B: Backend> Sites<'_, B> {
             let writable = self.host.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
         }
-        if !self.is_empty(&target).await? {
+        if !self.is_empty(&target, origin.part().0).await? {
             return Err(Failure::params(format!(
                 "{target} is not empty, and a restore replaces nothing; empty it, or restore into \
                  a new bucket with --to"
             )));
         }
+        let is_whole = matches!(origin, Origin::Copy(_));
         let mut restore = self.new_definition(&site, origin, target).await?;
-        restore.missing = if is_old { 0 } else { files };
+        restore.missing = if is_whole { files } else { 0 };
         if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
             self.host
                 .objects()
@@ -280,6 +315,45 @@ impl<B: Backend> Sites<'_, B> {
         }
         self.store_copy(&restore, context).await?;
         Ok(describe(&restore))
+    }
+
+    /// Returns the objects that the parameters `old`, `prefix` and `as_of` select.
+    async fn origin_of_restore(
+        &self,
+        site: &Site,
+        share: &Share,
+        args: &Args<'_>,
+    ) -> Result<Origin, Failure> {
+        let (share, prefix) = (share.clone(), args.prefix()?);
+        let time_ms = self.host.histories().time(args, "as_of").await?;
+        let is_older = |hello: Hello| !hello.versions.contains(&VERSION_HISTORY);
+        let reason = match (flag(args, "old")?, prefix.is_empty() && time_ms.is_none()) {
+            (true, true) => return Ok(Origin::Old(share)),
+            (false, true) => return Ok(Origin::Copy(share)),
+            (true, false) => {
+                "the old files are restored as a whole; leave out --prefix and --as-of".to_owned()
+            }
+            _ if prefix.contains(['\0', '\u{1}']) => {
+                "the prefix has a control character; shorten it".to_owned()
+            }
+            _ if time_ms > Some(self.host.write_time_ms().await) => {
+                "this time is in the future; choose an earlier one".to_owned()
+            }
+            _ if time_ms.is_some() && self.current_hello(site).is_some_and(is_older) => {
+                format!(
+                    "site {} runs a release without history; ask its owner to update it",
+                    site.name
+                )
+            }
+            _ => {
+                return Ok(Origin::Part {
+                    share,
+                    prefix,
+                    time_ms,
+                });
+            }
+        };
+        Err(Failure::params(reason))
     }
 
     /// Returns the number of files that a site's copy should have; 0 while there is no link.

@@ -172,7 +172,9 @@ impl SiteCopy {
             (Share::Keys(a), Share::Keys(b)) => a.starts_with(b) || b.starts_with(a),
             (target, _) => target == share,
         };
-        let reads = self.site == *site && self.origin == Origin::Copy(share.clone());
+        let reads = self.site == *site
+            && self.origin.share() == share
+            && !matches!(self.origin, Origin::Old(_));
         self.is_restore() && !self.done && (fills || reads)
     }
 

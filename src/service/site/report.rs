@@ -256,6 +256,16 @@ impl SiteView<'_> {
             let is_stale = (status.whole_at)
                 .map_or(is_long_known, |at| self.is_older(at, INCOMPLETE_TIME_MAX));
             let problem = lasting(&status).map(|it| remote_problem(it, name, false));
+            let changed = status
+                .problem
+                .as_ref()
+                .filter(|it| it.changed_ms().is_some());
+            problems.extend(changed.map(|it| {
+                (
+                    format!("{name}/{share} changed"),
+                    remote_problem(it, name, false),
+                )
+            }));
             let subject = format!("The copy of this ring's data at site {name}");
             let text = incomplete(&subject, &status, problem, is_stale);
             problems.extend(text.map(|text| (format!("{name}/{share}"), text)));
@@ -347,6 +357,14 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     let ask = |what: &str| format!("Ask the owner of site {site} to {what}.");
     if let Some(file) = large_file(problem, is_detailed) {
         return format!("{file} {}", ask("raise its size limit, or make room"));
+    } else if let Some(time_ms) = problem.changed_ms() {
+        return format!(
+            "Site {site} reports that much of its copy of this ring's data was replaced or \
+             removed. If you did not mean that, run `roundel site restore {site} SHARE --to BUCKET \
+             --as-of {}`. {}",
+            crate::file::exact_time(time_ms),
+            ask("dismiss the warning otherwise")
+        );
     }
     match problem {
         CopyProblem::Held(count) => format!(

@@ -185,7 +185,7 @@ impl<B: Backend> Sites<'_, B> {
         let buckets = || sites.copy(&site.name, origin.share(), false)?.buckets();
         let share = match origin {
             Origin::Share(share) => site.shares.contains(share).then(|| share.clone()),
-            Origin::Copy(_) => buckets().map(|[copy, _]| Share::Bucket(copy)),
+            Origin::Copy(_) | Origin::Part { .. } => buckets().map(|[copy, _]| Share::Bucket(copy)),
             Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
         };
         let is_public = match origin {

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
-use roundel_base::site::{BOARDS_MAX, CopyStatus};
+use roundel_base::site::{BOARDS_MAX, CopyProblem, CopyStatus};
 use roundel_proto::site::link::Link;
 use roundel_wire::jsonrpc::Code;
-use roundel_wire::site::{Address, Hello, VERSION};
+use roundel_wire::site::{Address, Hello, VERSION, VERSION_HISTORY};
 
 use super::Sites;
 use super::definition::{Route, Site};
@@ -140,15 +140,24 @@ impl<B: Backend> Sites<'_, B> {
 
     async fn hello(&self, site: &Site) -> Result<Hello, Failure> {
         let ((ring, boards), sites) = (self.own_ring().await?, self.definitions());
+        let peer = self.current_hello(site);
+        let takes_warnings = peer.is_some_and(|it| it.versions.contains(&VERSION_HISTORY));
         let statuses = &self.tables().statuses;
         let copies = sites.copies_of(&site.name).filter(|it| !it.is_restore());
         let copies = copies.map(|copy| {
             let status = statuses.get(&copy.id).cloned();
-            let status: CopyStatus = status.unwrap_or_default();
+            let mut status: CopyStatus = status.unwrap_or_default();
+            let warning = copy
+                .bucket()
+                .and_then(|it| self.host.histories().warning(it));
+            let changed = warning
+                .filter(|_| takes_warnings)
+                .map(|it| CopyProblem::changed(it.time_ms));
+            status.problem = status.problem.or(changed);
             (copy.origin.share().clone(), status)
         });
         Ok(Hello {
-            versions: vec![VERSION],
+            versions: vec![VERSION, VERSION_HISTORY],
             ring,
             boards,
             shares: site.shares.clone(),

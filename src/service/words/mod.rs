@@ -151,11 +151,12 @@ pub(super) fn describe_problem(problem: &HealthProblem) -> String {
         ),
         HealthProblem::CannotStoreFiles(name) => format!(
             "{name} runs an older release or is testing an update, so it cannot join this ring, \
-             which has the storage format for files. It keeps its data. Update it, and it will \
-             join."
+             which has a newer storage format. It keeps its data. Update it, and it will join."
         ),
         HealthProblem::ApartFromFiles(reason) => {
-            format!("This ring cannot merge with another one that stores files: {reason}.")
+            format!(
+                "This ring cannot merge with another one that has a newer storage format: {reason}."
+            )
         }
         HealthProblem::Clone(endpoint) => format!(
             "Another board with this board's identity answered at {endpoint} and has stopped: its \

@@ -49,6 +49,15 @@ pub enum FileMessage {
     AskUsage,
     /// The reply to [`FileMessage::AskUsage`].
     Usage(StoreUsage),
+    /// Like [`FileMessage::Probe`], for store format 4.
+    #[doc(hidden)]
+    ProbeHistory,
+    /// The reply to `ProbeHistory`.
+    #[doc(hidden)]
+    ReadyForHistory(bool),
+    /// Like [`FileMessage::Raised`], for store format 4.
+    #[doc(hidden)]
+    RaisedForHistory,
 }
 
 /// How long a removed board has been waited for. Of two values, the greater one wins.

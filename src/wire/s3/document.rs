@@ -1,5 +1,7 @@
-//! The documents that clients send: DeleteObjects, CompleteMultipartUpload and CreateBucket.
+//! The documents that clients send: DeleteObjects, CompleteMultipartUpload, CreateBucket and
+//! PutBucketVersioning.
 
+use roundel_base::object::history::Versioning;
 use roundel_base::object::{Checksum, PARTS_MAX};
 
 use super::checksum;
@@ -23,7 +25,7 @@ pub struct Deletions {
 pub struct Deletion {
     /// The key, which may be invalid.
     pub key: String,
-    /// The version. Only `null` exists.
+    /// The id of a version, which may be invalid.
     pub version: Option<String>,
     /// The entity tag that the object must have.
     pub etag: Option<String>,
@@ -100,6 +102,25 @@ pub fn check_bucket_configuration(bytes: &[u8]) -> Result<(), Error> {
             false => Err(not_implemented(&child.name)),
         }
     })
+}
+
+/// Parses the document of PutBucketVersioning.
+///
+/// # Errors
+/// If it is malformed, has no status, or enables MFA.
+#[doc(hidden)]
+pub fn versioning(bytes: &[u8]) -> Result<Versioning, Error> {
+    let mut status = None;
+    read(bytes, "VersioningConfiguration", &mut |child| {
+        match (child.name.as_str(), child.text.trim()) {
+            ("Status", "Enabled") => status = Some(Versioning::Enabled),
+            ("Status", "Suspended") => status = Some(Versioning::Suspended),
+            ("MfaDelete" | "MFADelete", "Disabled") | ("Status", _) => {}
+            (other, _) => return Err(not_implemented(other)),
+        }
+        Ok(())
+    })?;
+    status.ok_or_else(|| malformed("has no Status that is Enabled or Suspended"))
 }
 
 fn not_implemented(element: &str) -> Error {

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use roundel_base::object::history::VersionId;
 use roundel_base::object::{Metadata, ObjectName};
 
 use super::checksum;
@@ -214,17 +215,17 @@ pub(super) fn overrides(head: &Head) -> Result<Metadata, Error> {
     Ok(fields)
 }
 
-/// Checks that a request names no version but the only one.
+/// Checks the form of a version's id.
 ///
 /// # Errors
-/// For any version but `null`.
+/// If it is neither `null` nor an id.
 pub fn check_version(version: Option<&str>) -> Result<(), Error> {
     match version {
-        None | Some("null") => Ok(()),
-        Some(other) => {
-            let expected = "'null' or none, because buckets keep no versions";
-            Err(Error::invalid_argument("versionId", other, expected))
+        Some(id) if id != "null" && VersionId::parse(id).is_none() => {
+            let expected = "'null' or an id from the list of versions";
+            Err(Error::invalid_argument("versionId", id, expected))
         }
+        _ => Ok(()),
     }
 }
 

@@ -84,7 +84,8 @@ impl Head {
         &self.fields[..self.sent_fields]
     }
 
-    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn parameter(&self, name: &str) -> Option<&str> {
         find(&self.parameters, name)
     }
 

@@ -67,6 +67,9 @@ pub enum BucketOperation {
     List(ListQuery),
     /// DeleteObjects.
     DeleteObjects,
+    /// PutBucketVersioning.
+    #[doc(hidden)]
+    SetVersioning,
 }
 
 /// An operation on an object.
@@ -253,6 +256,7 @@ fn bucket_operation(head: &Head) -> Result<BucketOperation, Error> {
         },
         "HEAD" => (fixed(Setting::Region), "", ""),
         "PUT" if is_canned_acl(head) => (fixed(Setting::PrivateAcl), "acl", "acl"),
+        "PUT" if has("versioning") => (BucketOperation::SetVersioning, "versioning", ""),
         "PUT" => (
             BucketOperation::Create,
             "",
@@ -445,7 +449,7 @@ mod tests {
         for request in [
             "PUT /abc?policy",
             "GET /abc?list-type=3",
-            "PUT /abc?versioning",
+            "PUT /abc?object-lock",
             "PUT /abc?acl",
             "PUT /abc\nx-amz-bucket-object-lock-enabled: true",
             "DELETE /abc?lifecycle",

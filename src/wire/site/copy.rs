@@ -35,13 +35,52 @@ pub enum Origin {
     Copy(Share),
     /// The removed and replaced objects of that copy.
     Old(Share),
+    /// A part of that copy, or an earlier state of it. It is sent only with a time, and only to a
+    /// site that lists `VERSION_HISTORY`.
+    #[doc(hidden)]
+    Part {
+        /// The share.
+        share: Share,
+        /// The keys begin with this; may be empty.
+        prefix: String,
+        /// The state is that of the last complete pass before this time, in milliseconds since
+        /// 1970. A comparison then has the time of that pass in place of the clock.
+        time_ms: Option<u64>,
+    },
 }
 
 impl Origin {
     /// Returns the share that the objects come from.
     pub fn share(&self) -> &Share {
-        let (Origin::Share(share) | Origin::Copy(share) | Origin::Old(share)) = self;
+        let (Origin::Share(share)
+        | Origin::Copy(share)
+        | Origin::Old(share)
+        | Origin::Part { share, .. }) = self;
         share
+    }
+
+    /// Returns the prefix of the wanted keys, and the time of the wanted state.
+    #[doc(hidden)]
+    pub fn part(&self) -> (&str, Option<u64>) {
+        match self {
+            Origin::Part {
+                prefix, time_ms, ..
+            } => (prefix, *time_ms),
+            _ => ("", None),
+        }
+    }
+
+    /// Returns the origin to send. A prefix only bounds comparisons, which every site understands.
+    #[doc(hidden)]
+    pub fn sent(&self) -> Origin {
+        match self {
+            Origin::Part {
+                share,
+                time_ms: None,
+                ..
+            } => Origin::Copy(share.clone()),
+            other => other.clone(),
+        }
     }
 }
 

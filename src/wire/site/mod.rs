@@ -31,6 +31,9 @@ use roundel_base::site::{self, CopyProblem, CopyStatus, Share};
 pub const ALPN: &[u8] = b"roundel-site/1";
 /// The version of this protocol that a [`Hello`] must list.
 pub const VERSION: u8 = 1;
+/// A site that also lists this one can keep and restore earlier states of a copy.
+#[doc(hidden)]
+pub const VERSION_HISTORY: u8 = 2;
 /// The first byte of a visitor's connection to a server.
 pub const VISIT: u8 = 0x05;
 /// The first byte of a hidden site's connection to a server.

@@ -2,5 +2,6 @@
 //! clients run on a fourth host, with the variables that `roundel key s3` exports.
 
 mod boto3;
+mod history;
 mod program;
 mod site;

@@ -18,6 +18,7 @@ use super::{Caller, Transport, send, status_and_body};
 const CONTENT: &str = "the content";
 const WRONG_MD5: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
 const CHUNK: &str = "/cas/chunks/0000000000000000000000000000000000000000000000000000000000000000";
+const VERSION: &str = "/files/shown/a.jpg?version=00000000000000000000000000000000";
 const CONTENT_DIRECTORY: &str = "urn:schemas-upnp-org:service:ContentDirectory:1";
 
 /// Who may make a request.
@@ -31,10 +32,12 @@ enum Needs {
 }
 
 /// Method, target, requirement, and the status for an authorised caller.
-const FILE_ROUTES: [(&str, &str, Needs, u16); 12] = [
+const FILE_ROUTES: [(&str, &str, Needs, u16); 14] = [
     ("GET", "/files/shown?zip=missing", Needs::Nothing, 404),
     ("GET", "/files/closed?zip=missing", Needs::Write, 404),
     ("GET", "/files/shown/a.jpg", Needs::Nothing, 200),
+    ("GET", "/files/shown/a.jpg?as_of=1s", Needs::Write, 400),
+    ("GET", VERSION, Needs::Write, 404),
     ("PUT", "/files/shown/new", Needs::Write, 400),
     ("DELETE", "/files/shown/missing", Needs::Write, 404),
     ("GET", "/files/closed/a.jpg", Needs::Write, 200),
@@ -181,6 +184,7 @@ impl Files {
                     ("GET", "", Scope::Read, 200),
                     ("PUT", "/new", Scope::Write, 400),
                     ("DELETE", "", Scope::Write, 409),
+                    ("PUT", "?versioning=", Scope::Write, 400),
                 ] {
                     let status = self.s3(caller, key, method, &format!("/{bucket}{path}"));
                     if status
@@ -207,9 +211,10 @@ impl Files {
         let sha256 = |text: &str| hex::encode(Id::of(text.as_bytes()).as_bytes());
         let mut head = caller.head(method, path);
         let (time, payload) = (amz_date(), sha256(""));
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let canonical = format!(
-            "{method}\n{path}\n\nhost:{}\nx-amz-content-sha256:{payload}\nx-amz-date:{time}\n\n\
-             {SIGNED}\n{payload}",
+            "{method}\n{path}\n{query}\nhost:{}\nx-amz-content-sha256:{payload}\n\
+             x-amz-date:{time}\n\n{SIGNED}\n{payload}",
             head.host
         );
         let scope = format!("{}/roundel/s3/aws4_request", &time[..8]);

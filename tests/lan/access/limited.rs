@@ -59,11 +59,22 @@ k--- RPC add_count "params":{"key":"a/n"}
 ---- RPC copy_object "params":["backup","1","own/1"]
 ---- RPC share_object "params":["backup","1"]
 ---- RPC remove_object "params":["backup","1"]
+--b- RPC list_versions "params":["own"]
+---- RPC list_versions "params":["backup"]
+--b- RPC undo_objects "params":["own"]
+---- RPC undo_objects "params":["backup"]
+---- RPC get_history "params":["backup"]
+--b- RPC list_objects "params":{"bucket":"own","as_of":1,"partial":true}
+---- RPC list_objects "params":{"bucket":"backup","as_of":1,"partial":true}
+---- GET /files/backup/1?as_of=1s
+---- RPC set_history "params":{"bucket":"own","keep_s":0}
+---- RPC purge_history "params":["own"]
 "#;
 /// The methods that succeed for the token `b` without parameters.
-const STATES: [&str; 4] = [
+const STATES: [&str; 5] = [
     "get_cluster_state",
     "get_file_state",
+    "get_history",
     "get_node_state",
     "list_objects",
 ];
@@ -92,6 +103,8 @@ fn limited_tokens_reach_only_their_prefix_or_bucket() {
         "put_object",
         json!({"bucket": "backup", "key": "1", "text": "1"}),
     );
+    call("set_history", json!({"default": true, "keep_s": 600}));
+    call("set_history", json!({"bucket": "backup", "keep_s": 600}));
     call("put", json!(["b", 1]));
     let lease = call("take_lock", json!({"name": "other", "ttl_s": 600}))["lease"].to_string();
     let tokens = [

@@ -79,7 +79,7 @@ const NEEDS: [(Scope, &str); 3] = [
          post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry \
          put_object copy_object remove_object share_object set_bucket remove_bucket \
          add_count add_elements remove_elements set_fields remove_fields \
-         put_entry remove_entry drop_uploads",
+         put_entry remove_entry drop_uploads get_history list_versions undo_objects",
     ),
     (
         Scope::Admin,
@@ -94,7 +94,8 @@ const NEEDS: [(Scope, &str); 3] = [
          invite_site add_site set_site set_copy restore_copy remove_site \
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
-         get_notifications test_notification remove_notification expect_writes",
+         get_notifications test_notification remove_notification expect_writes set_history \
+         purge_history",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.

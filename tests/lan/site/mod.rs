@@ -9,4 +9,5 @@ mod pairing;
 mod resume;
 mod router;
 mod server;
+mod undo;
 mod unpaired;

@@ -57,15 +57,17 @@ impl Bucket {
             OperationKind::Restamp(restamp) => restamp.without_old(result),
             _ => result,
         };
+        match &result {
+            ReadResult::Found(Some(it)) if !cx.is_future(it.version.stamp) => {
+                cx.clock.observe(it.version.stamp)
+            }
+            ReadResult::Behind(Some(it)) if !cx.is_future(it.version.stamp) => {
+                cx.clock.observe_high_water(it.version.stamp)
+            }
+            _ => {}
+        }
         let mut more = match result {
             ReadResult::Found(record) => {
-                if let Some(record) = &record
-                    && !cx
-                        .clock
-                        .is_future(record.version.stamp, cx.now, &cx.peer_clocks)
-                {
-                    cx.clock.observe(record.version.stamp);
-                }
                 read.answered(&from, record);
                 Vec::new()
             }
@@ -142,8 +144,13 @@ impl Bucket {
             WriteResult::Newer(_) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
                 writing.write.failed(&from)
             }
-            WriteResult::Newer(version) if matches!(operation.kind, OperationKind::Mutate(_)) => {
-                // The replica already has the change, or a concurrent put or remove has ended it.
+            WriteResult::Newer(version)
+                if matches!(
+                    operation.kind,
+                    OperationKind::Mutate(_) | OperationKind::WriteAt(_)
+                ) =>
+            {
+                // The replica already has the change, or a concurrent write has replaced it.
                 match cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {
                     true => {
                         writing.saw_future = true;

@@ -65,6 +65,7 @@ impl Bucket {
             // Restamping starts only where the replicas are known, and fails once they are not.
             OperationKind::Restamp(_)
             | OperationKind::Mutate(_)
+            | OperationKind::WriteAt(_)
             | OperationKind::StrictRead
             | OperationKind::StrictWrite(_) => return self.fail(cx, id, 0, 0),
         };

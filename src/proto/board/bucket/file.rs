@@ -40,6 +40,17 @@ impl Bucket {
         self.begin_operation(cx, call, kind, item.key, Consistency::Quorum)
     }
 
+    /// Writes exactly this version, with the quorum and the hints of a put.
+    pub(in crate::board) fn write_at(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        item: Item,
+    ) -> Result<Option<Reply>, CallError> {
+        let kind = OperationKind::WriteAt(item.record);
+        self.begin_operation(cx, call, kind, item.key, Consistency::Quorum)
+    }
+
     /// Ends a strict read that has a verdict.
     pub(super) fn end_strict_read(&mut self, cx: &mut Context, id: u64) {
         let step = self.operations.running.get(&id).map(|it| &it.step);

@@ -106,6 +106,8 @@ enum OperationKind {
     StrictRead,
     /// A write of a given version, for which hints do not count.
     StrictWrite(Record),
+    /// A write of a given version, which a newer one may replace at once.
+    WriteAt(Record),
     /// A batch of changes of a merged value, with the record to write once the key is read.
     Mutate(Option<Record>),
 }
@@ -314,6 +316,9 @@ impl Bucket {
         let is_block = object::key::is_block(&key);
         let bytes = match &kind {
             OperationKind::Put(value) => value.bytes().len(),
+            OperationKind::WriteAt(record) => {
+                record.value.as_ref().map_or(0, |it| it.bytes().len())
+            }
             OperationKind::Get if is_block => object::BLOCK_BYTES,
             _ => 0,
         };
@@ -361,7 +366,9 @@ impl Bucket {
                 let value = Some(value.clone());
                 self.start_write(cx, id, value, None);
             }
-            OperationKind::StrictWrite(_) | OperationKind::Mutate(Some(_)) => {
+            OperationKind::StrictWrite(_)
+            | OperationKind::WriteAt(_)
+            | OperationKind::Mutate(Some(_)) => {
                 self.start_write(cx, id, None, None);
             }
             OperationKind::Mutate(None)

@@ -90,7 +90,9 @@ impl Bucket {
     /// Returns the record for a new attempt. Only a put or remove gets a new version.
     fn record_to_write(&self, cx: &mut Context, id: u64, value: Option<Value>) -> Record {
         match self.operations.running.get(&id).map(|it| &it.kind) {
-            Some(OperationKind::StrictWrite(record)) => record.clone(),
+            Some(OperationKind::StrictWrite(record) | OperationKind::WriteAt(record)) => {
+                record.clone()
+            }
             Some(OperationKind::Mutate(Some(record))) if cx.is_future(record.version.stamp) => {
                 let fresh = cx.next_version().stamp;
                 merge::restamped(record.clone(), fresh, &|stamp| cx.is_future(stamp))

@@ -14,6 +14,8 @@ use roundel_base::table::Table;
 pub(in crate::board) struct FileState {
     /// The store has format 3, or will before its next commit.
     pub(in crate::board) is_raised: bool,
+    /// The same for format 4.
+    pub(in crate::board) has_history: bool,
     /// A filter for each freeing cycle in progress, by the board that leads it.
     pub(in crate::board) filters: Table<Id, ExtentFilter>,
     /// Unused blocks are being dropped. Anti-entropy pauses, or it would copy them back.

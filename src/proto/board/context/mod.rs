@@ -213,6 +213,8 @@ pub(in crate::board) enum LoadPurpose {
         leader: Id,
         cycle: u64,
     },
+    /// A read that only this board answers.
+    OwnRecord(CallId, Key),
     Usage {
         from: Id,
     },

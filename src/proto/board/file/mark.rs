@@ -17,6 +17,7 @@ use crate::board::context::{Context, LoadPurpose, Notice, Phase, Rule, StorePurp
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
+use roundel_base::object::history;
 use roundel_base::object::{ExtentFilter, key};
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
@@ -33,7 +34,15 @@ const UPLOAD_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Stands for the records that are set aside.
 const ASIDE: &str = "";
 /// The kinds of records that are scanned, in order.
-const LETTERS: [&str; 5] = [ASIDE, key::UPLOADS, key::OBJECTS, key::PARTS, key::PARTIALS];
+const LETTERS: [&str; 7] = [
+    ASIDE,
+    key::UPLOADS,
+    key::OBJECTS,
+    key::PARTS,
+    key::PARTIALS,
+    history::TRASH,
+    history::LOG,
+];
 /// Blocks that are examined, and at most dropped, in one step.
 const PAGE_BLOCKS: usize = 256;
 

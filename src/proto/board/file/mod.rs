@@ -20,11 +20,13 @@ mod usage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub(super) use self::raise::Format;
 use super::context::{Context, Timer};
 use roundel_base::call::{CallError, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-use roundel_base::object::{Extent, FileReply, Hold, extents_of, key};
+use roundel_base::object::history::Role;
+use roundel_base::object::{Extent, FileReply, Hold, Usage, extents_of, key};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
@@ -51,6 +53,8 @@ pub(super) struct Files {
     marks: Table<Id, mark::Mark>,
     awaited: awaited::Awaited,
     usage: usage::Survey,
+    /// The result of the last survey, and its time.
+    last_usage: Option<(Usage, Time)>,
     /// Extents that this board has written blocks of, but no record yet, with the time of the last
     /// block.
     uncommitted: BTreeMap<Extent, Time>,
@@ -70,11 +74,20 @@ impl Files {
         self.check_stall(cx);
         match message {
             FileMessage::Probe => {
-                let is_ready = raise::is_ready(cx);
+                let is_ready = Format::Files.is_allowed(cx);
                 self.send(cx, from, FileMessage::Ready(is_ready));
             }
-            FileMessage::Ready(is_ready) => self.on_ready(cx, from, is_ready),
-            FileMessage::Raised => self.on_peer_raised(cx, from),
+            FileMessage::ProbeHistory => {
+                let is_ready = Format::History.is_allowed(cx);
+                self.send(cx, from, FileMessage::ReadyForHistory(is_ready));
+            }
+            FileMessage::Ready(true) => self.on_ready(cx, from, Format::Files),
+            FileMessage::ReadyForHistory(true) => self.on_ready(cx, from, Format::History),
+            FileMessage::Ready(false) | FileMessage::ReadyForHistory(false) => {
+                self.on_unready(cx, from)
+            }
+            FileMessage::Raised => self.on_peer_raised(cx, from, Format::Files),
+            FileMessage::RaisedForHistory => self.on_peer_raised(cx, from, Format::History),
             _ if !cx.files.is_raised || !cx.is_member(&from) => {}
             FileMessage::Awaited(list) => self.merge_awaited(cx, from, list),
             FileMessage::Begin { cycle, roster } => self.begin_mark(cx, (from, cycle), roster, 1),
@@ -161,6 +174,19 @@ impl Files {
         }
         cx.files.note_extents(extents);
         Ok(Reply::File(FileReply::Held(hold)))
+    }
+
+    /// Returns this board's part in the upkeep of the history whose counter has this key.
+    pub(super) fn role(&self, cx: &mut Context, key: &Key) -> Role {
+        let replicas = cx.view().map(|view| view.target(&key.point()));
+        let first = replicas.into_iter().flatten().find(|id| cx.is_online(id));
+        Role {
+            has_history: cx.files.has_history,
+            is_first: first == Some(cx.me),
+            is_whole: self.may_take_part(cx, cx.placement_digest())
+                && cx.offline_members().is_empty(),
+            delay: delay(cx),
+        }
     }
 
     /// Notes a write of an own key that this board coordinates. Blocks that no record follows are

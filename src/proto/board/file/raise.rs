@@ -1,4 +1,5 @@
-//! The raise: the one-time change of a ring to store format 3 and protocol 4.
+//! The raise: the one-time change of a ring to store format 3 and protocol 4, for files. The raise
+//! to format 4 and protocol 7, for their history, takes the same steps.
 //!
 //! Older releases cannot read own keys, so a ring is raised only when it first needs one, and never
 //! by an update. A board is *ready* unless its image is on trial, because a rollback must still
@@ -21,13 +22,13 @@ use bytes::Bytes;
 
 use super::Files;
 use crate::board::context::{Context, Notice, StorePurpose};
-use crate::session::VERSION_RAISED;
+use crate::session::{VERSION_HISTORY, VERSION_RAISED};
 use roundel_base::call::{
     Call, CallError, CallId, HealthProblem, Rejection, Reply, Unavailability,
 };
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
-use roundel_base::store::{Batch, Change, META_RAISED, StoreError};
+use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, StoreError};
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
 
@@ -38,11 +39,39 @@ const RETRY_TIME: Duration = Duration::from_secs(10);
 /// A board or ring that stays apart is reported for this long. It tries again more often.
 const PROBLEM_SHOWN_TIME: Duration = Duration::from_secs(120);
 
+/// The format that a raise leads to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::board) enum Format {
+    #[default]
+    Files,
+    History,
+}
+
+impl Format {
+    pub(in crate::board) fn is_reached(self, cx: &Context) -> bool {
+        match self {
+            Format::Files => cx.files.is_raised,
+            Format::History => cx.files.has_history,
+        }
+    }
+
+    /// Returns whether this board has the format, or is ready for it.
+    pub(super) fn is_allowed(self, cx: &Context) -> bool {
+        let protocol = match self {
+            Format::Files => VERSION_RAISED,
+            Format::History => VERSION_HISTORY,
+        };
+        self.is_reached(cx) || (cx.protocols.contains(&protocol) && !cx.is_partial())
+    }
+}
+
 /// The state of the raise on this board.
 #[derive(Debug, Default)]
 pub(super) struct Raise {
     /// The members that have not answered the probe, and the deadline.
     probe: Option<(BTreeSet<Id>, Time)>,
+    /// The format that the probe asks about.
+    format: Format,
     /// The calls that wait for the raise, each with the call to run afterwards, if any.
     calls: Vec<(CallId, Option<Box<Call>>)>,
     is_storing: bool,
@@ -58,11 +87,6 @@ impl Raise {
     }
 }
 
-/// Returns whether this board is raised or may be.
-pub(super) fn is_ready(cx: &Context) -> bool {
-    cx.files.is_raised || (cx.protocols.contains(&VERSION_RAISED) && !cx.is_partial())
-}
-
 impl Files {
     /// Resumes as a raised board.
     pub(in crate::board) fn restore(&mut self, cx: &mut Context, awaited: Option<&Bytes>) {
@@ -76,26 +100,47 @@ impl Files {
         &mut self,
         cx: &mut Context,
         call: CallId,
+        format: Format,
         next: Option<Box<Call>>,
     ) -> Result<Option<Reply>, CallError> {
-        if cx.files.is_raised && !self.raise.is_storing {
+        if format.is_reached(cx) && !self.raise.is_storing {
             return Ok(Some(Reply::Done));
         }
-        self.probe(cx)?;
+        self.probe(cx, format)?;
         self.raise.calls.push((call, next));
         Ok(None)
     }
 
+    /// Raises the ring to format 4 before a change of settings, which every member must receive.
+    pub(in crate::board) fn raise_for_history(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+    ) -> Result<Option<Reply>, CallError> {
+        let offline = Vec::from_iter(cx.offline_members().iter().map(|id| cx.name_of(id)));
+        if offline.is_empty() {
+            return self.raise_ring(cx, call, Format::History, None);
+        }
+        Err(CallError::unavailable(format!(
+            "the settings of history change only while all boards are online (offline: {}); \
+             reconnect them, or remove them with `roundel nodes --forget NAME`",
+            offline.join(", ")
+        )))
+    }
+
     /// Probes the members, unless a raise is in progress.
-    fn probe(&mut self, cx: &mut Context) -> Result<(), CallError> {
+    fn probe(&mut self, cx: &mut Context, format: Format) -> Result<(), CallError> {
         cx.check_ring()?;
-        if self.raise.probe.is_some() || cx.files.is_raised {
+        if format.is_reached(cx) {
             return Ok(());
+        } else if self.raise.probe.is_some() {
+            let is_covered = self.raise.format == format || format == Format::Files;
+            return is_covered.then_some(()).ok_or(Unavailability::Busy.into());
         }
         if cx.is_partial() {
             return Err(Rejection::FilesNeedFullMode.into());
         }
-        if !is_ready(cx) {
+        if !format.is_allowed(cx) {
             return Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&cx.me)).into());
         }
         let offline = cx.offline_members();
@@ -104,33 +149,45 @@ impl Files {
         }
         let others: BTreeSet<Id> = cx.online_peers().into_iter().collect();
         if others.is_empty() {
-            self.raise_self(cx);
+            self.raise_self(cx, format);
             return Ok(());
         }
         for other in &others {
-            self.send(cx, *other, FileMessage::Probe);
+            let probe = match format {
+                Format::Files => FileMessage::Probe,
+                Format::History => FileMessage::ProbeHistory,
+            };
+            self.send(cx, *other, probe);
         }
         self.raise.probe = Some((others, cx.now.time + PROBE_TIME_MAX));
+        self.raise.format = format;
         self.tick_soon(cx);
         Ok(())
     }
 
-    /// Handles the reply to a probe. An older release's error frame counts as not ready.
-    pub(in crate::board) fn on_ready(&mut self, cx: &mut Context, from: Id, is_ready: bool) {
-        if cx.files.is_raised && !is_ready {
-            return cx.notify(Notice::DropLinksTo(from));
+    /// Handles a board that is ready for this format.
+    pub(super) fn on_ready(&mut self, cx: &mut Context, from: Id, format: Format) {
+        if let Some((waiting, _)) = &mut self.raise.probe
+            && format == self.raise.format
+            && waiting.remove(&from)
+            && waiting.is_empty()
+        {
+            self.raise_self(cx, format);
         }
-        let Some((waiting, _)) = &mut self.raise.probe else {
-            return;
-        };
-        if !waiting.remove(&from) {
-            return;
-        }
-        if !is_ready {
+    }
+
+    /// Handles a board that is not ready. An older release shows that with an error frame.
+    pub(in crate::board) fn on_unready(&mut self, cx: &mut Context, from: Id) {
+        if self
+            .raise
+            .probe
+            .as_ref()
+            .is_some_and(|it| it.0.contains(&from))
+        {
             let reason = Unavailability::RaiseNeedsUpdate(cx.name_of(&from));
             self.fail_raise(cx, reason.into());
-        } else if waiting.is_empty() {
-            self.raise_self(cx);
+        } else if cx.files.is_raised {
+            cx.notify(Notice::DropLinksTo(from));
         }
     }
 
@@ -146,25 +203,32 @@ impl Files {
     }
 
     /// Follows a member that reports its raise.
-    pub(super) fn on_peer_raised(&mut self, cx: &mut Context, from: Id) {
-        if !self.follow(cx, cx.is_member(&from)) {
+    pub(super) fn on_peer_raised(&mut self, cx: &mut Context, from: Id, format: Format) {
+        if !self.follow(cx, format, cx.is_member(&from)) {
             cx.notify(Notice::DropLinksTo(from));
         }
     }
 
-    /// Handles an authenticated board that is raised. Returns whether this board is raised now, so
-    /// that their link may stay.
-    pub(in crate::board) fn follow(&mut self, cx: &mut Context, is_same_ring: bool) -> bool {
-        if cx.files.is_raised {
+    /// Handles an authenticated board that has this format. Returns whether this board has it now,
+    /// so that their link may stay.
+    pub(in crate::board) fn follow(
+        &mut self,
+        cx: &mut Context,
+        format: Format,
+        is_same_ring: bool,
+    ) -> bool {
+        if format.is_reached(cx) {
             return true;
         }
-        if is_ready(cx) && (is_same_ring || cx.is_alone()) {
-            self.raise_self(cx);
+        if format.is_allowed(cx) && (is_same_ring || cx.is_alone()) {
+            self.raise_self(cx, format);
             return true;
         }
-        self.raise.is_for_merge = true;
-        if let Err(error) = self.probe(cx) {
-            self.fail_raise(cx, error);
+        if self.raise.probe.is_none() || self.raise.format == format {
+            self.raise.is_for_merge = true;
+            if let Err(error) = self.probe(cx, format) {
+                self.fail_raise(cx, error);
+            }
         }
         false
     }
@@ -181,30 +245,44 @@ impl Files {
             HealthProblem::CannotStoreFiles(name) => {
                 cx.linked.values().any(|it| it.contact.name == *name)
             }
-            _ => cx.files.is_raised,
+            _ => false,
         };
         (!is_solved && cx.now.time.since(*at) < PROBLEM_SHOWN_TIME).then(|| problem.clone())
     }
 
-    fn raise_self(&mut self, cx: &mut Context) {
-        self.raise.probe = None;
-        cx.files.is_raised = true;
-        self.awaited.ignore_earlier_removals(cx);
+    fn raise_self(&mut self, cx: &mut Context, format: Format) {
+        let is_history = format == Format::History;
+        self.raise
+            .probe
+            .take_if(|_| is_history || self.raise.format == format);
+        let is_apart =
+            |it: &mut (HealthProblem, Time)| matches!(it.0, HealthProblem::ApartFromFiles(_));
+        self.raise.problem.take_if(is_apart);
+        cx.files.has_history |= is_history;
+        if !std::mem::replace(&mut cx.files.is_raised, true) {
+            self.awaited.ignore_earlier_removals(cx);
+        }
         self.store_raise(cx);
         cx.notify(Notice::Raised);
         for other in cx.online_peers() {
-            self.send(cx, other, FileMessage::Raised);
+            let raised = match format {
+                Format::Files => FileMessage::Raised,
+                Format::History => FileMessage::RaisedForHistory,
+            };
+            self.send(cx, other, raised);
         }
         self.tick_soon(cx);
     }
 
     fn store_raise(&mut self, cx: &mut Context) {
-        let raised = Change::Meta {
-            name: META_RAISED,
+        let meta = |name| Change::Meta {
+            name,
             value: Some(Bytes::new()),
         };
+        let mut changes = vec![meta(META_RAISED), self.awaited.change()];
+        changes.extend(cx.files.has_history.then(|| meta(META_HISTORY)));
         let batch = Batch {
-            changes: vec![raised, self.awaited.change()],
+            changes,
             ..Batch::default()
         };
         self.raise.is_storing = true;
@@ -221,6 +299,9 @@ impl Files {
             self.raise.retry_at = Some(cx.now.time + RETRY_TIME);
             self.tick_soon(cx);
             return self.fail_raise(cx, Unavailability::StoreFailed(error.to_string()).into());
+        }
+        if self.raise.probe.is_some() {
+            return;
         }
         for (id, next) in std::mem::take(&mut self.raise.calls) {
             match next {

@@ -16,6 +16,8 @@ use roundel_wire::peer::file::FileMessage;
 
 /// A board that has not answered after this is left out.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+/// Small files cannot fill the space that blocks leave free within this time.
+const RECENT_TIME: Duration = Duration::from_secs(1);
 
 /// A survey of the boards' usage.
 #[derive(Debug, Default)]
@@ -64,6 +66,20 @@ impl Files {
         Ok(None)
     }
 
+    /// Like [`Files::ask_usage`], unless the last result is recent.
+    pub(in crate::board) fn recent_usage(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+    ) -> Result<Option<Reply>, CallError> {
+        match &self.last_usage {
+            Some((usage, at)) if cx.now.time.since(*at) < RECENT_TIME => {
+                Ok(Some(Reply::File(FileReply::Usage(usage.clone().into()))))
+            }
+            _ => self.ask_usage(cx, call, false),
+        }
+    }
+
     pub(in crate::board) fn on_usage_loaded(
         &mut self,
         cx: &mut Context,
@@ -96,6 +112,7 @@ impl Files {
             .chain(self.awaited.active(cx));
         let mut replicas = summarise(cx, survey.answers);
         replicas.usage.freeing_waits_for = missing.map(|id| (id, cx.name_of(&id))).collect();
+        self.last_usage = Some((replicas.usage.clone(), cx.now.time));
         for (call, wants_replicas) in survey.calls {
             cx.out
                 .answer(call, Ok(reply(replicas.clone(), wants_replicas)));

@@ -1,12 +1,12 @@
 //! The audit: finds the files with a block that no board has.
 //!
-//! A board walks its own records of files and looks each block up: first in its own store, then at
-//! the block's replicas, and then at every storage member. A block is lost only if all of them deny
-//! it and none has a newer record of the file. A board that does not answer makes the audit
-//! incomplete. An audit runs after a start, after a pass of the scrub, after damage on any board,
-//! and after a removal. It writes only if its result has changed.
+//! A board walks its own records of files and their versions, and looks each block up: first in its
+//! own store, then at the block's replicas, and then at every storage member. A block is lost only
+//! if all of them deny it and none has a newer record of the file. A board that does not answer
+//! makes the audit incomplete. An audit runs after a start, after a pass of the scrub, after damage
+//! on any board, and after a removal. It writes only if its result has changed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,11 +20,14 @@ use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurp
 use roundel_base::integrity::{DamagedFile, META_LOST_FILES};
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
-use roundel_base::object::{BLOCK_BYTES, Object, Part, Stored, key};
+use roundel_base::object::history::{self, VersionId};
+use roundel_base::object::{BLOCK_BYTES, Part, key};
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 
+/// The kinds of records that are walked, in order.
+const LETTERS: [&str; 3] = [key::OBJECTS, history::TRASH, history::LOG];
 /// Requests within this time are combined into one audit.
 const DELAY: Duration = Duration::from_secs(1);
 /// Pause between lookups while clients are served.
@@ -87,6 +90,10 @@ enum Round {
 struct Walk {
     /// The key after which the next page of records begins; `None` after the last.
     after: Option<Key>,
+    /// An index into [`LETTERS`].
+    letter: usize,
+    /// The writes whose loss is listed. The current version of a file has two records.
+    listed: BTreeSet<VersionId>,
     is_loading: bool,
     parts: VecDeque<Rest>,
     blocks: Vec<Block>,
@@ -158,12 +165,16 @@ impl Audit {
             walk.is_incomplete = true;
             return;
         };
-        walk.after = next;
+        walk.letter += usize::from(next.is_none());
+        walk.after = next.or_else(|| LETTERS.get(walk.letter).map(|it| key::before(it)));
         for Item { key, record } in items {
-            let object = record.value.as_ref().and_then(Object::from_value);
+            let object = record
+                .value
+                .as_ref()
+                .and_then(|it| history::object_of(&key, it));
             walk.is_incomplete |= object.is_none() && record.value.is_some();
             let mut start = 0_u64;
-            for part in object.iter().flat_map(|it| it.content.parts()) {
+            for part in object.iter().flatten().flat_map(|it| it.content.parts()) {
                 walk.parts.push_back(Rest {
                     file: (key.clone(), record.version),
                     part: *part,
@@ -204,7 +215,11 @@ impl Audit {
                 walk.blocks.push(block);
             } else if versions.max() == Some(block.file.1) {
                 let is_unknown = answers.iter().any(|(_, it)| *it == Answer::Unknown);
-                let name = key::rest(&block.file.0, key::OBJECTS).unwrap_or_default();
+                let name = &match history::entry_name(&block.file.0) {
+                    Some((_, id)) if walk.listed.contains(&id) => continue,
+                    Some((name, id)) => format!("{name} (version {id})"),
+                    None => block.file.0.as_str()[key::OBJECTS.len()..].to_owned(),
+                };
                 walk.is_incomplete |= is_unknown;
                 match !is_unknown || self.lost.has(name) {
                     true => walk.add_loss(name, &block),
@@ -258,6 +273,9 @@ impl Walk {
             self.found.count += 1;
             if self.list_bytes < LIST_BYTES_MAX {
                 self.list_bytes += name.len();
+                if key::object_name(&block.file.0).is_some() {
+                    self.listed.insert(VersionId::of(block.file.1));
+                }
                 let (name, lost) = (name.to_owned(), Vec::new());
                 self.found.files.push(DamagedFile { name, lost });
             }
@@ -305,7 +323,7 @@ impl Integrity {
                 walk.is_loading = true;
                 let load = Load::Page {
                     after: Some(after),
-                    prefix: key::OBJECTS.to_owned(),
+                    prefix: LETTERS[walk.letter].to_owned(),
                     which: ItemFilter::Own,
                     items_max: limit::PAGE_ITEMS_MAX,
                     bytes_max: limit::PAGE_BYTES_MAX,
@@ -345,6 +363,7 @@ impl Integrity {
         }
         audit.lacks_blocks &= walk.lacks_blocks || walk.is_incomplete || audit.requested.is_some();
         let (old, new) = (&audit.lost, &mut walk.found);
+        new.files.sort_by(|one, other| one.name.cmp(&other.name));
         let is_known = new.count <= old.count && new.files.iter().all(|it| old.has(&it.name));
         new.is_accepted = old.is_accepted && is_known && new.count > 0;
         if new != old && !(walk.is_incomplete && is_known) {

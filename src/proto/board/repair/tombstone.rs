@@ -280,6 +280,11 @@ impl Repair {
         }
         cx.counters
             .count_many("tombstones_collected", items.len() as u64);
+        // A later write of a given version must stay above what the tombstone has hidden.
+        let stamps = items.iter().map(|(_, version)| version.stamp);
+        if let Some(newest) = stamps.filter(|it| !cx.is_future(*it)).max() {
+            cx.clock.observe_high_water(newest);
+        }
         let changes = items
             .into_iter()
             .map(|(key, version)| Change::Drop { key, version })

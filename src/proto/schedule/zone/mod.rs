@@ -4,6 +4,9 @@
 //! RFC 9636 section 3.3.1 (`CET-1CEST,M3.5.0,M10.5.0/3`). A name stands for the rule that the zone
 //! follows from now on, so its past and any changes that no rule can express are not known.
 
+#[doc(hidden)]
+pub mod moment;
+
 use tz::TimeZone;
 
 use roundel_base::program::{TimeOfDay, Weekdays};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::hold::{Baselines, Departure, Restic};
 use super::{Pass, Stop};
 use crate::object::Ring;
-use crate::site::collection::Collection;
+use crate::site::collection::{Collection, bounds};
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
 use roundel_wire::site::{Comparison, Head, Origin, Request};
 
@@ -77,6 +77,8 @@ pub(super) struct Difference {
     listed: u64,
     /// The source's clock at its first response.
     began_ms: Option<u64>,
+    /// The same at its last response.
+    pub(super) source_ms: Option<u64>,
 }
 
 impl Difference {
@@ -125,6 +127,7 @@ impl Difference {
     /// Compares the source's objects with the first of `mine`, which it removes.
     fn merge(&mut self, theirs: Vec<Head>, mine: &mut VecDeque<Head>, now_ms: u64, is_copy: bool) {
         let began_ms = *self.began_ms.get_or_insert(now_ms);
+        self.source_ms = Some(now_ms);
         let dates = mine.iter().map(|it| it.time_ms).filter(|it| *it <= now_ms);
         self.newest_ms = dates.fold(self.newest_ms, u64::max);
         for head in theirs {
@@ -164,7 +167,8 @@ impl<R: Ring> Pass<'_, R> {
             objects: self.objects,
             share: &self.plan.target,
         };
-        let (mut difference, mut after) = (Difference::default(), None::<String>);
+        let (mut difference, [mut after, last]) =
+            (Difference::default(), bounds(self.plan.origin.part().0));
         difference.baselines = self.baselines.clone().unwrap_or_default();
         difference.baselines.open();
         if let Share::Keys(_) = self.plan.origin.share() {
@@ -172,11 +176,16 @@ impl<R: Ring> Pass<'_, R> {
             difference.began_ms = Some(u64::MAX);
         }
         loop {
-            let (mine, has_more) = target.heads(after.as_deref(), None).await?;
+            let (mine, has_more) = target.heads(after.as_deref(), last.as_deref()).await?;
             mine.iter().for_each(|head| difference.present.add(head));
             let until = mine.last().filter(|_| has_more).map(|it| it.key.clone());
-            self.compare_range(&mut difference, mine.into(), after, &until)
-                .await?;
+            self.compare_range(
+                &mut difference,
+                mine.into(),
+                after,
+                &until.clone().or(last.clone()),
+            )
+            .await?;
             after = until;
             if after.is_none() {
                 return Ok(difference);
@@ -198,7 +207,7 @@ impl<R: Ring> Pass<'_, R> {
         let is_copy = self.plan.rules.is_some();
         loop {
             let request = Request::Compare {
-                origin: self.plan.origin.clone(),
+                origin: self.plan.origin.sent(),
                 after: after.clone(),
                 until: until.clone(),
                 digest: match self.copies_bucket() {

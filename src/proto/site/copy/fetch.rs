@@ -91,7 +91,7 @@ impl Reads<'_> {
             };
             if length > 0 {
                 let response = self.host.request(Request::Read {
-                    origin: self.origin.clone(),
+                    origin: self.origin.sent(),
                     key: head.key.clone(),
                     // Any version of a small object will do, or a busy key would never be copied.
                     etag: (!is_small).then(|| head.etag.clone()),

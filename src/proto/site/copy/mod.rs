@@ -13,6 +13,7 @@
 //! | update | `metadata` | the dates and metadata of objects whose content is the same |
 //!
 //! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
+//! If the copy has history, that keeps it instead (`history`).
 //! A held copy does neither until the owner accepts it. A restore only adds objects.
 //!
 //! Two boards may run passes at once while a link moves. Each write to a copy is therefore
@@ -21,6 +22,7 @@
 mod compare;
 mod download;
 mod fetch;
+mod history;
 mod hold;
 mod metadata;
 mod old;
@@ -33,14 +35,17 @@ use bytes::Bytes;
 
 pub use state::CopyState;
 
+use crate::object::history::Stopwatch;
 use crate::object::{ObjectError, Objects, Ring};
 use compare::Difference;
 use hold::Baselines;
 use old::Folder;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
+use roundel_base::object::history::Warning;
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
 use roundel_base::time::{Now, Time};
+use roundel_base::version::Stamp;
 use roundel_wire::site::{Origin, Refusal, Request, reason};
 
 /// The pending response to a request.
@@ -56,6 +61,16 @@ pub trait Host: Send + Sync {
 
     /// Publishes the progress.
     fn report(&self, status: &CopyStatus);
+
+    /// Returns whether the other site can restore from a history.
+    #[doc(hidden)]
+    fn has_history(&self) -> bool {
+        false
+    }
+
+    /// Publishes a new warning of the copy's history.
+    #[doc(hidden)]
+    fn warn(&self, _bucket: &BucketName, _warning: &Warning) {}
 }
 
 /// The work of a pass.
@@ -107,6 +122,7 @@ pub struct Memory {
     running: Option<(u64, Time)>,
     /// The passes in a row that ended because the source could not read an object.
     failed_reads: u32,
+    stopwatch: Stopwatch,
 }
 
 /// The reason why a pass ends early.
@@ -157,6 +173,10 @@ struct Pass<'a, R> {
     baselines: Option<Baselines>,
     /// The copy was held when the pass began.
     was_held: bool,
+    /// The copy's history keeps the removed and replaced objects.
+    skips_old: bool,
+    /// If the copy has history: the timestamp of its newest entry before this pass wrote any.
+    newest_entry: Option<Stamp>,
 }
 
 /// Runs one pass. `status` is the last one that was reported, and `memory` belongs to this copy
@@ -178,6 +198,8 @@ pub async fn run<R: Ring>(
         has_written: false,
         baselines: None,
         was_held: false,
+        skips_old: false,
+        newest_entry: None,
     };
     pass.status.running = true;
     host.report(&pass.status);
@@ -223,12 +245,13 @@ impl<R: Ring> Pass<'_, R> {
         };
         let held = self.check_hold(&mut difference, is_accepted).await?;
         let old_cost = self.expire_old(held.is_some()).await?;
+        let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(held.is_some())).await?);
         self.status.problem = held.map(CopyProblem::Held);
         self.host.report(&self.status);
         if held.is_some() {
             difference.wanted.retain(|_, it| it.replaces.is_none());
         }
-        let used = difference.present.cost + old_cost;
+        let used = difference.present.cost.saturating_add(old_cost);
         let wanted = std::mem::take(&mut difference.wanted).into_values();
         let fetched = self.fetch(wanted.collect(), used).await;
         match (fetched, held) {
@@ -289,7 +312,9 @@ impl<R: Ring> Pass<'_, R> {
             let acceptance = rules.acceptance;
             self.update_state(|it| it.acceptance = acceptance).await?;
         }
-        self.status.whole_at = Some(began_ms);
+        Box::pin(self.record_complete()).await?;
+        let earlier_ms = self.plan.origin.part().1.and(difference.source_ms);
+        self.status.whole_at = earlier_ms.or(Some(began_ms));
         Ok(Outcome::Whole)
     }
 

@@ -103,11 +103,15 @@ impl<R: Ring> Pass<'_, R> {
             Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => return Ok(None),
             source => source?,
         };
-        let (size, key) = (source.object.size(), self.old_key(name.key()).await?);
+        let (size, is_kept) = (
+            source.object.size(),
+            Condition::Matches(vec![source.object.etag()]),
+        );
         self.has_written = true;
-        let is_kept = Condition::Matches(vec![source.object.etag()]);
-        let old = name_in(&rules.old, &key)?;
-        self.objects.copy(source, &old, &Condition::None).await?;
+        if !self.skips_old {
+            let old = name_in(&rules.old, &self.old_key(name.key()).await?)?;
+            self.objects.copy(source, &old, &Condition::None).await?;
+        }
         self.status.old_bytes += size;
         Ok(Some((size, is_kept)))
     }

@@ -15,7 +15,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
-use roundel_base::store::{Batch, Change, META_OTHERS, META_RAISED, Outcome, StoreError, StoreId};
+use roundel_base::item::Item;
+use roundel_base::object::history::is_history_key;
+use roundel_base::store::{
+    Batch, Change, META_HISTORY, META_OTHERS, META_RAISED, Outcome, StoreError, StoreId,
+};
 use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
 
@@ -201,14 +205,22 @@ impl Committer {
 
     /// Raises the store if the batch asks for that, and refuses own keys before.
     fn check_format(&self, batch: &Batch) -> Result<(), StoreError> {
+        let (is_raised, has_history) = (&self.shared.is_raised, &self.shared.has_history);
+        let failed = |error: OpenError| StoreError::ReadOnly(error.to_string());
         for change in &batch.changes {
             match change {
-                _ if *self.shared.is_raised.borrow() => break,
-                Change::Meta { name, .. } if *name == META_RAISED => {
-                    start::raise(&self.path).map_err(|it| StoreError::ReadOnly(it.to_string()))?;
-                    self.shared.is_raised.send_replace(true);
+                _ if *has_history.borrow() => break,
+                Change::Meta { name, .. } if *name == META_RAISED && !*is_raised.borrow() => {
+                    start::raise(&self.path).map_err(failed)?;
+                    is_raised.send_replace(true);
                 }
-                Change::Merge(item) if item.key.is_own() => {
+                Change::Meta { name, .. } if *name == META_HISTORY => {
+                    start::raise_for_history(&self.path).map_err(failed)?;
+                    has_history.send_replace(true);
+                }
+                Change::Merge(Item { key, .. })
+                    if key.is_own() && (!*is_raised.borrow() || is_history_key(key)) =>
+                {
                     let reason = "its format has not been upgraded for files yet";
                     return Err(StoreError::ReadOnly(reason.to_owned()));
                 }
@@ -347,6 +359,7 @@ impl Committer {
         let db = start::open(&self.path, self.keep_format)?;
         self.rolled_back = db.is_newly_damaged;
         self.shared.is_raised.send_replace(db.is_raised);
+        self.shared.has_history.send_replace(db.has_history);
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,
@@ -360,9 +373,9 @@ impl Committer {
                 metas.push((name, Bytes::copy_from_slice(&value)));
             }
         }
-        metas.retain(|(name, _)| name != META_RAISED);
-        if db.is_raised {
-            metas.push((META_RAISED.to_owned(), Bytes::new()));
+        for (format, is_reached) in [(META_RAISED, db.is_raised), (META_HISTORY, db.has_history)] {
+            metas.retain(|(name, _)| name != format);
+            metas.extend(is_reached.then(|| (format.to_owned(), Bytes::new())));
         }
         if db.has_others() {
             metas.push((META_OTHERS.to_owned(), Bytes::new()));

@@ -1,11 +1,11 @@
-//! Format 3: the raise, own keys, and blocks as files across crashes and damage.
+//! Formats 3 and 4: the raises, own keys, and blocks as files across crashes and damage.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::*;
 use roundel_base::object::{Extent, StoreUsage, key as own};
-use roundel_base::store::META_RAISED;
+use roundel_base::store::{META_HISTORY, META_RAISED};
 
 const SIZE: usize = 100_000;
 
@@ -243,4 +243,37 @@ fn sweep_finds_the_differences_among_more_blocks_than_one_step_takes() {
         fixture.block(290) == Ok(Some(record(290)))
     });
     assert_eq!(fixture.file_bytes(), 298 * SIZE as u64);
+}
+
+#[test]
+fn format_4_needs_its_own_raise_and_survives_a_power_cut_or_a_lost_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, mut fixture) = (directory.path(), raised(directory.path()));
+    let entry = || {
+        let (key, record) = (own::before("v"), record(0));
+        vec![Change::Merge(Item { key, record })]
+    };
+    assert!(fixture.commit(entry()).is_err());
+    drop(fixture);
+    let reopen = || {
+        let metas = Fixture::start(path, no_thresholds()).1.unwrap().metas;
+        (
+            format_in_use(path),
+            metas.iter().any(|it| it.0 == META_HISTORY),
+        )
+    };
+    // The power failed after the marker was written.
+    fs::write(path.join("history"), "").unwrap();
+    assert_eq!(reopen(), (3, false));
+
+    let (name, value) = (META_HISTORY, Some(Bytes::new()));
+    let mut fixture = Fixture::open(path);
+    fixture.commit(vec![Change::Meta { name, value }]).unwrap();
+    fixture.commit(entry()).unwrap();
+    drop(fixture);
+    for lost in ["format", "history"] {
+        fs::remove_file(path.join(lost)).unwrap();
+        assert_eq!(reopen(), (4, true));
+        assert!(path.join(lost).exists());
+    }
 }

@@ -16,6 +16,9 @@ pub(super) fn message() -> impl Strategy<Value = FileMessage> {
         Just(FileMessage::Probe),
         any::<bool>().prop_map(FileMessage::Ready),
         Just(FileMessage::Raised),
+        Just(FileMessage::ProbeHistory),
+        any::<bool>().prop_map(FileMessage::ReadyForHistory),
+        Just(FileMessage::RaisedForHistory),
         vec((id(), wait), 0..4).prop_map(FileMessage::Awaited),
         (cycle(), placement_digest())
             .prop_map(|(cycle, roster)| FileMessage::Begin { cycle, roster }),

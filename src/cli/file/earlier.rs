@@ -1,0 +1,65 @@
+//! The option `--as-of`, which several verbs share.
+
+use serde_json::{Value, json};
+
+use super::session::{Earlier, failure_of};
+use crate::client::rpc::{Client, RpcError};
+use crate::failure::Failure;
+use crate::output::out::{escaped, note};
+use roundel_wire::jsonrpc::Code;
+
+/// The options that select an earlier state of a bucket.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct EarlierArgs {
+    /// Use the files as they were then, in the ring's time zone: tuesday, "yesterday 18:00", 3d,
+    /// 2026-12-22. A day without a time means its end.
+    #[arg(long, value_name = "TIME")]
+    pub(super) as_of: Option<String>,
+    /// Accept a time whose files have partly expired.
+    #[arg(long, requires = "as_of")]
+    pub(super) partial: bool,
+}
+
+impl EarlierArgs {
+    /// Has the board interpret the time, and prints how it did.
+    pub(super) async fn resolve(&self, client: &mut Client) -> Result<Earlier, Failure> {
+        let Some(text) = &self.as_of else {
+            return Ok(Earlier::new());
+        };
+        let as_of = ("as_of", resolve(client, "as of", text).await?.into());
+        let partial = self.partial.then_some(("partial", true.into()));
+        Ok([as_of].into_iter().chain(partial).collect())
+    }
+}
+
+/// Returns the milliseconds since 1970 of a time as the user typed it, and prints it after `label`.
+pub(crate) async fn resolve(client: &mut Client, label: &str, text: &str) -> Result<u64, Failure> {
+    let result = call(client, "_get_history", json!({"time": text})).await?;
+    let time = &result["time"];
+    note(&format!(
+        "{label} {}",
+        escaped(time["text"].as_str().unwrap_or_default())
+    ));
+    time["time_ms"]
+        .as_u64()
+        .ok_or_else(|| Failure::failed("the board sent an invalid time"))
+}
+
+/// Calls a method for history. Members that are null are left out.
+pub(crate) async fn call(
+    client: &mut Client,
+    method: &str,
+    mut params: Value,
+) -> Result<Value, Failure> {
+    if let Some(members) = params.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
+    client.call_as(method, &params).await.map_err(|error| {
+        let is_older =
+            matches!(&error, RpcError::Answer(it) if it.code == Code::MethodNotFound.number());
+        match is_older {
+            true => failure_of(error).with_what("this board runs a release without history"),
+            false => failure_of(error),
+        }
+    })
+}

@@ -1,0 +1,245 @@
+//! `roundel history`: switches the history of a bucket on, shows it, and purges it.
+
+use std::io::{IsTerminal, Write, stdin};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::earlier::{call, resolve};
+use super::location::Location;
+use super::undo::repeat;
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::client::target;
+use crate::failure::Failure;
+use crate::output::out::{Out, counted, escaped, format_bytes, note};
+use crate::remove::ask;
+use roundel_base::time::WallTime;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The command waits for a count for at most ten minutes.
+const POLLS_MAX: u32 = 3_000;
+
+/// Arguments of `roundel history`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A bucket with history keeps removed and replaced files. `roundel undo` brings them back, and \
+`roundel ls` and `roundel cp` read them with --as-of. Without options, this command shows the \
+history. Its first use with --keep upgrades the storage format, which older releases cannot open.
+
+Examples:
+  roundel history ring:photos --keep 30d
+  roundel history --default --keep 30d
+  roundel history ring:photos --purge --written-after 2h")]
+pub(crate) struct Args {
+    /// The bucket [default: show all that have history].
+    #[arg(value_name = "ring:BUCKET")]
+    bucket: Option<String>,
+    /// Keep removed and replaced files for this long, such as 30d. With 0, keep none.
+    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    keep: Option<u64>,
+    /// Apply --keep to all buckets that are created later.
+    #[arg(long, conflicts_with = "bucket", requires = "keep")]
+    default: bool,
+    /// Give no warning when much of the bucket changes at once. This suits recorders.
+    #[arg(long, conflicts_with = "warn")]
+    no_warn: bool,
+    /// Give that warning again.
+    #[arg(long)]
+    warn: bool,
+    /// Accept the change that the warning reports.
+    #[arg(long, requires = "bucket")]
+    dismiss: bool,
+    /// Count the old versions and look for a large change now. Otherwise that is done hourly.
+    #[arg(long, requires = "bucket")]
+    now: bool,
+    /// Drop the removed and replaced files for good.
+    #[arg(long, requires = "bucket", conflicts_with_all = ["keep", "no_warn", "warn", "dismiss"])]
+    purge: bool,
+    /// Purge only what was written after this time, such as 2h or "yesterday 18:00".
+    #[arg(long, value_name = "TIME", requires = "purge")]
+    written_after: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+fn parse_keep(text: &str) -> Result<u64, String> {
+    match text {
+        "0" | "0d" => Ok(0),
+        text => crate::span::parse(text).map(|it| it.as_secs()),
+    }
+}
+
+/// Changes or purges the history if the options say so, and then shows it.
+pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
+    let warn = (args.warn || args.no_warn).then_some(args.warn);
+    let is_change = args.keep.is_some() || warn.is_some() || args.dismiss || args.now;
+    if is_change && bucket.is_none() && !args.default {
+        return Err(Failure::usage(
+            "no bucket is named",
+            "add ring:BUCKET, or --default",
+        ));
+    }
+    let client = &mut target::connect(&args.client).await?;
+    let mut state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+    if let Some(bucket) = bucket.as_deref().filter(|_| args.purge) {
+        purge(client, bucket, &args).await?;
+    } else if is_change {
+        confirm_shortening(&state, &args)?;
+        if args.keep.is_some() {
+            confirm_raise(&state, args.yes)?;
+        }
+        let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
+            "warn": warn, "dismiss": args.dismiss, "now": args.now});
+        call(client, "_set_history", params).await?;
+    }
+    for _ in (0..POLLS_MAX).take_while(|_| is_change || args.purge) {
+        state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+        if state["buckets"][0]["counting"] != true {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    match args.client.json {
+        true => Ok(writeln!(out, "{state}")?),
+        false => show(&state, bucket.as_deref(), out),
+    }
+}
+
+fn parse_bucket(text: &str) -> Result<String, Failure> {
+    let next = "write it as ring:BUCKET";
+    let location = Location::parse(text, next)?;
+    match location.key.is_empty() {
+        true => Ok(location.bucket.to_string()),
+        false => Err(Failure::usage("history is set for a whole bucket", next)),
+    }
+}
+
+/// Says that history upgrades the storage format, unless the result of `get_history` shows that it
+/// has. On a terminal it then asks.
+pub(crate) fn confirm_raise(state: &Value, is_confirmed: bool) -> Result<(), Failure> {
+    if state["raised"] == true {
+        return Ok(());
+    }
+    note(
+        "history upgrades the storage format of every board; older releases cannot open it \
+         afterwards",
+    );
+    match is_confirmed || !stdin().is_terminal() {
+        true => Ok(()),
+        false => ask("Upgrade it?"),
+    }
+}
+
+/// A shorter time drops old versions, like a purge.
+fn confirm_shortening(state: &Value, args: &Args) -> Result<(), Failure> {
+    let row = &state["buckets"][0];
+    let is_shorter = args.keep.is_some() && args.keep < row["keep_s"].as_u64();
+    match is_shorter && args.bucket.is_some() && !args.yes {
+        true => {
+            ask("Keep old versions for a shorter time? Those that are older are dropped for good.")
+        }
+        false => Ok(()),
+    }
+}
+
+async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Failure> {
+    let mut params = json!({"bucket": bucket});
+    if let Some(text) = &args.written_after {
+        params["written_after"] = resolve(client, "written after", text).await?.into();
+    }
+    let describe = |[versions, bytes]: [u64; 2]| {
+        format!(
+            "{} ({})",
+            counted(versions, "old version"),
+            format_bytes(bytes)
+        )
+    };
+    let step = ("_purge_history", ["versions", "bytes"]);
+    if !args.yes {
+        let versions = describe(repeat(client, step, &params, false).await?);
+        ask(&format!(
+            "Drop {versions} of ring:{bucket}? This cannot be undone."
+        ))?;
+    }
+    let versions = describe(repeat(client, step, &params, true).await?);
+    note(&format!(
+        "dropped {versions}; the space is freed later, while all boards are online"
+    ));
+    Ok(())
+}
+
+fn format_keep(seconds: u64) -> String {
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let unit = units.into_iter().find(|it| seconds.is_multiple_of(it.0));
+    let (length, name) = unit.unwrap_or((1, "second"));
+    counted(seconds / length, name)
+}
+
+fn show(state: &Value, bucket: Option<&str>, out: &mut Out) -> Result<(), Failure> {
+    let rows = state["buckets"].as_array().map_or(&[][..], Vec::as_slice);
+    for row in rows {
+        writeln!(out, "{}", describe(row))?;
+    }
+    if let (Some(keep_s), None) = (state["default_keep_s"].as_u64(), bucket) {
+        writeln!(
+            out,
+            "new buckets keep removed and replaced files for {}",
+            format_keep(keep_s)
+        )?;
+    } else if rows.is_empty() {
+        let subject = bucket.map_or("no bucket has".to_owned(), |it| format!("ring:{it} has no"));
+        let bucket = bucket.unwrap_or("BUCKET");
+        writeln!(
+            out,
+            "{subject} history; switch it on with `roundel history ring:{bucket} --keep 30d`"
+        )?;
+    }
+    Ok(())
+}
+
+fn describe(row: &Value) -> String {
+    let number = |value: &Value| value.as_u64().unwrap_or(0);
+    let text = |value: &Value| escaped(value.as_str().unwrap_or_default());
+    let name = format!("ring:{}", text(&row["name"]));
+    let mut lines = vec![match number(&row["keep_s"]) {
+        0 => format!("{name} keeps no removed or replaced files"),
+        keep_s => format!(
+            "{name} keeps removed and replaced files for {}",
+            format_keep(keep_s)
+        ),
+    }];
+    lines.push(match row["protected"] == true {
+        true => format!(
+            "{} ({}) at the last count; complete since {} UTC",
+            counted(number(&row["versions"]), "old version"),
+            format_bytes(number(&row["bytes"])),
+            WallTime(number(&row["oldest_ms"]) + 999)
+        ),
+        false => "not yet protected: its files are still being added to the history".to_owned(),
+    });
+    lines.extend(
+        (row["versioning"] != "off")
+            .then(|| format!("S3 versioning is {}", text(&row["versioning"]))),
+    );
+    lines.extend((row["warn"] == false).then(|| "large changes cause no warning".to_owned()));
+    lines.extend(
+        row["error"]
+            .as_str()
+            .map(|it| format!("the last count failed: {}", escaped(it))),
+    );
+    let warning = &row["warning"];
+    lines.extend(warning.is_object().then(|| {
+        format!(
+            "warning: {} were replaced or removed after {}; run `roundel undo {name}`, or \
+             accept that with --dismiss",
+            counted(number(&warning["files"]), "file"),
+            text(&warning["text"])
+        )
+    }));
+    lines.join("\n  ")
+}

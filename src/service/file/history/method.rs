@@ -1,0 +1,382 @@
+//! Implements the methods of `method/history`, and the parameters with which other methods and
+//! `/files` name a version or a time.
+
+use std::sync::{Arc, OnceLock};
+
+use serde_json::{Value, json};
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::limit;
+use roundel_base::object::BucketName;
+use roundel_base::object::history::{Settings, VersionId, Versioning};
+use roundel_base::sync::lock;
+use roundel_base::version::Stamp;
+use roundel_proto::object::history::{
+    History, HistoryError, Listed, Moves, Purge, Selector, Undo, View,
+};
+use roundel_proto::object::{ListRequest, ObjectError};
+use roundel_proto::schedule::zone::moment;
+
+use super::Histories;
+use crate::call::Denial;
+use crate::context::CallContext;
+use crate::file::Fallback;
+use crate::method::{Args, HistoryMethod};
+use crate::program::flag;
+use crate::{Backend, Failure};
+
+/// The longest time to keep old versions: ten years, in seconds.
+const KEEP_S_MAX: u64 = 3_650 * 86_400;
+/// The latest time that a timestamp can hold, in milliseconds since 1970.
+const TIME_MS_MAX: u64 = (1 << 48) - 1;
+
+impl<B: Backend> Histories<'_, B> {
+    pub(crate) async fn run_method(
+        &self,
+        op: HistoryMethod,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let bucket = args.bucket("bucket")?;
+        if let Some(bucket) = &bucket {
+            self.service.check_bucket_reach(context.caller, bucket)?;
+        }
+        let named = || args.bucket_required("bucket");
+        match op {
+            HistoryMethod::Get => self.get(bucket, args, context.caller).await,
+            HistoryMethod::Set => self.set(bucket, args, context).await,
+            HistoryMethod::ListVersions => self.list_versions(&named()?, args).await,
+            HistoryMethod::Undo => self.undo(&named()?, args, context).await,
+            HistoryMethod::Purge => self.purge(&named()?, args, context).await,
+        }
+    }
+
+    /// Checks that a caller may read a bucket's history, which is never public.
+    pub(crate) fn check_reader(&self, caller: Caller, bucket: &BucketName) -> Result<(), Denial> {
+        self.service.check_scope(caller, Scope::Write)?;
+        self.service.check_bucket_reach(caller, bucket)
+    }
+
+    /// Reads a time as people type it, or in milliseconds since 1970.
+    pub(crate) async fn parse_time(&self, text: &str) -> Result<u64, String> {
+        if let Ok(time_ms @ 1_000_000_000_000..=TIME_MS_MAX) = text.parse() {
+            return Ok(time_ms);
+        }
+        let parsed = moment::parse(text, &self.zone(), self.service.write_time_ms().await);
+        parsed.map_err(|error| format!("{:?}: {error}", format!("{text:.64}")))
+    }
+
+    /// Returns the time in a parameter, in milliseconds since 1970.
+    pub(crate) async fn time(&self, args: &Args<'_>, name: &str) -> Result<Option<u64>, Failure> {
+        match args.text_of(name) {
+            Ok(Some(text)) => self
+                .parse_time(&text)
+                .await
+                .map(Some)
+                .map_err(Failure::params),
+            _ => args.number(name, 0, TIME_MS_MAX),
+        }
+    }
+
+    /// Returns the state that `as_of` and `partial` name, after checking the caller and the time.
+    pub(crate) async fn as_of(
+        &self,
+        bucket: &BucketName,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Result<Option<Stamp>, Failure> {
+        let Some(time_ms) = self.time(args, "as_of").await? else {
+            return Ok(None);
+        };
+        self.check_reader(caller, bucket)?;
+        let objects = self.service.objects_with(Fallback::for_read(true));
+        let time = objects.moment(bucket, time_ms, flag(args, "partial")?);
+        Ok(Some(time.await?))
+    }
+
+    /// Returns the version that `version` or `as_of` names, after checking the caller.
+    pub(crate) async fn selector(
+        &self,
+        bucket: &BucketName,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Result<Option<Selector>, Failure> {
+        let as_of = self.as_of(bucket, args, caller).await?;
+        match args.text_of("version")? {
+            None => Ok(as_of.map(Selector::AsOf)),
+            Some(_) if as_of.is_some() => Err(Failure::params("give either 'version' or 'as_of'")),
+            Some(text) => {
+                self.check_reader(caller, bucket)?;
+                Ok(Some(parse_version(&text).map_err(Failure::params)?))
+            }
+        }
+    }
+
+    async fn get(
+        &self,
+        bucket: Option<BucketName>,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Result<Value, Failure> {
+        let (objects, time_ms) = (self.service.objects(), self.time(args, "time").await?);
+        let any = BucketName::new(crate::file::CHUNK_BUCKET).expect("the name is valid");
+        let is_raised = objects.role(&any).await?.has_history;
+        // Read first: a pass that has ended has stored its totals.
+        let requested = lock(&self.state.requested).clone();
+        if is_raised {
+            self.read().await?;
+        }
+        let mut histories = lock(&self.state.known).histories.clone();
+        histories.retain(|name, _| {
+            bucket.as_ref().is_none_or(|it| it == name) && self.check_reader(caller, name).is_ok()
+        });
+        let rows = histories
+            .iter()
+            .map(|(name, it)| self.describe(name, it, requested.contains_key(name)));
+        let rows: Value = rows.collect();
+        Ok(json!({
+            "raised": is_raised,
+            "default_keep_s": objects.default_history().await?.map(|it| it.keep_s),
+            "buckets": rows,
+            "time": time_ms.map(|it| self.describe_time(it)),
+        }))
+    }
+
+    fn describe_time(&self, time_ms: u64) -> Value {
+        json!({"time_ms": time_ms, "text": self.local_time(time_ms)})
+    }
+
+    fn describe(&self, bucket: &BucketName, history: &History, is_counting: bool) -> Value {
+        let totals = history.totals.unwrap_or_default();
+        let warning = history.warning().map(|it| {
+            json!({"time_ms": it.time_ms, "text": self.local_time(it.time_ms), "files": it.files,
+                "bytes": it.bytes})
+        });
+        let versioning = match history.versioning.unwrap_or_default() {
+            Versioning::Off => "off",
+            Versioning::Enabled => "enabled",
+            Versioning::Suspended => "suspended",
+        };
+        json!({"name": bucket.as_str(), "keep_s": history.keep_s(),
+            "warn": history.settings.is_some_and(|it| it.warns), "versioning": versioning,
+            "protected": history.totals.is_some(), "oldest_ms": history.oldest_ms(),
+            "versions": totals.versions, "bytes": totals.bytes, "warning": warning,
+            "counting": is_counting, "error": lock(&self.state.errors).get(bucket)})
+    }
+
+    async fn set(
+        &self,
+        bucket: Option<BucketName>,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let (objects, keep_s) = (
+            self.service.objects(),
+            args.number("keep_s", 0, KEEP_S_MAX)?,
+        );
+        let warns = args
+            .raw("warn")
+            .filter(|it| !it.is_null())
+            .map(|_| flag(args, "warn"))
+            .transpose()?;
+        let (dismisses, is_now) = (flag(args, "dismiss")?, flag(args, "now")?);
+        let old = match (&bucket, flag(args, "default")?) {
+            (None, true) if keep_s.is_some() && !dismisses && !is_now => {
+                objects.default_history().await?
+            }
+            (Some(bucket), false) => match objects.history(bucket).await {
+                Err(ObjectError::History(HistoryError::Off(_))) if keep_s.is_some() => {
+                    objects.check_bucket(bucket).await?;
+                    None
+                }
+                history => history?.settings,
+            },
+            _ => {
+                return Err(Failure::params(
+                    "give a 'bucket', or 'default' with 'keep_s'",
+                ));
+            }
+        };
+        let settings = Settings {
+            keep_s: keep_s.or(old.map(|it| it.keep_s)).unwrap_or(0),
+            warns: warns.or(old.map(|it| it.warns)).unwrap_or(true),
+            is_copy: old.is_some_and(|it| it.is_copy),
+        };
+        if context.dry.is_none() {
+            if keep_s.is_some() || warns.is_some() {
+                objects.set_history(bucket.as_ref(), settings).await?;
+            }
+            if let Some(bucket) = bucket.as_ref().filter(|_| dismisses) {
+                objects.dismiss(bucket).await?;
+            }
+            bucket
+                .iter()
+                .filter(|_| is_now || keep_s.is_some())
+                .for_each(|it| self.request_pass(it));
+            let _ = self.read().await;
+        }
+        Ok(
+            json!({"bucket": bucket.as_ref().map(BucketName::as_str), "keep_s": settings.keep_s,
+            "warn": settings.warns}),
+        )
+    }
+
+    async fn list_versions(&self, bucket: &BucketName, args: &Args<'_>) -> Result<Value, Failure> {
+        let (synced_ms, mut request) = (Arc::<OnceLock<u64>>::default(), list_request(args)?);
+        let objects = self
+            .service
+            .objects_with(Fallback::Degraded(synced_ms.clone()));
+        if let Some(key) = args.text_of("key")? {
+            request.prefix = format!("{key}\0");
+            request.delimiter.clear();
+        }
+        let view = if flag(args, "removed")? {
+            View::Removed
+        } else {
+            View::All
+        };
+        objects.history(bucket).await?;
+        let page = objects.list_history(bucket, &request, view).await?;
+        let rows = page.entries.iter().map(|it: &Listed| {
+            let file = it.file.as_ref();
+            json!({"key": it.key, "version": it.id.to_string(), "written_ms": it.id.time_ms(),
+                "current": it.is_current, "size": file.map(|it| it.size),
+                "etag": file.map(|it| &it.etag), "time_ms": file.map(|it| it.time_ms),
+                "removed_ms": it.removed_ms.or(file.is_none().then(|| it.id.time_ms()))})
+        });
+        Ok(
+            json!({"versions": rows.collect::<Value>(), "folders": page.folders, "next": page.next,
+            "synced_ms": synced_ms.get()}),
+        )
+    }
+
+    async fn undo(
+        &self,
+        bucket: &BucketName,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let (service, objects) = (self.service, self.service.objects());
+        service
+            .check_writable(bucket)
+            .map_err(|error| Failure::params(error.to_string()))?;
+        let (history, time) = (
+            objects.history(bucket).await?,
+            self.as_of(bucket, args, context.caller).await?,
+        );
+        let (path, after) = (
+            args.text_of("path")?.unwrap_or_default(),
+            args.text_of("after")?,
+        );
+        let removes_new = flag(args, "remove_new")?;
+        if path.contains('\0') || (removes_new && (time.is_none() || flag(args, "partial")?)) {
+            return Err(Failure::params(
+                "'remove_new' needs the complete state at 'as_of', and 'path' must not contain \
+                 NUL; leave out 'partial' or 'remove_new'",
+            ));
+        }
+        let is_admin = service.authorize(context.caller, Scope::Admin).is_ok();
+        let moves = match time {
+            Some(_) => Arc::default(),
+            None => self.moves(bucket, &history, after.is_some()).await?,
+        };
+        let undo = Undo {
+            path: &path,
+            time,
+            moves: &moves,
+            removes_new,
+            is_applied: context.dry.is_none() && !flag(args, "count")?,
+            may_use_reserve: is_admin,
+            after: after.as_deref(),
+        };
+        let done = objects.undo(bucket, &undo).await?;
+        if !done.written.is_empty() {
+            service
+                .create_missing_bucket(bucket, service.write_time_ms().await)
+                .await?;
+        }
+        for (name, is_removed, version) in &done.written {
+            service
+                .notify_file_triggers(name, *is_removed, *version, context.hops)
+                .await;
+        }
+        if done.next.is_none() {
+            lock(&self.state.moves).take();
+            // The owner has dealt with the warning, and the undo itself must not cause one.
+            let covers = |time: Stamp| {
+                history
+                    .warning()
+                    .is_none_or(|it| time.wall_ms() <= it.time_ms)
+            };
+            if is_admin && undo.is_applied && path.is_empty() && time.is_some_and(covers) {
+                objects.dismiss(bucket).await?;
+                let _ = self.read().await;
+                self.request_pass(bucket);
+            }
+        }
+        Ok(
+            json!({"restored": done.restored, "reverted": done.reverted, "bytes": done.bytes,
+            "newer": done.newer, "next": done.next}),
+        )
+    }
+
+    /// Returns the renamed files. The steps of one undo share them, since they take a listing.
+    async fn moves(
+        &self,
+        bucket: &BucketName,
+        history: &History,
+        is_continued: bool,
+    ) -> Result<Arc<Moves>, ObjectError> {
+        let known = lock(&self.state.moves).clone();
+        if let Some((_, moves)) = known.filter(|it| is_continued && it.0 == *bucket) {
+            return Ok(moves);
+        }
+        let moves = Arc::new(
+            self.service
+                .objects()
+                .moves(bucket, history.oldest_ms())
+                .await?,
+        );
+        *lock(&self.state.moves) = Some((bucket.clone(), moves.clone()));
+        Ok(moves)
+    }
+
+    async fn purge(
+        &self,
+        bucket: &BucketName,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let (objects, after) = (self.service.objects(), args.text_of("after")?);
+        objects.history(bucket).await?;
+        let written_after = self.time(args, "written_after").await?;
+        let purge = Purge {
+            written_after: written_after.map(|it| Stamp::new(it, u16::MAX)),
+            is_applied: context.dry.is_none() && !flag(args, "count")?,
+            after: after.as_deref(),
+        };
+        let done = objects.purge(bucket, &purge).await?;
+        if purge.is_applied && done.next.is_none() {
+            self.request_pass(bucket);
+        }
+        Ok(json!({"versions": done.versions, "bytes": done.bytes, "next": done.next}))
+    }
+}
+
+/// Reads the id of a version.
+pub(crate) fn parse_version(text: &str) -> Result<Selector, &'static str> {
+    let reason = "a version is 32 hex digits; list the versions with `roundel ls --versions`";
+    VersionId::parse(text).map(Selector::Id).ok_or(reason)
+}
+
+/// Reads the parameters of a listing.
+pub(crate) fn list_request(args: &Args<'_>) -> Result<ListRequest, Failure> {
+    Ok(ListRequest {
+        prefix: args.prefix()?,
+        delimiter: args.text_of("delimiter")?.unwrap_or_default().into_owned(),
+        after: args.text_of("after")?.map(Into::into),
+        limit: args
+            .number("limit", 1, limit::PAGE_ITEMS_MAX)?
+            .unwrap_or(limit::PAGE_ITEMS_MAX),
+    })
+}

@@ -1,0 +1,92 @@
+//! File history in the service. `proto/object/history` has the procedures.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `method` | the JSON-RPC methods, and the parameters that name a version or a time |
+//! | `problem` | the warnings for `status` and for notifications |
+//! | `upkeep` | counts running time, and runs the passes when they are due |
+
+mod method;
+mod problem;
+mod upkeep;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use roundel_base::object::BucketName;
+use roundel_base::object::history::Warning;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+use roundel_proto::object::history::{History, Moves};
+
+pub(crate) use method::{list_request, parse_version};
+pub(crate) use problem::exact_time;
+pub use upkeep::run;
+
+use crate::{Backend, Service};
+
+/// The state of history on one board. It allocates nothing without store format 4.
+#[derive(Default)]
+pub(super) struct HistoryState {
+    /// The store has format 4.
+    is_active: AtomicBool,
+    known: Mutex<Known>,
+    /// The buckets that this board has written to since it last marked them.
+    written: Mutex<BTreeSet<BucketName>>,
+    /// The buckets for which a pass that clients have asked for has not ended, with the number of
+    /// those requests.
+    requested: Mutex<BTreeMap<BucketName, u64>>,
+    /// The reasons why this board's last passes have failed.
+    errors: Mutex<BTreeMap<BucketName, String>>,
+    /// The texts of the warnings that passes have found, and that are not events yet.
+    events: Mutex<Vec<String>>,
+    wake: tokio::sync::Notify,
+    /// The renamed files for the undo that is in progress.
+    moves: Mutex<Option<(BucketName, Arc<Moves>)>>,
+}
+
+/// The ring's histories as this board last read them.
+#[derive(Default)]
+struct Known {
+    histories: BTreeMap<BucketName, History>,
+    /// Files and their history take over nine tenths of the space.
+    is_nearly_full: bool,
+    read_at: Option<Time>,
+}
+
+/// The histories of a service's ring.
+pub(crate) struct Histories<'a, B> {
+    service: &'a Service<B>,
+    state: &'a HistoryState,
+}
+
+impl<'a, B: Backend> Histories<'a, B> {
+    pub(super) fn new(service: &'a Service<B>, state: &'a HistoryState) -> Self {
+        Histories { service, state }
+    }
+
+    /// Records that a client has written or removed a file.
+    pub(crate) fn note_write(&self, bucket: &BucketName) {
+        if self.state.is_active.load(Ordering::Relaxed) {
+            let mut written = lock(&self.state.written);
+            if !written.contains(bucket) {
+                written.insert(bucket.clone());
+            }
+        }
+    }
+
+    /// Raises the event for a warning that a pass has found.
+    pub(crate) fn note_warning(&self, bucket: &BucketName, warning: &Warning) {
+        lock(&self.state.events).push(self.describe_warning(bucket, warning));
+        self.state.wake.notify_one();
+    }
+
+    /// Makes this board run a pass now.
+    pub(crate) fn request_pass(&self, bucket: &BucketName) {
+        *lock(&self.state.requested)
+            .entry(bucket.clone())
+            .or_default() += 1;
+        self.state.wake.notify_one();
+    }
+}

@@ -1,0 +1,139 @@
+//! Counts the running time of each history, and runs its passes.
+//!
+//! The first online replica of a bucket's counter does both. A pass follows writes, at most once an
+//! hour, and otherwise runs once a day. The passes of a site's copy do this for their bucket.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use roundel_base::limit;
+use roundel_base::object::BucketName;
+use roundel_base::object::history::{Role, WriteMark};
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+use roundel_proto::object::ObjectError;
+use roundel_proto::object::history::{History, Stopwatch};
+
+use super::Histories;
+use crate::{Backend, Service, race};
+
+/// After a pass, a board pauses for this many times as long as it took.
+const PAUSE_FACTOR: u32 = 50;
+/// The periods, of an hour each, after which a pass is due in any case.
+const PERIODS_MAX: u32 = 24;
+
+/// This board's memory of one bucket.
+#[derive(Default)]
+struct Upkeep {
+    stopwatch: Stopwatch,
+    /// The beginning of the last complete pass, and the mark that it saw.
+    last: Option<(Time, Option<WriteMark>)>,
+    not_before: Time,
+    /// The counter has advanced since the last pass.
+    has_counted: bool,
+}
+
+impl Upkeep {
+    fn is_due(&self, history: &History, role: &Role, now: Time) -> bool {
+        let (Some((began, mark)), Some(totals)) = (self.last, history.totals) else {
+            return now >= self.not_before;
+        };
+        let day = role.period() * PERIODS_MAX;
+        let expires_soon = totals.has_trash && history.keep_s() < day.as_secs();
+        let has_work =
+            mark != history.mark || (self.has_counted && (totals.has_waiting || expires_soon));
+        let pause = if has_work {
+            role.period() - role.delay / 2
+        } else {
+            day
+        };
+        now >= self.not_before && now.since(began) >= pause
+    }
+}
+
+/// Runs the upkeep for as long as the board does. It is started once the store has format 4.
+pub async fn run<B: Backend>(service: Service<B>) {
+    let (histories, objects) = (service.histories(), service.objects());
+    let (state, mut all) = (histories.state, BTreeMap::<BucketName, Upkeep>::new());
+    state.is_active.store(true, Ordering::Relaxed);
+    let any = BucketName::new(crate::file::CHUNK_BUCKET).expect("the name is valid");
+    loop {
+        let role = objects.role(&any).await;
+        let pause = role.map_or(limit::TOMBSTONE_AGE, |role| role.delay);
+        race(state.wake.notified(), service.sleep(pause)).await;
+        if histories.read().await.is_ok() {
+            histories.mark_written().await;
+            let known = lock(&state.known).histories.clone();
+            lock(&state.requested).retain(|bucket, _| known.contains_key(bucket));
+            for (bucket, history) in known {
+                let upkeep = all.entry(bucket.clone()).or_default();
+                if let Err(error) = histories.keep_up(&bucket, &history, upkeep).await {
+                    lock(&state.errors).insert(bucket.clone(), error.to_string());
+                    lock(&state.requested).remove(&bucket);
+                }
+            }
+        }
+        let events = std::mem::take(&mut *lock(&state.events));
+        for text in events {
+            service.raise_text_event("history", &text).await;
+        }
+    }
+}
+
+impl<B: Backend> Histories<'_, B> {
+    /// Tells the boards that run the passes which buckets this board has written to.
+    async fn mark_written(&self) {
+        let (mut written, objects) = (
+            std::mem::take(&mut *lock(&self.state.written)),
+            self.service.objects(),
+        );
+        written.retain(|bucket| lock(&self.state.known).histories.contains_key(bucket));
+        for bucket in &written {
+            if objects.mark_written(bucket).await.is_err() {
+                self.note_write(bucket);
+            }
+        }
+        if !written.is_empty() {
+            let _ = self.read().await;
+        }
+    }
+
+    async fn keep_up(
+        &self,
+        bucket: &BucketName,
+        history: &History,
+        upkeep: &mut Upkeep,
+    ) -> Result<(), ObjectError> {
+        let (objects, now) = (self.service.objects(), || self.service.now().time);
+        let role = objects.role(bucket).await?;
+        let is_copy = self.service.sites().copied_site(bucket).is_some();
+        let is_responsible = role.is_first && !is_copy;
+        match is_responsible
+            && history
+                .totals
+                .is_some_and(|it| it.has_trash || it.has_waiting)
+        {
+            true => {
+                upkeep.has_counted |= objects
+                    .count_time(bucket, &mut upkeep.stopwatch, now())
+                    .await?
+            }
+            false => upkeep.stopwatch = Stopwatch::default(),
+        }
+        let (began, request) = (now(), lock(&self.state.requested).get(bucket).copied());
+        if !(request.is_some() || is_responsible && upkeep.is_due(history, &role, began)) {
+            return Ok(());
+        }
+        let tidied = Box::pin(objects.tidy(bucket, !is_copy)).await;
+        upkeep.not_before = now() + now().since(began) * PAUSE_FACTOR;
+        tidied?
+            .new_warning
+            .inspect(|it| self.note_warning(bucket, it));
+        let _ = self.read().await;
+        lock(&self.state.errors).remove(bucket);
+        // A request that came during the pass needs another.
+        lock(&self.state.requested).retain(|it, number| it != bucket || Some(*number) != request);
+        (upkeep.last, upkeep.has_counted) = (Some((began, history.mark)), false);
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! The methods for the history of buckets. `service/file/history` implements them.
+
+use super::file::{AS_OF, BUCKET, FileMethod, HistoryMethod, PARTIAL, method};
+use super::{Method, Param, Scope};
+
+const AFTER: Param = Param::optional("after", "the next of the previous call");
+const COUNT: Param = Param::optional("count", "true: only count, and change nothing");
+
+/// The methods for history.
+pub(super) const METHODS: &[Method] = &[
+    method(
+        "get_history",
+        Scope::Write,
+        FileMethod::History(HistoryMethod::Get),
+        &[
+            Param::optional("bucket", "a bucket's name; all with history by default"),
+            Param::optional("time", "a time to interpret, as for as_of"),
+        ],
+        "{raised, default_keep_s, buckets: [{name, keep_s, warn, versioning, protected, oldest_ms, \
+         versions, bytes, warning, counting, error}], time: {time_ms, text}}",
+        "Reports which buckets have history, the room that it takes, and its warnings.",
+    ),
+    method(
+        "set_history",
+        Scope::Admin,
+        FileMethod::History(HistoryMethod::Set),
+        &[
+            Param::optional("bucket", "a bucket's name"),
+            Param::optional(
+                "default",
+                "true, instead of bucket: all buckets created later",
+            ),
+            Param::optional(
+                "keep_s",
+                "seconds for which old versions stay; 0 skips the trash",
+            ),
+            Param::optional("warn", "false: no warning when much changes at once"),
+            Param::optional("dismiss", "true to end the warning"),
+            Param::optional("now", "true to count the old versions again"),
+        ],
+        "{bucket, keep_s, warn}",
+        "Switches history on, or changes it. The first use upgrades the storage format for good.",
+    ),
+    method(
+        "list_versions",
+        Scope::Write,
+        FileMethod::History(HistoryMethod::ListVersions),
+        &[
+            BUCKET,
+            Param::optional("key", "the name of one file, instead of prefix"),
+            Param::optional("prefix", "text that the keys begin with"),
+            Param::optional(
+                "delimiter",
+                "text that ends the name of a folder, like \"/\"",
+            ),
+            Param::optional(
+                "removed",
+                "true: only the last version of each removed file",
+            ),
+            AFTER,
+            Param::optional("limit", "1 to 1000 versions and folders, 1000 by default"),
+        ],
+        "{versions: [{key, version, written_ms, current, size, etag, time_ms, removed_ms}], \
+         folders, next, synced_ms}",
+        "Lists the versions of files from the newest, or the trash.",
+    ),
+    method(
+        "undo_objects",
+        Scope::Write,
+        FileMethod::History(HistoryMethod::Undo),
+        &[
+            BUCKET,
+            Param::optional("path", "a file or folder; the whole bucket by default"),
+            AS_OF,
+            PARTIAL,
+            Param::optional(
+                "remove_new",
+                "true to remove the files that came after as_of",
+            ),
+            COUNT,
+            AFTER,
+        ],
+        "{restored, reverted, bytes, newer, next}",
+        "Brings back the files of as_of, or else the removed ones. Repeat it until next is null.",
+    ),
+    method(
+        "purge_history",
+        Scope::Admin,
+        FileMethod::History(HistoryMethod::Purge),
+        &[
+            BUCKET,
+            Param::optional(
+                "written_after",
+                "a time, as for as_of: spare all older versions",
+            ),
+            COUNT,
+            AFTER,
+        ],
+        "{versions, bytes, next}",
+        "Drops removed and replaced files for good. Repeat it until next is null.",
+    ),
+];
