@@ -102,6 +102,10 @@ fn set_up(browser: &Browser) {
     inbox.expect("test", "from attic");
     browser.go("overview");
     browser.wait_for_text("#summary-facts", "Problems go to webhook");
+    next_step("Keep history");
+    browser.wait_for_text("#form", "Older releases of roundel cannot open it");
+    browser.capture_viewport("set-up-history");
+    browser.save_form();
     browser.wait_for_text("#setup button.strong", "Create a token");
     browser.capture_page("set-up-2", None);
     next_step("Create a token");

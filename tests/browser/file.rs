@@ -38,7 +38,7 @@ fn choose(browser: &Browser, path: &Path) {
 }
 
 /// Activates the control with this accessible name by keyboard, once it is there.
-fn press(browser: &Browser, label: &str) {
+pub fn press(browser: &Browser, label: &str) {
     let control = format!(
         "document.querySelector({:?})",
         format!("[aria-label='{label}']")
@@ -52,12 +52,12 @@ fn press(browser: &Browser, label: &str) {
 }
 
 /// Waits for a question that contains `text`, and clicks one of its buttons.
-fn answer(browser: &Browser, text: &str, button: &str) {
+pub fn answer(browser: &Browser, text: &str, button: &str) {
     browser.wait_for_text("#sure[open]", text);
     browser.click(button);
 }
 
-fn wait_for_rows(browser: &Browser, names: &[&str]) {
+pub fn wait_for_rows(browser: &Browser, names: &[&str]) {
     let shown = "[...document.querySelectorAll('#file-rows th')].map((it) => it.textContent)";
     let expected = json!(names).to_string();
     browser.wait(
@@ -67,7 +67,7 @@ fn wait_for_rows(browser: &Browser, names: &[&str]) {
 }
 
 /// Returns what the link *Download* of a file leads to.
-fn download(browser: &Browser, name: &str) -> Value {
+pub fn download(browser: &Browser, name: &str) -> Value {
     let link = format!("[aria-label='Download {name}']");
     browser.run_async(&format!(
         "fetch(document.querySelector({link:?}).href).then((it) => it.text()).then(arguments[0])"

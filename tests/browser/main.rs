@@ -11,6 +11,7 @@ mod check;
 mod client;
 mod file;
 mod first_hour;
+mod history;
 mod hostile;
 mod large;
 mod layout;

@@ -17,8 +17,8 @@ const SOURCES: &str = "web/assets";
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
     health.js owner.js key.js space.js check.js verdict.js machine.js board.js cards.js image.js \
     message.js run.js rule.js script.js zone.js backup.js merged.js editor.js bucket.js \
-    privacy.js notify.js access.js setup.js object.js total.js summary.js listing.js viewer.js \
-    job.js upload.js change.js file.js site-form.js site.js page.js";
+    privacy.js notify.js retention.js access.js setup.js object.js total.js summary.js listing.js \
+    viewer.js job.js upload.js change.js earlier.js file.js site-form.js site.js page.js";
 
 fn read(name: &str) -> Result<String, String> {
     let path = Path::new(SOURCES).join(name);

@@ -6,6 +6,7 @@ import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 import * as router from './router.js';
 import * as run from './run.js';
 
@@ -103,7 +104,9 @@ function listS3Keys(keys, uses) {
  * Creates an S3 key, and shows the commands that connect restic and rclone with it.
  * @param {string} proposed The bucket that the form proposes. Empty for all buckets.
  */
-export function newS3Key(proposed) {
+export async function newS3Key(proposed) {
+  await retention.load();
+  const keep = retention.keepField();
   // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
   const isKeyed = owner.current().access === 'keyed';
   const when = () => isKeyed;
@@ -116,7 +119,8 @@ export function newS3Key(proposed) {
       { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: proposed, isOptional: true, hint: `It is created if it does not exist.${isKeyed ? ' Leave this empty to allow all buckets.' : ''}` },
       { name: 'scope', label: 'Allowed to', options: SCOPES.slice(0, 2), when },
       { name: 'program', label: 'Program', options: PROGRAMS, hint: 'Give each program a bucket of its own.' },
-      { ...notify.daysField(proposed ? 3 : ''), when: canWatch }],
+      { ...notify.daysField(proposed ? 3 : ''), when: canWatch },
+      { ...keep, when: (values) => values.bucket !== '' && values.scope === 'write' && keep.when?.(values) === true }],
     async submit(values) {
       const { name, scope, program, days } = values;
       const bucket = values.bucket || undefined;
@@ -124,6 +128,7 @@ export function newS3Key(proposed) {
         throw new Failure(`${bucket} holds a restic repository, which other files could damage. Choose another bucket.`);
       }
       if (bucket) await call('_set_bucket', { bucket });
+      if (bucket && scope === 'write') await retention.apply(values);
       if (days && canWatch(values)) await notify.expect(bucket, days);
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket }) : { access_key: 'roundel', secret_key: 'roundel' };
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [

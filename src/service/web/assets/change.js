@@ -8,13 +8,13 @@ import { each, run } from './job.js';
 import { LIST_ENTRIES_MAX, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
 import * as access from './access.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 import * as router from './router.js';
 
 /** @typedef {import('./object.js').Place} Place */
 
 const CALLS_AT_ONCE = 4;
 const LAN_ONLY = 'The link works only on your home network, not over the internet.';
-const FINAL = 'This cannot be undone.';
 /** @type {() => void} */
 let reload = () => {};
 
@@ -33,10 +33,11 @@ export function newBucket() {
   edit({
     title: 'New bucket',
     word: 'Create',
-    fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }],
+    fields: [{ name: 'bucket', label: 'Name', spelling: 'bucket', hint: 'At least three letters or digits, such as `photos`.' }, retention.keepField()],
     async submit(values) {
       const bucket = values.bucket.trim();
       await call('_set_bucket', { bucket });
+      await retention.apply(values);
       router.go(routeOf({ bucket, key: '' }));
     },
   });
@@ -121,7 +122,7 @@ export function renameFile(file) {
   askForName(file, async (to) => {
     // Of the keys with this prefix, the key itself is the first.
     const isTaken = (await listFirst(to, 1)).objects[0]?.key === to.key;
-    if (isTaken && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, 'Replacing it cannot be undone.'], 'Replace')) {
+    if (isTaken && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, retention.of(to.bucket)?.keep_s ? 'It stays among the versions of that name.' : 'Replacing it cannot be undone.'], 'Replace')) {
       throw new Failure('A file with this name exists. Choose another name.');
     }
     await move(file, to.key);
@@ -141,7 +142,7 @@ export function renameFolder(folder) {
 
 /** @param {Place} file */
 export function removeFile(file) {
-  ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${FINAL}`], 'Remove', async () => {
+  ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${retention.consequence(file.bucket)}`], 'Remove', async () => {
     await call('_remove_object', file);
     finish(`Removed ${titleOf(file)}.`);
   });
@@ -155,7 +156,7 @@ export async function removeFolder(folder) {
   const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
   const files = listing?.objects ?? [];
   const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
-  const text = listing && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${FINAL}`;
+  const text = listing && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${retention.consequence(folder.bucket)}`;
   ask(`Remove ${titleOf(folder)}?`, [text], 'Remove', () => {
     run(`Remove ${titleOf(folder)}`, async (job) => {
       const outcome = await forEachFile([{ place: folder }], job, 'removed', (file) => call('_remove_object', file));
@@ -170,7 +171,7 @@ export async function removeFolder(folder) {
 export function removeAll(rows) {
   const title = `Remove ${many(rows.length, 'item')}`;
   const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
-  ask(`${title}?`, [rows.map((it) => keyText(it.name, 40)).join(', '), `They are removed from every board.${folders} ${FINAL}`], 'Remove', () => {
+  ask(`${title}?`, [rows.map((it) => keyText(it.name, 40)).join(', '), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
     run(title, (job) => forEachFile(rows, job, 'removed', (file) => call('_remove_object', file)));
   });
 }

@@ -9,15 +9,17 @@ import { forgetTotal, totalOf } from './total.js';
 import { tagOf, view } from './viewer.js';
 import * as access from './access.js';
 import * as change from './change.js';
+import * as earlier from './earlier.js';
 import * as job from './job.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 import * as router from './router.js';
 import * as space from './space.js';
 import * as upload from './upload.js';
 
 /**
  * @typedef {import('./object.js').Place} Place
- * @typedef {{name: string, public: boolean, time_ms: number}} Bucket
+ * @typedef {{name: string, public: boolean, isRemoved?: boolean}} Bucket
  * @typedef {import('./listing.js').Row} Row
  */
 
@@ -53,7 +55,7 @@ const isShown = () => router.isShown('files');
 const shownRows = () => rows?.slice(first, first + PAGE_ROWS) ?? [];
 const selection = () => shownRows().filter((it) => selected.has(it.name));
 const currentBucket = () => buckets?.find((it) => it.name === folder.bucket);
-const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET;
+const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET && !earlier.isShown();
 const mayUpload = () => mayChange() && folder.bucket !== '' && (buckets === null || currentBucket() !== undefined);
 
 export function start() {
@@ -63,6 +65,11 @@ export function start() {
   };
   job.start(reload);
   change.start(reload);
+  earlier.start((isNewList) => {
+    if (isNewList) reset();
+    showControls();
+    return reload();
+  });
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
@@ -115,6 +122,7 @@ function acceptDrops() {
 export async function load() {
   const wanted = folderOf(router.subpath());
   if (routeOf(wanted) !== routeOf(folder)) {
+    if (wanted.bucket !== folder.bucket) earlier.leave();
     [folder, search.value] = [wanted, ''];
     reset();
   }
@@ -143,12 +151,13 @@ async function list() {
   refreshAtMs = Infinity;
   byId('files').setAttribute('aria-busy', 'true');
   try {
-    /** @type {{buckets: Bucket[], synced_ms?: number}} */
-    const { buckets: all, synced_ms: syncedMs } = await call('_list_objects', { degraded: true });
+    /** @type {[{buckets: Bucket[], synced_ms?: number}, void]} */
+    const [{ buckets: all, synced_ms: syncedMs }] = await Promise.all([call('_list_objects', { degraded: true }), retention.load()]);
+    all.push(...await removedBuckets(all));
     if (mine !== loads) return;
     buckets = all;
     const found = folder.bucket === '' ? all.map(bucketRow).filter(matcher(text)) : [];
-    for await (const page of currentBucket() ? rowsOf(folder, text) : []) {
+    for await (const page of currentBucket() ? rowsOf(folder, text, earlier.current()) : []) {
       if (mine !== loads) return;
       found.push(...page);
       // A large folder shows its first rows while the others load.
@@ -174,12 +183,24 @@ async function list() {
 }
 
 /**
+ * Returns the buckets that no longer exist, and still have files in their trash.
+ * @param {Bucket[]} existing
+ * @returns {Promise<Bucket[]>}
+ */
+async function removedBuckets(existing) {
+  const names = retention.all().map((it) => it.name).filter((name) => !existing.some((it) => it.name === name));
+  const pages = await Promise.all(names.map((bucket) => call('_list_versions', { bucket, removed: true, limit: 1 }).catch(() => null)));
+  return names.filter((_, at) => pages[at]?.versions.length).map((name) => ({ name, public: false, isRemoved: true }));
+}
+
+/**
  * @param {Bucket} bucket
  * @returns {Row}
  */
-function bucketRow({ name, public: isPublic }) {
+function bucketRow({ name, public: isPublic, isRemoved }) {
   /** @type {Row} */
-  const row = { kind: 'bucket', place: { bucket: name, key: '' }, name, isPublic };
+  const row = { kind: 'bucket', place: { bucket: name, key: '' }, name, tag: isPublic ? 'Public' : undefined };
+  if (isRemoved) return { ...row, tag: 'Removed' };
   const fill = () => {
     const total = totalOf(name, () => { fill(); showRows(); });
     [row.size, row.timeMs] = [total?.bytes, total?.writtenMs];
@@ -201,7 +222,7 @@ function showSelection() {
   const [shown, names] = [shownRows(), selection().map((it) => it.name)];
   for (const name of selected) if (!names.includes(name)) selected.delete(name);
   byId('file-rows').querySelectorAll('input').forEach((box, at) => { box.checked = selected.has(shown[at].name); });
-  byId('file-selection').hidden = folder.bucket === '' || shown.length === 0;
+  byId('file-selection').hidden = folder.bucket === '' || shown.length === 0 || earlier.isShown();
   selectAll.checked = names.length === shown.length;
   selectAll.indeterminate = names.length > 0 && !selectAll.checked;
   say(byId('file-selected'), names.length ? `${count(names.length)} selected` : 'Select all on this page');
@@ -221,6 +242,8 @@ function showControls() {
   byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);
+  say(byId('file-time'), earlier.current().isTrash ? 'Removed' : 'Modified');
+  earlier.show(bucket ? folder : { bucket: '', key: '' });
 }
 
 function crumbs() {
@@ -238,12 +261,13 @@ function showRows() {
   const shown = shownRows();
   const body = byId('file-rows');
   const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
-  render(body, [shown, owner.writes()], () => shown.map(rowOf));
+  render(body, [shown, owner.writes(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map(rowOf));
   if (focused && !body.contains(document.activeElement)) {
     const same = [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === focused);
     /** @type {HTMLElement} */ (same ?? byId('file-path')).focus({ preventScroll: true });
   }
   byId('file-table').hidden = total === 0;
+  byId('file-table').classList.toggle('versioned', Boolean(retention.of(folder.bucket)));
   report('file-empty', rows?.length === 0 ? emptyText() : '');
   const range = total > PAGE_ROWS ? `${count(first + 1)} to ${count(first + shown.length)} of ` : '';
   say(byId('file-range'), !isComplete ? 'Loading …' : total ? range + many(total, folder.bucket === '' ? 'bucket' : 'item') : '');
@@ -255,6 +279,8 @@ function showRows() {
 
 function emptyText() {
   if (search.value.trim()) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
+  if (earlier.isShown()) return earlier.current().isTrash ? 'The trash has nothing from here.' : 'Nothing was stored here then.';
+  if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its trash.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
   if (!owner.writes()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'
@@ -268,20 +294,23 @@ function rowOf(row) {
   const text = keyText(name, 100) || NO_NAME;
   /** @type {(label: string, action: (place: Place) => unknown) => HTMLElement} */
   const act = (label, action) => button(label, () => action(place), 'plain', `${label} ${text}`);
-  const actions = [
-    make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
-    isFile && owner.writes() && act('Share link', change.share),
+  const isPast = earlier.isShown();
+  const actions = row.tag === 'Removed' ? [] : [
+    (isFile || !isPast) && make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
+    isFile && owner.writes() && !isPast && act('Share link', change.share),
+    isFile && retention.of(place.bucket) && act('Versions', earlier.showVersions),
+    isPast && act('Restore', (it) => earlier.restore(it)),
     kind !== 'bucket' && mayChange() && act('Rename', isFile ? change.renameFile : change.renameFolder),
     mayChange(place.bucket) && act('Remove', isFile ? change.removeFile : change.removeFolder),
   ];
-  const box = kind === 'bucket' ? null : make('input', { type: 'checkbox', 'aria-label': `Select ${text}` });
+  const box = kind === 'bucket' || isPast ? null : make('input', { type: 'checkbox', 'aria-label': `Select ${text}` });
   box?.addEventListener('change', () => select([row], box.checked));
   const title = tagOf(row) ? button('', () => view(rows ?? [], name), 'plain', `View ${text}`)
     : make(isFile ? 'span' : 'a', isFile ? {} : { href: `#/${routeOf(place)}`, 'aria-label': `Open ${text}` });
   title.append(draw('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, draw('path', { d: ICONS[kind] })), make('bdi', {}, text));
   return make('tr', { role: 'row', class: kind },
     make('th', { role: 'rowheader', scope: 'row', title: titleOf(place) },
-      make('div', {}, box, title, row.isPublic ? make('small', { class: 'pill' }, 'Public') : null)),
+      make('div', {}, box, title, row.tag ? make('small', { class: 'pill' }, row.tag) : null)),
     make('td', { role: 'cell', class: 'number' }, size === undefined ? null : bytes(size)),
     make('td', { role: 'cell' }, timeMs ? minute(timeMs) : null),
     make('td', { role: 'cell', class: 'acts' }, ...actions.filter(Boolean)));

@@ -11,7 +11,7 @@ import { LIST_ENTRIES_MAX } from './object.js';
  * @property {string} name
  * @property {number} [size]
  * @property {number} [timeMs]
- * @property {boolean} [isPublic]
+ * @property {string} [tag] A word that is shown beside the name of a bucket.
  */
 
 const { compare } = new Intl.Collator(undefined, { numeric: true });
@@ -33,17 +33,20 @@ export function matcher(search) {
  * Yields a folder's rows, a page at a time. A search also covers its subfolders.
  * @param {Place} folder
  * @param {string} search
+ * @param {import('./earlier.js').Past} past
  * @returns {AsyncGenerator<Row[]>}
  */
-export async function* rowsOf({ bucket, key: prefix }, search) {
-  /** @type {(kind: Row['kind'], key: string) => Row} */
-  const row = (kind, key) => ({ kind, place: { bucket, key }, name: key.slice(prefix.length) });
+export async function* rowsOf({ bucket, key: prefix }, search, { isTrash, timeMs }) {
+  /** @type {(kind: Row['kind'], key: string, query?: string) => Row} */
+  const row = (kind, key, query) => ({ kind, place: { bucket, key, query }, name: key.slice(prefix.length) });
   /** @type {string | undefined} */
   let after;
   do {
-    /** @type {import('./object.js').Listing} */
-    const page = await call('_list_objects', { bucket, prefix, delimiter: search ? '' : '/', after, limit: LIST_ENTRIES_MAX, degraded: true });
-    const files = page.objects.map((it) => ({ ...row('file', it.key), size: it.size, timeMs: it.time_ms }));
+    const params = { bucket, prefix, delimiter: search ? '' : '/', after, limit: LIST_ENTRIES_MAX };
+    /** @type {import('./object.js').Listing & {versions: {key: string, version: string, size: number, removed_ms: number}[]}} */
+    const page = await (isTrash ? call('_list_versions', { ...params, removed: true }) : call('_list_objects', { ...params, degraded: true, as_of: timeMs }));
+    const files = isTrash ? page.versions.map((it) => ({ ...row('file', it.key, `version=${it.version}`), size: it.size, timeMs: it.removed_ms }))
+      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}` : undefined), size: it.size, timeMs: it.time_ms }));
     yield [...page.folders.map((key) => row('folder', key)), ...files].filter(matcher(search));
     after = page.next ?? undefined;
   } while (after !== undefined);

@@ -4,8 +4,8 @@ import { call } from './wire.js';
 import { keyText } from './word.js';
 
 /**
- * @typedef {{bucket: string, key: string}} Place A file, or a folder if the key is a prefix. The
- * list of buckets has an empty `bucket`.
+ * @typedef {{bucket: string, key: string, query?: string}} Place A file, or a folder if the key is a
+ * prefix. The list of buckets has an empty `bucket`. The query selects an earlier version.
  * @typedef {{key: string, size: number, time_ms: number}} Entry
  * @typedef {{objects: Entry[], folders: string[], next: ?string}} Listing
  */
@@ -21,11 +21,11 @@ const encode = (path) => path.split('/').map(encodeURIComponent).join('/');
  * @param {Place} file
  * @param {boolean} [isDownload]
  */
-export function urlOf({ bucket, key }, isDownload) {
+export function urlOf({ bucket, key, query }, isDownload) {
   // Browsers resolve the segments `.` and `..` of a path, even if they are percent-encoded.
   const isInQuery = key.split('/').some((segment) => segment === '.' || segment === '..');
-  const url = `/files/${encodeURIComponent(bucket)}${isInQuery ? `?key=${encodeURIComponent(key)}` : `/${encode(key)}`}`;
-  return isDownload ? `${url}${isInQuery ? '&' : '?'}download` : url;
+  const parameters = [isInQuery && `key=${encodeURIComponent(key)}`, query, isDownload && 'download'].filter(Boolean).join('&');
+  return `/files/${encodeURIComponent(bucket)}${isInQuery ? '' : `/${encode(key)}`}${parameters && `?${parameters}`}`;
 }
 
 /**

@@ -7,6 +7,7 @@ import * as access from './access.js';
 import * as key from './key.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 import * as router from './router.js';
 import * as zone from './zone.js';
 
@@ -26,10 +27,10 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program, made] = await Promise.all([poll('get_program'), poll('_get_credentials'), notify.load()]);
+    const [program, made] = await Promise.all([poll('get_program'), poll('_get_credentials'), notify.load(), retention.load()]);
     const hasTarget = Boolean(notify.targets()?.length);
     if (program && made) optional = { hasZone: Boolean(program.zone), hasTarget, hasClient: made.tokens.length + made.hooks.length > 0 };
-    if (optional?.hasZone && hasTarget && optional.hasClient) finish();
+    if (optional?.hasZone && hasTarget && retention.isUsed() && optional.hasClient) finish();
   }
   show();
 }
@@ -54,6 +55,8 @@ export function show() {
       isOwner ? 'Confirm this ring' : 'Log in to confirm', isOwner ? key.confirm : owner.enter],
     [optional?.hasZone === true, 'Set the time zone', 'Timers and scripts then follow your clock.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', notify.add],
+    [retention.isUsed(), 'Protect your files from mistakes', 'Replicas do not help when you, a sync or malware removes the wrong files. With history, you can undo that for 30 days.',
+      'Keep history', () => retention.recommend(load)],
     [optional?.hasClient === true, 'Connect a computer or a sensor', 'Programs use a token, and simple devices a webhook.', 'Create a token',
       () => { router.go('access'); access.newToken(); }],
   ];

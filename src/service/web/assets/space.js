@@ -13,6 +13,7 @@ import * as router from './router.js';
  * @property {boolean} raised
  * @property {number} bytes
  * @property {number} unfinished_bytes
+ * @property {number} [history_bytes]
  * @property {number} room_bytes
  * @property {number} writable_bytes
  * @property {?string} limited_by
@@ -125,6 +126,7 @@ function show() {
       make('progress', { value: now.bytes / (now.bytes + roomBytes()) || 0, 'aria-label': 'Space used by files' }),
       ...(now.under_replicated_bytes > 0 && !isLagging ? [make('p', { id: 'space-replicas' }, describeReplicas(now))] : []),
       make('p', { class: 'quiet' }, 'Removed files count until their space is freed.'),
+      ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the history.`)] : []),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...findings().map(({ tone, text }) => make('div', { class: 'fact' },

@@ -17,6 +17,8 @@ import * as space from './space.js';
 
 /** Problems of the board that a finding below describes already, without command lines. */
 const COVERED = /^(Offline: |Replicas are missing|This board is not in a ring yet)/;
+/** The warning of a bucket's history, for which the Files view has buttons. */
+const CHANGED_BUCKET = /^\d+ files in the bucket (\S+) were replaced or removed .* If you did not mean that/;
 /** @type {import('./dom.js').Action[]} */
 const SHOW_BOARDS = [['Show boards', () => router.go('boards')]];
 
@@ -39,7 +41,9 @@ function findings({ node, cluster, stats }) {
   }
   for (const text of stats.problems) {
     if (COVERED.test(text)) continue;
-    all.push({ tone: 'bad', text, actions: text.includes('under Boards') ? SHOW_BOARDS : [] });
+    const [, bucket] = text.match(CHANGED_BUCKET) ?? [];
+    if (bucket) all.push({ tone: 'bad', text: `${text.split('. ')[0]}.`, actions: [['Review and undo', () => router.go(`files/${bucket}/`)]] });
+    else all.push({ tone: 'bad', text, actions: text.includes('under Boards') ? SHOW_BOARDS : [] });
   }
   for (const board of boards.filter((it) => it.standing === 'diskless').slice(0, 3)) {
     all.push({ tone: 'bad', text: `${called(board)} has no working storage. Its own page names the cause.`, actions: SHOW_BOARDS });
