@@ -28,6 +28,11 @@ pub struct CrashPoint {
 }
 
 impl CrashPoint {
+    /// Returns whether the call makes an earlier write durable, or replaces a file.
+    pub fn is_sync_or_rename(&self) -> bool {
+        self.call.ends_with("sync") || self.call.starts_with("rename")
+    }
+
     /// Runs `workload` with an strace command that kills it at this point, and returns its result.
     pub fn kill<T>(&self, workload: impl FnOnce(&[&str]) -> T) -> T {
         let inject = format!("inject={}:signal=KILL:when={}", self.call, self.at);

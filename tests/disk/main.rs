@@ -20,6 +20,7 @@ mod log_writes;
 mod matrix;
 mod notify;
 mod power;
+mod raise;
 mod recording;
 mod recovery;
 mod repair;

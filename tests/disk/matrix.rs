@@ -25,7 +25,7 @@ use crate::card::Card;
 use crate::home::{DEADLINE, Home, content, extract, files_below};
 
 /// Part of the path of each kind of file.
-const KINDS: [&str; 17] = [
+const KINDS: [&str; 18] = [
     ".jnl",
     "store/db/keyspaces/0/tables/",
     "store/db/keyspaces/1/tables/",
@@ -35,6 +35,7 @@ const KINDS: [&str; 17] = [
     "store/db/version",
     "store/large/",
     "store/format",
+    "store/history",
     "store/names",
     "store/committed",
     "store/used",
@@ -51,6 +52,8 @@ const FILE_PARTS: [usize; 2] = [512 * 1_024, 9_000];
 const FILE_BYTES: usize = FILE_PARTS[0] + FILE_PARTS[1];
 /// The keys and files that are only in tables, and those that are only in the journal.
 const NAMES: [[&str; 3]; 2] = [["old0", "old1", "old2"], ["new0", "new1", "new2"]];
+/// These files are replaced by an empty one, so that only the bucket's history has them.
+const REPLACED: [&str; 2] = ["old1", "new1"];
 const SAMPLE: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +94,24 @@ fn write_all(home: &Home, names: [&str; 3]) {
         };
         until("a put", DEADLINE, || put().map_err(|it| it.to_string()));
         home.upload(0, name, FILE_BYTES);
+    }
+    let keep = json!({"bucket": "album", "keep_s": 86_400, "warn": false});
+    if names == NAMES[0] {
+        home.board(0).call("set_history", keep).unwrap();
+    }
+    for name in names.iter().filter(|it| REPLACED.contains(it)) {
+        let empty = json!({"bucket": "album", "key": name, "text": ""});
+        home.board(0).call("put_object", empty).unwrap();
+    }
+}
+
+/// Returns the name of a file, with the query for its old version if it is replaced.
+fn target(home: &Home, at: usize, name: &str) -> String {
+    let listed = home.call(at, "list_versions", json!({"bucket": "album", "key": name}));
+    let mut versions = listed["versions"].as_array().into_iter().flatten();
+    match versions.find(|it| it["size"] == FILE_BYTES && REPLACED.contains(&name)) {
+        Some(old) => format!("{name}?version={}", old["version"].as_str().unwrap()),
+        None => name.to_owned(),
     }
 }
 
@@ -190,9 +211,11 @@ fn intact(disks: &[PathBuf]) -> Vec<[bool; 2]> {
 fn served(home: &Home, at: usize) -> Vec<[bool; 2]> {
     let of_name = |name: &&str| {
         let read = home.call(at, "get", json!({"key": name, "consistency": "one"}));
+        let path = format!("/files/album/{}", target(home, at, name));
+        let file = home.board(at).client().get(&path);
         [
             read["value"] == value(name),
-            home.has_file(at, name, FILE_BYTES),
+            file.is_ok_and(|it| it.body == content(name, FILE_BYTES)),
         ]
     };
     NAMES.as_flattened().iter().map(of_name).collect()
@@ -202,12 +225,18 @@ fn served(home: &Home, at: usize) -> Vec<[bool; 2]> {
 fn check_extract(home: &Home) {
     let (out, expected) = (home.path("out"), intact(&home.data[..1]));
     let (code, output) = extract(&[&home.data[0]], &out);
+    let (old_code, _) = extract(&[&home.data[0], Path::new("--versions")], &home.path("old"));
+    let paths = [
+        files_below(&out.join("files")),
+        files_below(&home.path("old")),
+    ]
+    .concat();
+    let files = Vec::from_iter(paths.iter().map(|it| fs::read(it).unwrap()));
     let backup = fs::read_to_string(out.join("backup.jsonl")).expect(&output);
     let of_name = |name: &&str| {
-        let file = fs::read_to_string(out.join("files/album").join(name));
         [
             backup.contains(&value(name)),
-            file.is_ok_and(|it| it == content(name, FILE_BYTES)),
+            files.contains(&content(name, FILE_BYTES).into_bytes()),
         ]
     };
     assert_eq!(
@@ -216,7 +245,7 @@ fn check_extract(home: &Home) {
         "{output}"
     );
     assert!(
-        code == Some(1) || !expected.as_flattened().contains(&false),
+        code.max(old_code) == Some(1) || !expected.as_flattened().contains(&false),
         "{output}"
     );
 }

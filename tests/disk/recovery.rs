@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::wait::until_true;
@@ -268,6 +269,42 @@ fn survivor_lists_its_files_only_for_clients_that_ask() {
             assert_copied(Path::new(&format!("{restored}{before}")));
         });
     }
+}
+
+#[test]
+fn survivor_serves_its_history() {
+    isolated(|| {
+        let mut home = Home::formed(2);
+        home.upload(0, "gone", 70_000);
+        assert_eq!(
+            home.cli(0, &["history", "ring:album", "--keep", "1d"]).0,
+            Some(0)
+        );
+        let time =
+            home.call(0, "get_history", json!({"time": "now"}))["time"]["time_ms"].to_string();
+        assert_eq!(home.cli(0, &["rm", "ring:album/gone"]).0, Some(0));
+        home.stop(1, Signal::SIGKILL);
+        home.wait_for_status(0, "Offline:");
+        let copy = home.path("copy").display().to_string();
+        for (arguments, expected) in [
+            (&["ls", "--removed", "ring:album"][..], "70000\tgone"),
+            (
+                &["cp", "-r", "--as-of", &time, "ring:album", &copy],
+                "copied 1 file",
+            ),
+        ] {
+            let (code, text) = home.cli(0, arguments);
+            assert!(
+                text.contains(expected) && text.contains("only one board answered"),
+                "{text}"
+            );
+            assert_eq!(code, Some(4));
+        }
+        assert_eq!(
+            fs::read_to_string(home.path("copy/gone")).unwrap(),
+            content("gone", 70_000)
+        );
+    });
 }
 
 /// Restores a backup into a new ring, checks it, and stops that ring.

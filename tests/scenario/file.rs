@@ -21,6 +21,16 @@ pub fn run<T: 'static>(
     at: usize,
     procedure: impl AsyncFnOnce(&Objects<TaskRing>) -> T + 'static,
 ) -> T {
+    run_with(world, at, |_, _| {}, procedure)
+}
+
+/// Like [`run`], with a function that acts just before each call.
+pub fn run_with<T: 'static>(
+    world: &mut World,
+    at: usize,
+    mut before: impl FnMut(&mut World, &Call),
+    procedure: impl AsyncFnOnce(&Objects<TaskRing>) -> T + 'static,
+) -> T {
     static TASKS: AtomicU64 = AtomicU64::new(0);
     let id = TASKS.fetch_add(1, Ordering::Relaxed);
     let mut task = Task::new(
@@ -34,6 +44,7 @@ pub fn run<T: 'static>(
         }
         assert!(world.now < deadline, "the procedure does not end");
         for (number, call) in task.take_calls() {
+            before(world, &call);
             pending.push((number, world.call(at, call)));
         }
         world.run_for(Duration::from_millis(1));
@@ -46,11 +57,11 @@ pub fn run<T: 'static>(
     }
 }
 
-fn bucket() -> BucketName {
+pub fn bucket() -> BucketName {
     BucketName::new("abc").unwrap()
 }
 
-fn name(key: &str) -> ObjectName {
+pub fn name(key: &str) -> ObjectName {
     ObjectName::new(bucket(), key).unwrap()
 }
 
@@ -87,7 +98,7 @@ pub fn delete(world: &mut World, at: usize, key: &str) {
     .unwrap();
 }
 
-fn copy(world: &mut World, at: usize, from: &str, to: &str) {
+pub fn copy(world: &mut World, at: usize, from: &str, to: &str) {
     let (from, to) = (name(from), name(to));
     let copied = run(world, at, async move |objects| {
         objects
@@ -98,7 +109,7 @@ fn copy(world: &mut World, at: usize, from: &str, to: &str) {
 }
 
 /// Lists the bucket in pages of `limit`. Returns keys and folders in order.
-fn list(
+pub fn list(
     world: &mut World,
     at: usize,
     (prefix, delimiter): (&str, &str),

@@ -44,6 +44,7 @@ mod room;
 mod safety;
 mod schedule;
 mod strong;
+mod version;
 
 use std::time::Duration;
 

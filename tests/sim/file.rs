@@ -7,11 +7,14 @@
 //! - Of the conditional writes that saw the same object, at most one is acknowledged, and no
 //!   acknowledged one is undone.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
-use roundel_base::call::{Call, StrongCall};
-use roundel_base::item::{Key, Record};
+use roundel_base::call::{Call, Reply, StrongCall};
+use roundel_base::item::{Key, Record, Value};
+use roundel_base::object::history::{HistoryCall, LOG};
 use roundel_base::object::{
     BLOCK_BYTES, BucketName, Extent, FileCall, Object, ObjectName, Stored, Upload, extents_of, key,
 };
@@ -30,18 +33,18 @@ use crate::strong::{CallStatus, PendingCall};
 use crate::task::{self, Task, TaskRing};
 use crate::world::{SimEvent, World};
 
-const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 const NEMESIS_UNTIL: Time = Time(200 * 1_000_000);
 /// Longer than any operation on a block takes, even after a pause of its board.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time for a freeing cycle that has to wait for another one.
-const CYCLE_TIME: Duration = Duration::from_secs(75);
+pub const CYCLE_TIME: Duration = Duration::from_secs(75);
 /// Clients with names of their own, and clients that race for one name.
 const OWNERS: usize = 3;
 const RACERS: usize = 3;
 const NAMES_PER_OWNER: usize = 3;
 /// The size of most objects: just too large to be stored inline.
-const SIZE: usize = 4_200;
+pub const SIZE: usize = 4_200;
 
 /// A write of a name: the id of its object, or `None` for a removal.
 #[derive(Clone, Copy, Debug)]
@@ -60,16 +63,20 @@ struct History {
     races: BTreeMap<u64, (u64, bool)>,
 }
 
-type Shared = std::rc::Rc<std::cell::RefCell<History>>;
+type Shared = Rc<std::cell::RefCell<History>>;
 
 /// A procedure on one board.
-struct Running {
+pub struct Running {
     task: Task<()>,
     node: usize,
     incarnation: u64,
     pending: Vec<(u64, PendingCall)>,
     /// The procedure's next calls are held back until then.
     stalled_until: Time,
+    /// The keys and values of the procedure's writes, for the caller to take.
+    pub written: Vec<(Key, Option<Value>)>,
+    /// Set once a reply has shown that too few replicas took part.
+    pub is_degraded: Rc<Cell<bool>>,
 }
 
 /// Runs one seed in a ring of two to five boards.
@@ -131,7 +138,7 @@ fn workload(world: &mut World) {
 }
 
 impl Running {
-    fn new(world: &mut World, task: Task<()>) -> Option<Self> {
+    pub fn new(world: &mut World, task: Task<()>) -> Option<Self> {
         let node = world.rng.pick(&world.up())?;
         Some(Running {
             task,
@@ -139,12 +146,14 @@ impl Running {
             incarnation: world.incarnation_of(node),
             pending: Vec::new(),
             stalled_until: world.now,
+            written: Vec::new(),
+            is_degraded: Rc::default(),
         })
     }
 
     /// Exchanges calls and replies with the board. Returns true once the procedure or its board has
     /// ended.
-    fn advance(&mut self, world: &mut World, has_faults: bool) -> bool {
+    pub fn advance(&mut self, world: &mut World, has_faults: bool) -> bool {
         if world.incarnation_of(self.node) != self.incarnation {
             return true;
         }
@@ -152,8 +161,18 @@ impl Running {
             return false;
         }
         for (number, call) in self.task.take_calls() {
-            let is_commit =
-                matches!(&call, Call::Put { key, .. } if key::object_name(key).is_some());
+            let write = match call.clone() {
+                Call::Put { key, value, .. } => Some((key, Some(value))),
+                Call::Remove { key, .. } => Some((key, None)),
+                Call::File(FileCall::History(HistoryCall::WriteAt(it))) => {
+                    Some((it.key, it.record.value))
+                }
+                _ => None,
+            };
+            let is_commit = write
+                .as_ref()
+                .is_some_and(|it| key::object_name(&it.0).is_some() && it.1.is_some());
+            self.written.extend(write);
             if has_faults && is_commit && world.rng.chance(15_000) {
                 strike(world);
             }
@@ -170,6 +189,12 @@ impl Running {
             match pending.poll(world) {
                 CallStatus::Pending => self.pending.push((number, pending)),
                 CallStatus::Replied(result) => {
+                    if let Ok(Reply::Value { coverage, .. } | Reply::Written { coverage, .. }) =
+                        &result
+                    {
+                        self.is_degraded
+                            .set(self.is_degraded.get() || coverage.degraded);
+                    }
                     self.task.answer(number, result);
                     // A stall below a quarter of the freeing delay, which a board does not notice.
                     if has_faults && world.rng.chance(30_000) {
@@ -374,7 +399,7 @@ async fn race(objects: &Objects<TaskRing>, id: u64, history: &Shared) -> Result<
 }
 
 /// The records with this first letter on a board's disk.
-fn records(node: &Node, letter: &str) -> Vec<(Key, Record)> {
+pub fn records(node: &Node, letter: &str) -> Vec<(Key, Record)> {
     let Ok(store) = &node.store else {
         return Vec::new();
     };
@@ -426,7 +451,7 @@ fn check_blocks_exist(world: &World) {
 }
 
 /// The records that a board has set aside. They keep their blocks until the owner decides.
-fn records_aside(node: &Node) -> Vec<(Key, Record)> {
+pub fn records_aside(node: &Node) -> Vec<(Key, Record)> {
     let load = Load::Aside {
         after: None,
         items_max: usize::MAX,
@@ -441,9 +466,13 @@ fn records_aside(node: &Node) -> Vec<(Key, Record)> {
     }
 }
 
-fn check_no_garbage(world: &World) {
+pub fn check_no_garbage(world: &World) {
     let boards = || world.up().into_iter().map(|index| &world.nodes[index]);
-    let live = |it| [records(it, key::OBJECTS), records(it, key::PARTS)].concat();
+    let live = |it| {
+        [key::OBJECTS, key::PARTS, LOG]
+            .map(|letter| records(it, letter))
+            .concat()
+    };
     let all = boards().flat_map(|it| [live(it), records_aside(it)].concat());
     let named = all.filter_map(|(key, record)| extents_of(&key, &record.value?));
     let named: BTreeSet<Extent> = named.flatten().collect();
@@ -455,7 +484,7 @@ fn check_no_garbage(world: &World) {
 
 /// Reads an object without faults. Returns its id, or `None` if there is no object.
 fn read(world: &mut World, name: &ObjectName) -> Option<u64> {
-    let result = std::rc::Rc::new(std::cell::RefCell::new(None));
+    let result = Rc::new(std::cell::RefCell::new(None));
     // A read that meets a damaged value restarts its board.
     for _ in 0..10 {
         let (name, slot) = (name.clone(), result.clone());

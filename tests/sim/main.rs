@@ -61,6 +61,7 @@ mod strong;
 #[path = "../driver/task.rs"]
 mod task;
 mod thief;
+mod version;
 mod world;
 mod zave;
 
@@ -224,11 +225,20 @@ fn programs_converge_under_random_faults() {
 
 #[test]
 fn files_survive_random_faults_and_unused_blocks_are_freed() {
+    run_file_campaign(file::run, "ROUNDEL_FILES");
+}
+
+#[test]
+fn history_keeps_each_version_for_its_time_under_random_faults() {
+    run_file_campaign(version::run, "ROUNDEL_HISTORY");
+}
+
+fn run_file_campaign(run: campaign::Run, variable: &str) {
     let count = env_number("ROUNDEL_FILE_SEEDS").unwrap_or(campaign_seeds() as u64 / 5);
     let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
     let start = Instant::now();
-    let tally = campaign::run_many(&seeds, file::run, Mutant::None, FAILURES_MAX);
+    let tally = campaign::run_many(&seeds, run, Mutant::None, FAILURES_MAX);
     let took = start.elapsed().as_secs_f64();
     println!(
         "{} seeds in {took:.1} s, {} failures",
@@ -237,7 +247,7 @@ fn files_survive_random_faults_and_unused_blocks_are_freed() {
     );
     assert!(
         tally.failures.is_empty(),
-        "see above; ROUNDEL_FILES=1 replays them"
+        "see above; {variable}=1 replays them"
     );
 }
 
@@ -290,6 +300,7 @@ fn replay() {
         (_, true) => campaign::run_restored(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_FILES") => file::run(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_HISTORY") => version::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_MERGE") => merge::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
@@ -376,6 +387,7 @@ fn regression_seeds_pass() {
                     (seed, |seed, _, verbose| campaign::run_keyed(seed, verbose))
                 }
                 Some((seed, "files")) => (seed, file::run),
+                Some((seed, "history")) => (seed, version::run),
                 Some((seed, "merge")) => (seed, merge::run),
                 Some((seed, "pair")) => (seed, campaign::run_pair),
                 Some((seed, "strong")) => (seed, strong::run),
