@@ -19,7 +19,7 @@ const VERSIONS_MAX = 200;
 /** @type {Past} */
 let past = {};
 /** @type {(isNewList: boolean) => unknown} */
-let reload = () => {};
+let reload = () => null;
 
 export const current = () => past;
 export const isShown = () => Boolean(past.isTrash || past.timeMs);
