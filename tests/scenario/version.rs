@@ -12,6 +12,7 @@ use roundel_proto::object::history::{
     HistoryError, Purge, Selector, Stopwatch, Tidied, Undo, Undone, View,
 };
 use roundel_proto::object::{ListRequest, ObjectError};
+use roundel_wire::peer::Message;
 
 use crate::driver::World;
 use crate::file::{
@@ -137,6 +138,7 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
         it.set_versioning(&bucket(), Versioning::Enabled).await
     });
     assert_eq!(enabled, Err(HistoryError::NotRaised(bucket()).into()));
+    world.sent.clear();
     for at in [0, 2] {
         let error = switch_on(&mut world, at).unwrap_err().to_string();
         assert!(
@@ -144,6 +146,8 @@ fn raise_names_a_board_that_is_offline_or_older_and_changes_nothing() {
             "{error}"
         );
     }
+    // The older release would close the link at a probe.
+    assert_eq!(world.sent.get(&Message::FILE), None);
     world.kill(2);
     world.run_for(SECOND * 10);
     let error = switch_on(&mut world, 0).unwrap_err().to_string();

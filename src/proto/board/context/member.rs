@@ -10,7 +10,9 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
-use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS, VERSION_INTEGRITY, VERSION_RAISED};
+use crate::session::{
+    VERSION_ENCRYPTED, VERSION_HEADS, VERSION_HISTORY, VERSION_INTEGRITY, VERSION_RAISED,
+};
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -206,11 +208,11 @@ impl Context {
     pub(in crate::board) fn my_contact(&self) -> Contact {
         let mut version = self.settings.version.clone();
         if self.protocols.contains(&VERSION_ENCRYPTED) {
-            // Even on trial: such a board cannot be raised, but it decodes protocol 4.
+            // Even on trial: such a board cannot be raised, but it decodes protocols 4 and 7.
             let mark = Contact::PROTOCOLS_MARK;
             version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
             if self.protocols.contains(&VERSION_INTEGRITY) {
-                version += &format!(".{VERSION_INTEGRITY}");
+                version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}");
             }
         }
         Contact {

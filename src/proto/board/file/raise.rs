@@ -152,6 +152,17 @@ impl Files {
             self.raise_self(cx, format);
             return Ok(());
         }
+        // A release that has files and no history closes the link at this probe.
+        let is_older = |id: &&Id| {
+            cx.lists_protocol(id, VERSION_RAISED) && !cx.lists_protocol(id, VERSION_HISTORY)
+        };
+        if let Some(older) = others
+            .iter()
+            .find(is_older)
+            .filter(|_| format == Format::History)
+        {
+            return Err(Unavailability::RaiseNeedsUpdate(cx.name_of(older)).into());
+        }
         for other in &others {
             let probe = match format {
                 Format::Files => FileMessage::Probe,
