@@ -338,6 +338,9 @@ impl Strong {
     ) {
         match self.bootstrap.record_grant(cx, from, grantee) {
             Some(GrantResult::Retry(yielded)) => self.send(cx, from, Body::Begin { with: yielded }),
+            // A founding that reported a failure may have been stored, which a reload then finds.
+            Some(GrantResult::Majority) if self.storage.meta.is_founded => {}
+            Some(GrantResult::Majority) if !self.loader.is_loaded() => {}
             Some(GrantResult::Majority) => self.found_group(cx),
             None => {}
         }
