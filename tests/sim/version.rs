@@ -181,18 +181,23 @@ fn advance(world: &mut World, model: &Shared, running: &mut Running, has_faults:
         if let Some(((name, id), entry)) =
             entry_name(&key).zip(entry.as_ref().and_then(Entry::from_value))
         {
-            model
+            let write = Write {
+                began: world.now,
+                content: entry.object.map(|it| it.md5),
+                is_numbered: entry.is_numbered,
+                is_ahead: id.time_ms() > world.true_wall_ms() + 60_000,
+                is_acknowledged: false,
+            };
+            let known = model
                 .writes
                 .entry(name)
                 .or_default()
                 .entry(id)
-                .or_insert(Write {
-                    began: world.now,
-                    content: entry.object.map(|it| it.md5),
-                    is_numbered: entry.is_numbered,
-                    is_ahead: id.time_ms() > world.true_wall_ms() + 60_000,
-                    is_acknowledged: false,
-                });
+                .or_insert(write);
+            // A board that restamps sets its clock back, and may reuse a version that was refused.
+            if known.is_ahead && !known.is_acknowledged {
+                *known = write;
+            }
         }
     }
     has_ended

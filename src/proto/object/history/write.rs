@@ -129,7 +129,8 @@ impl<R: Ring> Objects<R> {
     /// Logs a file that is older than the log, under the id of its head.
     ///
     /// The record gets a new version, which a board that was cut off offers to its ring. That was
-    /// drawn before the head was read, so a later removal of the entry replaces it.
+    /// drawn before the head was read, so a later removal of the entry replaces it, unless the
+    /// remover's clock is behind. A deletion by id then shows in the trash, and is repeated.
     pub(super) async fn adopt(
         &self,
         name: &ObjectName,
@@ -138,7 +139,16 @@ impl<R: Ring> Objects<R> {
         hold: Option<Hold>,
     ) -> Result<(), ObjectError> {
         let (key, value) = (entry_key(LOG, name, row.id), row.entry.to_value());
-        self.write_at(key, Some(value), drawn, hold).await.map(drop)
+        self.write_at(key.clone(), Some(value), drawn, hold).await?;
+        if self.versioning(name.bucket()).await? != Versioning::Off
+            && self
+                .read_record(entry_key(TRASH, name, row.id))
+                .await
+                .is_ok()
+        {
+            self.remove(key).await?;
+        }
+        Ok(())
     }
 
     /// Takes step 2. Returns the value of the head, and the number of boards that have the entry.

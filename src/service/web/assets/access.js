@@ -47,6 +47,7 @@ const isPrivateRing = () => /** @type {{private_ring?: boolean}} */ (owner.curre
 
 export async function load() {
   if (!owner.rules()) return;
+  retention.load();
   try {
     const answers = await run.callEach('_get_credentials', {});
     const { tokens, hooks } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
@@ -104,8 +105,7 @@ function listS3Keys(keys, uses) {
  * Creates an S3 key, and shows the commands that connect restic and rclone with it.
  * @param {string} proposed The bucket that the form proposes. Empty for all buckets.
  */
-export async function newS3Key(proposed) {
-  await retention.load();
+export function newS3Key(proposed) {
   const keep = retention.keepField();
   // Without a cluster key there are no S3 keys, and boards accept a fixed pair instead.
   const isKeyed = owner.current().access === 'keyed';
