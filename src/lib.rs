@@ -126,6 +126,7 @@
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
 //! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
 //! | JSON-RPC and its table of methods | `service/rpc/`, `service/method/` |
+//! | WebDAV | `wire/dav/`, `proto/object/folder/`, `service/http/dav/` |
 //! | S3 | `wire/s3/`, `security/sigv4`, `service/s3/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |

@@ -50,6 +50,8 @@ javac default-jdk-headless
 restic restic
 rclone rclone
 s3cmd s3cmd
+litmus litmus
+cadaver cadaver
 etcdctl etcd-client
 LIST
 [ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"

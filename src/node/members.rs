@@ -84,6 +84,7 @@ impl MdnsElection {
                     .map(|it| it.id)
                     .min()
                     .is_none_or(|it| it == overview.id);
+                mdns.set_private(overview.is_private);
                 mdns.set_speaker(is_lowest && !awaits_admission(service.env(), &overview));
             }
         });

@@ -467,7 +467,7 @@ impl Node {
         let mut waiting = true;
         let ready_deadline = tokio::time::sleep(READY_TIME_MAX);
         tokio::pin!(ready_deadline);
-        let mut belongs = self.is_in_ring().await;
+        let (mut belongs, mut keys) = (self.is_in_ring().await, self.handle.keys());
         let service = self.service.clone();
         tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
         loop {
@@ -498,6 +498,7 @@ impl Node {
                     self.election_at = None;
                     self.elect();
                 }
+                Ok(()) = keys.changed() => self.elect(),
                 Some(notice) = self.notices.recv() => self.handle_notice(notice),
                 () = signals.next() => {
                     if stopping || !self.config.leaves() {

@@ -39,6 +39,7 @@ type Binding = (u32, IpAddr);
 enum Command {
     Addresses(Vec<InterfaceAddress>),
     AnswersForRing(bool),
+    NeedsTls(bool),
     Stop(oneshot::Sender<()>),
 }
 
@@ -71,6 +72,12 @@ impl Mdns {
     /// Sets whether this board is the one that answers for its ring.
     pub fn set_speaker(&self, answers_for_ring: bool) {
         let _ = self.0.send(Command::AnswersForRing(answers_for_ring));
+    }
+
+    /// Sets whether the network drive is announced as one that needs TLS.
+    #[doc(hidden)]
+    pub fn set_private(&self, is_private: bool) {
+        let _ = self.0.send(Command::NeedsTls(is_private));
     }
 
     /// Withdraws the announced records and stops the responder.
@@ -113,6 +120,9 @@ impl Worker {
                 }
                 Wakeup::Command(Some(Command::AnswersForRing(answers_for_ring))) => {
                     self.responder.handle_speaker(now, answers_for_ring);
+                }
+                Wakeup::Command(Some(Command::NeedsTls(needs_tls))) => {
+                    self.responder.handle_privacy(now, needs_tls);
                 }
                 Wakeup::Command(Some(Command::Stop(done))) => {
                     self.responder.handle_stop();

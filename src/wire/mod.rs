@@ -4,6 +4,8 @@
 pub mod conditional;
 pub mod control;
 pub mod council;
+#[doc(hidden)]
+pub mod dav;
 pub mod decube;
 pub mod description;
 pub mod device;

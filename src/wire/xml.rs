@@ -180,7 +180,7 @@ impl Element {
         out.into_bytes()
     }
 
-    fn write(&self, out: &mut String, namespace: &str, depth: usize) {
+    pub(crate) fn write(&self, out: &mut String, namespace: &str, depth: usize) {
         for _ in 0..depth {
             out.push(' ');
         }

@@ -111,6 +111,22 @@ fn set_up(browser: &Browser) {
     next_step("Create a token");
 }
 
+/// Connects a drive, and lists it with what the page has shown.
+fn connect_drive(browser: &Browser) {
+    browser.go("files");
+    browser.wait(
+        "the button",
+        "document.getElementById('file-drive').checkVisibility()",
+    );
+    browser.click("#file-drive");
+    browser.fill("#field-name", "laptop-drive");
+    let [url, user, password] = create(browser, "drive").try_into().expect("three texts");
+    let (is_done, text) = shell(&format!(
+        "curl -fsS --digest -u {user}:{password} -X PROPFIND {url}"
+    ));
+    assert!(is_done && text.contains("<D:href>/dav/</D:href>"), "{text}");
+}
+
 fn define_notification(browser: &Browser) {
     browser.go("automations");
     browser.click("#device-new");
@@ -146,6 +162,7 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         assert!(printed.starts_with("stored lamp"), "{printed}");
         assert!(shell(&token[2]).1.contains("\"acks\":1"));
 
+        connect_drive(&browser);
         define_notification(&browser);
         browser.go("access");
         browser.click("#hook-new");

@@ -7,6 +7,7 @@
 
 pub mod board;
 pub mod council;
+pub mod dav;
 pub mod decube;
 pub mod device;
 pub mod etcd;
@@ -64,6 +65,7 @@ pub const TARGETS: &[Target] = &[
     ("s3_signature", s3::signature),
     ("s3_chunked", s3::chunked),
     ("s3_xml", s3::xml),
+    ("dav", dav::request),
     ("etcd_grpc", etcd::grpc),
     ("etcd_json", etcd::json),
     ("http2", http2::meter),

@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 37] = [
+const PAGES: [(&str, &str); 38] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -52,6 +52,7 @@ const PAGES: [(&str, &str); 37] = [
     page!("http"),
     page!("files"),
     page!("history"),
+    page!("drive"),
     page!("s3"),
     page!("recovery"),
     page!("notifications"),

@@ -14,6 +14,7 @@ mod code;
 mod diskless;
 mod file;
 mod fingerprint;
+mod folder;
 mod future_clock;
 mod history;
 mod key;

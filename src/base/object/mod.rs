@@ -13,6 +13,7 @@
 //! | `rs` bucket | the state of the copy of a site's share |
 //! | `rt` bucket | [`Partial`]: the object that is being copied from a site |
 //! | `sc` bucket `/` key | a strong key: the claim of a conditional write |
+//! | `sl` bucket `/` id | a strong key: the lock of a WebDAV client |
 //! | `x` extent, block number | a block |
 //!
 //! Ids and numbers are lower-case hex of fixed width. Values are a layout byte, then postcard.

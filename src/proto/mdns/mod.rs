@@ -13,7 +13,7 @@
 //! records.
 //!
 //! `roundel.local` is shared by all boards. They agree that the live board with the lowest id
-//! answers for it, and none probes for it.
+//! answers for it, and none probes for it. That board also announces the network drive.
 //!
 //! `claim` probes and resolves conflicts, `query` answers queries, and `record` holds the names.
 //! `schedule` paces multicast.
@@ -32,7 +32,7 @@ use roundel_wire::mdns::{Message, Received, Record, is_same};
 
 use claim::Conflicts;
 pub use record::host_label;
-use record::{Names, additional_to, local};
+use record::{Names, RING_TTL, additional_to, local};
 use schedule::{MULTICAST_INTERVAL, Schedule};
 
 mod claim;
@@ -112,6 +112,8 @@ pub struct Responder {
     subnets: BTreeMap<u32, Vec<Subnet>>,
     /// This board answers for `roundel.local`.
     answers_for_ring: bool,
+    /// The ring is private, so its drive is announced as `_webdavs`.
+    needs_tls: bool,
     phase: Phase,
     /// When the next probe or announcement is due.
     due: Option<Time>,
@@ -136,6 +138,7 @@ impl Responder {
             links: Vec::new(),
             subnets: BTreeMap::new(),
             answers_for_ring: false,
+            needs_tls: false,
             phase: Phase::Waiting,
             due: None,
             conflicts: Conflicts::default(),
@@ -177,12 +180,34 @@ impl Responder {
         self.answers_for_ring = answers_for_ring;
         if !answers_for_ring {
             // The next board's announcement replaces the records. A goodbye would leave a gap.
-            let ring = local(&[RING_NAME]);
-            self.schedule.cancel(|record| is_same(&record.name, &ring));
+            let (ring, drive) = (
+                local(&[RING_NAME]),
+                self.names.drive_records(self.needs_tls),
+            );
+            self.schedule
+                .cancel(|record| is_same(&record.name, &ring) || drive.contains(record));
         } else if matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) {
             self.announce(now, ANNOUNCEMENTS);
             self.send_due(now);
         }
+    }
+
+    /// Sets whether the network drive needs TLS.
+    #[doc(hidden)]
+    pub fn handle_privacy(&mut self, now: Time, needs_tls: bool) {
+        if std::mem::replace(&mut self.needs_tls, needs_tls) == needs_tls
+            || !(self.answers_for_ring && matches!(self.phase, Phase::Announcing(_) | Phase::Quiet))
+        {
+            return;
+        }
+        let mut old = self.names.drive_records(!needs_tls);
+        self.schedule.cancel(|record| old.contains(record));
+        old.iter_mut().for_each(|record| record.ttl = 0);
+        for link in self.link_indexes() {
+            self.send(link, None, &response(old.clone(), Vec::new()));
+        }
+        self.announce(now, ANNOUNCEMENTS);
+        self.send_due(now);
     }
 
     /// Stops the responder and withdraws its records from all caches (§10.1).
@@ -318,10 +343,14 @@ impl Responder {
         };
         records.extend(record::addresses(&self.names.host(), self.addresses(link)));
         if self.answers_for_ring && !self.host().eq_ignore_ascii_case(RING_NAME) {
-            records.extend(record::addresses(
-                &local(&[RING_NAME]),
-                self.addresses(link),
-            ));
+            let shared = record::addresses(&local(&[RING_NAME]), self.addresses(link));
+            records.extend(shared.into_iter().map(|it| Record {
+                ttl: RING_TTL,
+                ..it
+            }));
+        }
+        if self.answers_for_ring {
+            records.extend(self.names.drive_records(self.needs_tls));
         }
         records
     }

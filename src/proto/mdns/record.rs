@@ -2,12 +2,15 @@
 
 use std::net::IpAddr;
 
+use roundel_wire::dav::ROOT;
 use roundel_wire::mdns::{Data, Kind, LABEL_BYTES_MAX, Record, is_same};
 
-use super::Settings;
+use super::{RING_NAME, Settings};
 
 /// The TTL in seconds of records that contain a host name, and of all others (§10).
 pub(super) const HOST_TTL: u32 = 120;
+/// That of `roundel.local`, which moves when a board fails. A client may miss the announcement.
+pub(super) const RING_TTL: u32 = 10;
 const OTHER_TTL: u32 = 4_500;
 /// The highest conflict suffix. After it, the plain name is tried again.
 const NUMBER_MAX: u32 = 99;
@@ -52,15 +55,25 @@ impl Names {
 
     /// Returns the web page's records: the shared PTR records and its own SRV and TXT.
     pub(super) fn service_records(&self) -> Vec<Record> {
-        let (page, kind) = (self.service(), local(&["_http", "_tcp"]));
-        let all = local(&["_services", "_dns-sd", "_udp"]);
-        let (host, port) = (self.host(), self.settings.port);
-        let path = Data::Text(format!("path={}", self.settings.path));
+        let (host, path) = (self.host(), self.settings.path);
+        self.records_of(self.service(), host, path)
+    }
+
+    /// Returns the records of the network drive, which like its host name is the whole ring's.
+    pub(super) fn drive_records(&self, needs_tls: bool) -> Vec<Record> {
+        let kind = if needs_tls { "_webdavs" } else { "_webdav" };
+        let (name, host) = (local(&[RING_NAME, kind, "_tcp"]), local(&[RING_NAME]));
+        self.records_of(name, host, &format!("{ROOT}/"))
+    }
+
+    fn records_of(&self, name: Vec<String>, host: Vec<String>, path: &str) -> Vec<Record> {
+        let (all, kind) = (local(&["_services", "_dns-sd", "_udp"]), &name[1..]);
+        let port = self.settings.port;
         vec![
-            record(&kind, OTHER_TTL, false, Data::Pointer(page.clone())),
-            record(&all, OTHER_TTL, false, Data::Pointer(kind)),
-            record(&page, HOST_TTL, true, Data::Service { host, port }),
-            record(&page, OTHER_TTL, true, path),
+            record(kind, OTHER_TTL, false, Data::Pointer(name.clone())),
+            record(&all, OTHER_TTL, false, Data::Pointer(kind.to_vec())),
+            record(&name, HOST_TTL, true, Data::Service { host, port }),
+            record(&name, OTHER_TTL, true, Data::Text(format!("path={path}"))),
         ]
     }
 }
@@ -91,7 +104,7 @@ pub(super) fn negative(name: &[String], records: &[Record]) -> Option<Record> {
     let has = |kind: &Kind| named.clone().any(|it| it.data.kind() == Some(*kind));
     let kinds = [Kind::V4, Kind::V6, Kind::Service, Kind::Text];
     let data = Data::Only(kinds.into_iter().filter(has).collect());
-    Some(record(&first.name, HOST_TTL, true, data))
+    Some(record(&first.name, first.ttl.min(HOST_TTL), true, data))
 }
 
 /// Returns the additional records for these answers, which the receiver would query next: the

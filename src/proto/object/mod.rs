@@ -15,11 +15,13 @@
 //! | list | a scan of the records, which fails if it could miss an acknowledged object |
 //!
 //! A write with a [`Condition`] also takes a strong key; see `condition`. In a bucket with
-//! history, every write is logged first; see `history`.
+//! history, every write is logged first; see `history`. `folder` treats keys as a tree.
 
 mod bucket;
 mod condition;
 mod error;
+#[doc(hidden)]
+pub mod folder;
 #[doc(hidden)]
 pub mod history;
 mod list;
@@ -40,7 +42,7 @@ pub use transfer::{Reader, Writer, Written};
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
 use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
 use roundel_base::item::{Key, Value};
-use roundel_base::object::history::{RunningTime, Versioning};
+use roundel_base::object::history::{HistoryCall, RunningTime, Versioning};
 use roundel_base::object::{
     BucketName, Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object,
     ObjectName, Stored, Usage, extents_of, key, metadata_bytes,
@@ -241,6 +243,18 @@ impl<R: Ring> Objects<R> {
     /// If the board is in no ring.
     pub async fn usage(&self) -> Result<Usage, ObjectError> {
         match self.file_call(FileCall::Usage).await? {
+            FileReply::Usage(usage) => Ok(*usage),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Like [`Objects::usage`], with a result that may be a second old.
+    #[doc(hidden)]
+    pub async fn recent_usage(&self) -> Result<Usage, ObjectError> {
+        match self
+            .file_call(FileCall::History(HistoryCall::RecentUsage))
+            .await?
+        {
             FileReply::Usage(usage) => Ok(*usage),
             _ => Err(unexpected_reply()),
         }

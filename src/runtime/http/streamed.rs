@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use roundel_base::limit;
 use roundel_service::Backend;
 use roundel_service::exchange::Request;
-use roundel_service::http::streamed::is_s3;
+use roundel_service::http::streamed::{is_s3, outlives_client};
 use roundel_service::stream::{
     BodyError, Carrier, PieceFuture, Pieces, StreamAnswer, StreamRequest,
 };
@@ -87,7 +87,14 @@ pub(super) async fn exchange<B: Backend>(
     let body = Box::new(SharedInbound(inbound.clone()));
     let request = StreamRequest::new(head, headers_of(&fields), length, body, carrier);
     drop(fields);
-    let answer = connections.service.handle_stream(request).await;
+    let answer = match outlives_client(&request.head) {
+        true => {
+            let service = connections.service.clone();
+            let task = tokio::spawn(async move { service.handle_stream(request).await });
+            task.await.unwrap_or_else(|_| StreamAnswer::empty(503))
+        }
+        false => connections.service.handle_stream(request).await,
+    };
     mode.may_pause.store(answer.may_pause, Ordering::Relaxed);
     let is_for_player = answer.headers.get("transfermode.dlna.org").is_some();
     mode.is_for_player.store(is_for_player, Ordering::Relaxed);

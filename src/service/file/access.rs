@@ -22,6 +22,7 @@ use roundel_wire::form;
 
 use crate::call::Denial;
 use crate::principal::TokenLifetime;
+use crate::stream::StreamRequest;
 use crate::{Backend, Service};
 
 /// The expiry of a share link that does not expire.
@@ -44,6 +45,37 @@ impl<B: Backend> Service<B> {
             _ if self.is_bucket_public(bucket) => Ok(()),
             Caller::Limited(..) => self.check_bucket_reach(caller, bucket),
             _ => self.authorize(caller, Scope::Write),
+        }
+    }
+
+    /// Checks that a client may use all files without credentials. It needs the scope `write`,
+    /// because unauthenticated clients have the scope `read`.
+    pub(crate) fn check_address(&self, request: &StreamRequest) -> Result<(), Denial> {
+        let caller = self.identify_by_address(&request.head).caller;
+        self.check_privacy(caller, request.is_confidential())?;
+        self.authorize(caller, Scope::Write)
+    }
+
+    /// Checks the rights of an S3 key that do not depend on a bucket being public.
+    pub(crate) fn check_key(
+        &self,
+        request: &StreamRequest,
+        access_key: &str,
+        needed: Scope,
+        bucket: Option<&BucketName>,
+    ) -> Result<(), String> {
+        let key = self.s3_key(access_key);
+        let key = key.ok_or("this S3 key was removed; create another with `roundel key s3`")?;
+        let privacy = self.check_privacy(Caller::Token(key.scope), request.is_confidential());
+        privacy.map_err(|denial| denial.to_string())?;
+        match key.bucket {
+            Some(own) if bucket.is_some_and(|bucket| *bucket != own) => Err(format!(
+                "this S3 key is limited to the bucket '{own}'; create another with `roundel key s3`"
+            )),
+            _ if key.scope < needed => {
+                Err("this S3 key may only read; create another with `roundel key s3`".into())
+            }
+            _ => Ok(()),
         }
     }
 

@@ -6,6 +6,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `access` | public buckets and share links |
+//! | `digest` | Digest authentication, for WebDAV |
 //! | `method`, `bucket` | the JSON-RPC methods for files and for buckets |
 //! | `transfer`, `slot` | work permits, transfer slots, and the window of blocks |
 //! | `upload` | stores content as it arrives |
@@ -24,6 +25,7 @@ mod archive;
 mod bucket;
 pub(crate) mod checksum;
 mod damage;
+mod digest;
 pub(crate) mod dlna;
 mod download;
 mod error;
@@ -50,9 +52,11 @@ use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
 pub(crate) use archive::Archive;
+pub(crate) use digest::{Nonces, REALM, Verdict};
 pub(crate) use error::FileError;
 pub use history::run as keep_histories;
 pub(crate) use history::{Histories, exact_time, parse_version};
+pub(crate) use slot::Transfer;
 pub(crate) use survivor::Fallback;
 pub(crate) use total::Total;
 pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
@@ -72,6 +76,9 @@ pub(crate) struct FileState {
     history: history::HistoryState,
     /// Held by the one archive that may have many files.
     large_archive: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) nonces: Mutex<Nonces>,
+    /// A change of a file's properties holds one of these, which its name selects.
+    pub(crate) amendments: [tokio::sync::Mutex<()>; 16],
     /// The last request to this board with each S3 key.
     pub(crate) key_uses: Mutex<BTreeMap<String, Time>>,
     /// The S3 key that accepts [`Fallback::Degraded`], with its access key.

@@ -26,7 +26,7 @@ use crate::{Backend, Failure, Service};
 /// The methods of files and chunks.
 pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
 /// The largest file, as in S3. The record of a file does not grow with its size.
-const FILE_BYTES_MAX: u64 = 5 << 40;
+pub(super) const FILE_BYTES_MAX: u64 = 5 << 40;
 /// A longer list of part sizes would exceed the header limit of common proxies.
 const PART_RUNS_MAX: usize = 200;
 /// The names in the parameter `only` of an archive.
@@ -423,7 +423,7 @@ pub(super) fn written(status: u16, committed: &Committed) -> StreamAnswer {
         .with("x-roundel-copies", copies.to_string())
 }
 
-fn expected_md5(request: &StreamRequest) -> Result<Option<[u8; 16]>, Rejection> {
+pub(super) fn expected_md5(request: &StreamRequest) -> Result<Option<[u8; 16]>, Rejection> {
     let parse = |text: &str| {
         let md5 = STANDARD.decode(text).ok().and_then(|it| it.try_into().ok());
         md5.ok_or_else(|| Rejection::bad("Content-MD5 is invalid; send the 16 bytes in base64"))

@@ -59,7 +59,7 @@ pub(super) fn check_s3_head(
     ))
 }
 
-fn check_head_for<'r>(
+pub(super) fn check_head_for<'r>(
     request: &'r Request,
     is_own: &dyn Fn(&str) -> bool,
 ) -> Result<&'r Fields, Refusal> {

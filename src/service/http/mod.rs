@@ -24,6 +24,7 @@ pub mod caller;
 pub mod charge;
 mod chord;
 mod chunk;
+mod dav;
 mod delta;
 mod file;
 pub(crate) mod guard;

@@ -111,17 +111,16 @@ impl<B: Backend> Service<B> {
             return Ok(Box::pin(self.handle_zmq(request, principal)).await);
         }
         let caller = principal.caller;
-        let (path, query) = match request.target.split_once('?') {
-            Some((path, query)) => (path, Some(query)),
-            None => (request.target.as_str(), None),
-        };
+        let split = request.target.split_once('?');
+        let (path, query) = split.map_or((&*request.target, None), |it| (it.0, Some(it.1)));
         let method = request.method.as_str();
         let reads = matches!(method, "GET" | "HEAD");
         // Before the redirect, which few devices would follow.
         if let Some(rest) = path.strip_prefix(HOOK) {
             return Box::pin(self.handle_webhook(request, fields, rest)).await;
         }
-        if let Some(answer) = self.redirect_port_80(request, fields) {
+        let options = super::dav::root_options(method, path);
+        if let Some(answer) = options.or_else(|| self.redirect_port_80(request, fields)) {
             return Ok(answer);
         }
         if let Some(key) = kv_key(path) {

@@ -1,13 +1,15 @@
-//! Authenticates and routes the requests whose bodies are streamed: files, chunks, S3 and
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks, WebDAV, S3 and
 //! etcd's gateway.
 
 use roundel_proto::object::ObjectError;
 use roundel_security::rnd1::SCHEME;
+use roundel_wire::dav::ROOT;
 
 use super::file::Rejection;
 use super::guard::{check_head, check_s3_head};
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
 use crate::etcd::transport::is_gateway_path;
+use crate::exchange::Request;
 use crate::file::FileError;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
@@ -21,7 +23,18 @@ const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not
 /// [`Service::handle`]. `authorization` is the value of that header field.
 pub fn is_streamed(authorization: Option<&str>, target: &str) -> bool {
     let path = path(target);
-    is_file_path(path) || is_gateway_path(path) || s3::is_s3(authorization, target)
+    is_file_path(path)
+        || is_gateway_path(path)
+        || below(ROOT, path).is_some()
+        || s3::is_s3(authorization, target)
+}
+
+/// Returns whether a request may change a whole folder, and should run to its end even if the
+/// client disconnects.
+#[doc(hidden)]
+pub fn outlives_client(head: &Request) -> bool {
+    matches!(head.method.as_str(), "COPY" | "MOVE" | "DELETE")
+        && below(ROOT, path(&head.target)).is_some()
 }
 
 /// Returns whether a request is for S3. The arguments are those of [`is_streamed`].
@@ -65,6 +78,9 @@ impl<B: Backend> Service<B> {
             let foreign;
             (request.host_bucket, foreign) = check_s3_head(self.env(), &request.head)?;
             return Ok(Box::pin(self.handle_s3(request, foreign)).await);
+        }
+        if below(ROOT, path(&request.head.target)).is_some() {
+            return Box::pin(super::dav::handle(self, request)).await;
         }
         let fields = check_head(self.env(), &request.head)?;
         if let Some(redirect) = self.redirect_port_80(&request.head, fields) {

@@ -110,38 +110,23 @@ impl<B: Backend> S3Call<B> {
 
     /// Checks the rights that do not depend on a bucket being public.
     fn check_key(&self, needed: Scope, bucket: Option<&BucketName>) -> Result<(), Error> {
-        let (service, is_confidential) = (&self.service, self.request.is_confidential());
-        let denied = |message: String| Error::new(Code::AccessDenied, message);
-        if needed > Scope::Read && self.is_restore() {
-            return Err(denied(
-                "a restore key may only read; restic needs --no-lock".into(),
-            ));
+        let (service, key) = (&self.service, self.access_key.as_str());
+        if !is_fixed(key) && service.s3_key(key).is_none() {
+            return Err(unknown_key(key));
         }
-        if is_fixed(&self.access_key) {
-            let caller = service.identify_by_address(&self.request.head).caller;
-            // Unauthenticated clients have the scope `read`, which does not extend to files.
-            let checked = service.check_privacy(caller, is_confidential);
-            let checked = checked.and_then(|()| service.authorize(caller, Scope::Write));
-            return checked.map_err(|_| {
-                denied(format!(
+        let checked = match is_fixed(key) {
+            _ if needed > Scope::Read && self.is_restore() => {
+                Err("a restore key may only read; restic needs --no-lock".to_owned())
+            }
+            true => service.check_address(&self.request).map_err(|_| {
+                format!(
                     "this ring does not accept the key '{DEFAULT_KEY}' from your address; create \
                      an S3 key with `roundel key s3`, and use that"
-                ))
-            });
-        }
-        let key = service.s3_key(&self.access_key);
-        let key = key.ok_or_else(|| unknown_key(&self.access_key))?;
-        let privacy = service.check_privacy(Caller::Token(key.scope), is_confidential);
-        privacy.map_err(|denial| denied(denial.to_string()))?;
-        match key.bucket {
-            Some(own) if bucket.is_some_and(|bucket| *bucket != own) => Err(denied(format!(
-                "this S3 key is limited to the bucket '{own}'; create another with `roundel key s3`"
-            ))),
-            _ if key.scope < needed => Err(denied(
-                "this S3 key may only read; create another with `roundel key s3`".into(),
-            )),
-            _ => Ok(()),
-        }
+                )
+            }),
+            false => service.check_key(&self.request, key, needed, bucket),
+        };
+        checked.map_err(|message| Error::new(Code::AccessDenied, message))
     }
 }
 

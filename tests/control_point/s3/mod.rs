@@ -2,6 +2,7 @@
 //! clients run on a fourth host, with the variables that `roundel key s3` exports.
 
 mod boto3;
+mod drive;
 mod history;
 mod program;
 mod site;

@@ -2,6 +2,7 @@
 
 mod archive;
 mod connection;
+mod drive;
 mod refusal;
 mod s3;
 mod transfer;

@@ -1,4 +1,4 @@
-//! The rows of the matrix for files: `/files`, `/cas/chunks`, `/media` and S3.
+//! The rows of the matrix for files: `/files`, `/cas/chunks`, `/media`, WebDAV and S3.
 //!
 //! The bucket `closed` is private and `shown` is public. Writes name a missing file or carry a
 //! wrong checksum, so an authorised caller gets an error too, but another one than a refusal.
@@ -47,6 +47,21 @@ const FILE_ROUTES: [(&str, &str, Needs, u16); 14] = [
     ("GET", CHUNK, Needs::Write, 404),
     ("PUT", CHUNK, Needs::Write, 400),
     ("DELETE", CHUNK, Needs::Write, 204),
+];
+
+/// Method, target, and the status for an authorised caller.
+const DRIVE_ROUTES: [(&str, &str, u16); 11] = [
+    ("GET", "/dav/shown/a.jpg", 200),
+    ("PROPFIND", "/dav/", 207),
+    ("PROPFIND", "/dav/closed/", 207),
+    ("PUT", "/dav/closed/missing/new", 409),
+    ("MKCOL", "/dav/closed/missing/new", 409),
+    ("DELETE", "/dav/closed/missing", 404),
+    ("COPY", "/dav/closed/a.jpg", 400),
+    ("MOVE", "/dav/closed/a.jpg", 400),
+    ("PROPPATCH", "/dav/closed/a.jpg", 400),
+    ("LOCK", "/dav/closed/a.jpg", 412),
+    ("UNLOCK", "/dav/closed/a.jpg", 400),
 ];
 
 /// What each S3 key may do in the buckets `closed` and `shown`. `address` means the rights of an
@@ -135,6 +150,7 @@ impl Files {
                 wrong.push(format!("{status} for {method} {target}"));
             }
         }
+        wrong.extend(compare_drive(caller, cell));
         match caller.name {
             "nobody" => {
                 wrong.extend(compare_media(caller));
@@ -235,6 +251,24 @@ impl Files {
             .extend((method == "PUT").then(|| ("Content-MD5", WRONG_MD5.to_owned())));
         status_and_body(&send(caller.from, caller.route, &head, "")).0
     }
+}
+
+/// Tries each method of WebDAV. Only an address that may write needs no S3 key; tokens, cookies and
+/// signatures count for nothing. `tests/control_point/s3/drive.rs` tries the keys.
+fn compare_drive(caller: &mut Caller<'_>, cell: &str) -> Vec<String> {
+    let is_allowed = match caller.name {
+        "nobody" => Scope::from_word(cell) >= Some(Scope::Write),
+        "owner" => caller.route.column == "board",
+        _ => false,
+    };
+    let mut wrong = Vec::new();
+    for (method, target, expected) in DRIVE_ROUTES {
+        let (status, _) = caller.request(method, target, "");
+        if !matches(status, is_allowed.then_some(expected)) {
+            wrong.push(format!("{status} for {method} {target}"));
+        }
+    }
+    wrong
 }
 
 /// Returns whether a status is the expected one, or a refusal if none is expected.

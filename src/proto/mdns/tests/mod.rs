@@ -121,6 +121,39 @@ fn one_board_answers_for_the_ring() {
 }
 
 #[test]
+fn board_that_answers_for_the_ring_announces_its_drive() {
+    let (mut responder, now) = settled();
+    let kinds = ["_webdav._tcp.local", "_webdavs._tcp.local"].map(|it| query(it, Kind::Any));
+    let ask = |responder: &mut Responder, now: Time, question: &Message| {
+        let from = "192.0.2.50:40000".parse().unwrap();
+        responder.handle_datagram(now, 2, from, &question.emit());
+        sent(responder).len()
+    };
+    assert_eq!(ask(&mut responder, now, &kinds[0]), 0);
+    responder.handle_speaker(now, true);
+    let (now, all) = settle(&mut responder, now);
+    let (announced, host) = (&all[0].1.answers, local(&["roundel"]));
+    assert!(announced.iter().all(|it| it.name != host || it.ttl == 10));
+    for data in [
+        Data::Service { host, port: 38400 },
+        Data::Text("path=/dav/".into()),
+    ] {
+        assert!(announced.iter().any(|it| it.data == data), "{data:?}");
+    }
+    assert_eq!(
+        kinds.each_ref().map(|it| ask(&mut responder, now, it)),
+        [1, 0]
+    );
+    responder.handle_privacy(now, true);
+    let (now, all) = settle(&mut responder, now);
+    assert!(all[0].1.answers.iter().all(|it| it.ttl == 0));
+    assert_eq!(
+        kinds.each_ref().map(|it| ask(&mut responder, now, it)),
+        [0, 1]
+    );
+}
+
+#[test]
 fn known_answers_are_suppressed() {
     let (mut responder, now) = settled();
     let mut question = query("calm-heron.local", Kind::V4);

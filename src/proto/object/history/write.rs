@@ -21,7 +21,7 @@ use roundel_base::object::history::{
     Counter, Entry, Head, HistoryCall, LOG, LogTag, Reason, RunningTime, TRASH, Trashed, VersionId,
     Versioning, entry_key,
 };
-use roundel_base::object::{FileReply, Hold, Object, ObjectName, Stored, extents_of, key};
+use roundel_base::object::{Hold, Object, ObjectName, Stored, extents_of, key};
 use roundel_base::version::Version;
 
 impl<R: Ring> Objects<R> {
@@ -81,12 +81,9 @@ impl<R: Ring> Objects<R> {
 
     /// Refuses to add a record where blocks are refused, so that room is left for an undo.
     async fn check_reserve(&self) -> Result<(), ObjectError> {
-        match self.history_call(HistoryCall::RecentUsage).await? {
-            Reply::File(FileReply::Usage(usage)) if usage.writable_bytes == 0 => usage
-                .limited_by
-                .map_or(Ok(()), |board| Err(ObjectError::Full(board))),
-            _ => Ok(()),
-        }
+        let usage = self.recent_usage().await?;
+        let full = usage.limited_by.filter(|_| usage.writable_bytes == 0);
+        full.map_or(Ok(()), |board| Err(ObjectError::Full(board)))
     }
 
     /// Takes step 1. Returns whether the name has a head.
@@ -181,7 +178,7 @@ impl<R: Ring> Objects<R> {
 
     /// Writes exactly this version, unless the hold has expired: what the caller has read may then
     /// have been collected. Returns the number of boards that have the record.
-    pub(super) async fn write_at(
+    pub(in crate::object) async fn write_at(
         &self,
         key: Key,
         value: Option<Value>,
@@ -266,7 +263,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Reads a record by quorum.
-    pub(super) async fn read_record(&self, key: Key) -> Result<Reply, CallError> {
+    pub(in crate::object) async fn read_record(&self, key: Key) -> Result<Reply, CallError> {
         let consistency = Consistency::Quorum;
         self.ring.call(Call::Get { key, consistency }).await
     }

@@ -9,6 +9,7 @@ import { forgetTotal, totalOf } from './total.js';
 import { tagOf, view } from './viewer.js';
 import * as access from './access.js';
 import * as change from './change.js';
+import * as drive from './drive.js';
 import * as earlier from './earlier.js';
 import * as job from './job.js';
 import * as owner from './owner.js';
@@ -73,6 +74,7 @@ export function start() {
   byId('file-new-bucket').onclick = change.newBucket;
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
+  byId('file-drive').onclick = drive.connect;
   byId('file-connect').onclick = () => access.newS3Key('backup');
   byId('file-back').onclick = () => turn(-1);
   byId('file-on').onclick = () => turn(1);
@@ -239,6 +241,7 @@ function showControls() {
   byId('file-public').hidden = !bucket || folder.key !== '' || !owner.rules() || !isKeyed;
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
   byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
+  byId('file-drive').hidden = byId('file-connect').hidden;
   byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);

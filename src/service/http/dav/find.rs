@@ -1,0 +1,156 @@
+//! PROPFIND. A large folder is sent page by page. If a page fails, the connection is closed, so
+//! that no list looks complete.
+
+use bytes::Bytes;
+
+use roundel_base::access::Scope;
+use roundel_base::object::{BucketName, ObjectName};
+use roundel_proto::object::folder::Resource;
+use roundel_proto::object::{ObjectError, Objects};
+use roundel_wire::dav::header::{Place, is_segment};
+use roundel_wire::dav::request::{self, Find};
+use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START};
+
+use super::call::{DavCall, Outcome, refused, xml};
+use super::property::{COMPUTED, Query};
+use crate::Backend;
+use crate::file::{ServiceRing, Transfer};
+use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces};
+
+/// The entries in one piece of the response.
+const PAGE_ENTRIES: usize = 200;
+
+/// The members of a folder that are still to be sent.
+struct Listing<B> {
+    objects: Objects<ServiceRing<B>>,
+    query: Query,
+    bucket: BucketName,
+    folder: String,
+    /// `None` before the first page, and after the last.
+    after: Option<String>,
+    /// The text that was not sent yet.
+    text: String,
+    /// Bounds the number of large listings.
+    slot: Option<Transfer>,
+}
+
+impl<B: Backend> Listing<B> {
+    async fn read_page(&mut self) -> Result<(), ObjectError> {
+        let folder = (&self.bucket, self.folder.as_str());
+        let page = self
+            .objects
+            .members(folder, self.after.take(), PAGE_ENTRIES)
+            .await?;
+        let start = self.folder.len() + usize::from(!self.folder.is_empty());
+        for (key, resource) in page
+            .entries
+            .into_iter()
+            .filter(|it| is_segment(&it.0[start..]))
+        {
+            let bucket = self.bucket.to_string();
+            self.query
+                .push(&mut self.text, &Place { bucket, key }, &resource, false);
+        }
+        self.after = page.next;
+        self.text
+            .extend(self.after.is_none().then_some(MULTISTATUS_END));
+        Ok(())
+    }
+}
+
+impl<B: Backend> Pieces for Listing<B> {
+    fn next(&mut self) -> PieceFuture<'_> {
+        Box::pin(async move {
+            while self.text.is_empty() && self.after.is_some() {
+                self.read_page().await.map_err(|_| BodyError::Broken)?;
+            }
+            let text = std::mem::take(&mut self.text);
+            Ok((!text.is_empty()).then(|| Bytes::from(text)))
+        })
+    }
+}
+
+impl<B: Backend> DavCall<B> {
+    pub(super) async fn find(&mut self) -> Outcome {
+        let bucket = match self.place.bucket.as_str() {
+            "" => None,
+            _ => Some(self.bucket(&self.place, Scope::Read)?),
+        };
+        let mut query = Query {
+            find: request::find(&self.document().await?)?,
+            locks: Vec::new(),
+            usage: None,
+            folder_ms: 0,
+        };
+        let resource = match &bucket {
+            Some(bucket) if !self.place.key.is_empty() => {
+                self.existing(&ObjectName::new(bucket.clone(), &self.place.key)?)
+                    .await?
+            }
+            _ => Resource::Folder(None),
+        };
+        let has_members = match self.request.header("depth") {
+            _ if !resource.is_folder() => false,
+            Some("0") => false,
+            Some("1") | None => true,
+            Some(_) => {
+                return refused(403, "a folder is listed one level at a time; send Depth: 1");
+            }
+        };
+        if resource.is_folder() && Query::lists(&query.find, &COMPUTED[8..]) {
+            query.usage = self.objects.recent_usage().await.ok();
+        }
+        let Some(bucket) = bucket else {
+            return self.find_buckets(query, has_members).await;
+        };
+        if resource.is_folder() {
+            query.folder_ms = self.objects.bucket(&bucket).await?.time_ms;
+        }
+        if query.find == Find::All || Query::lists(&query.find, &["lockdiscovery"]) {
+            query.locks = self.known_locks(&bucket).await.unwrap_or_default();
+        }
+        let mut text = MULTISTATUS_START.to_owned();
+        query.push(&mut text, &self.place, &resource, true);
+        if !has_members {
+            return Ok(xml(207, text + MULTISTATUS_END));
+        }
+        let mut listing = Listing {
+            objects: self.objects.clone(),
+            folder: self.place.key.clone(),
+            after: None,
+            slot: None,
+            query,
+            bucket,
+            text,
+        };
+        listing.read_page().await?;
+        if listing.after.is_none() {
+            return Ok(xml(207, listing.text));
+        }
+        listing.slot = Some(self.service.take_transfer(&self.request).await?);
+        let mut answer = xml(207, String::new());
+        answer.body = AnswerBody::Pieces(Box::new(listing));
+        Ok(answer)
+    }
+
+    /// Lists the top, which has the buckets that the client may read.
+    async fn find_buckets(&self, mut query: Query, has_members: bool) -> Outcome {
+        let (mut text, folder) = (MULTISTATUS_START.to_owned(), Resource::Folder(None));
+        query.folder_ms = self.service.write_time_ms().await;
+        query.push(&mut text, &self.place, &folder, true);
+        let all = if has_members {
+            self.objects.buckets().await?
+        } else {
+            Vec::new()
+        };
+        for (name, bucket) in all
+            .into_iter()
+            .filter(|it| self.check(&it.0, Scope::Read).is_ok())
+        {
+            query.folder_ms = bucket.time_ms;
+            let (bucket, key) = (name.to_string(), String::new());
+            query.push(&mut text, &Place { bucket, key }, &folder, false);
+        }
+        Ok(xml(207, text + MULTISTATUS_END))
+    }
+}

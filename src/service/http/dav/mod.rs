@@ -1,0 +1,112 @@
+//! WebDAV: the buckets as the folders of a network drive (RFC 4918, classes 1 and 2).
+//!
+//! It is a thin layer over `proto/object/folder`. The user and password are an S3 key.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `call` | the state of one request, its rights, and its body |
+//! | `login` | Basic and Digest authentication |
+//! | `content` | GET, PUT and MKCOL |
+//! | `tree` | COPY, MOVE and DELETE |
+//! | `find`, `patch`, `property` | PROPFIND and PROPPATCH; the properties of a resource |
+//! | `lock` | LOCK and UNLOCK; the If header, and the locks that a write must hold |
+
+mod call;
+mod content;
+mod find;
+mod lock;
+mod login;
+mod patch;
+mod property;
+mod tree;
+
+use roundel_proto::object::ObjectError;
+
+use super::file::Rejection;
+use super::guard::{check_head, check_head_for};
+use crate::exchange::Answer;
+use crate::file::FileError;
+use crate::principal::Refusal;
+use crate::stream::{StreamAnswer, StreamRequest};
+use crate::{Backend, Service};
+use call::{DavCall, Outcome, refused};
+
+const METHODS: &str =
+    "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
+
+/// Answers `OPTIONS /`, which Windows sends before it opens a drive.
+pub(super) fn root_options(method: &str, path: &str) -> Option<Answer> {
+    (method == "OPTIONS" && path == "/").then(|| options("OPTIONS, GET, HEAD"))
+}
+
+/// Answers OPTIONS, which needs no credentials.
+fn options(methods: &str) -> Answer {
+    let answer = Answer::silent(200).with("Allow", methods);
+    answer.with("DAV", "1, 2").with("MS-Author-Via", "DAV")
+}
+
+/// Handles a request below `/dav`.
+pub(super) async fn handle<B: Backend>(
+    service: &Service<B>,
+    request: StreamRequest,
+) -> Result<StreamAnswer, Refusal> {
+    // A key works under any host name, but never from a page of another site.
+    check_head_for(&request.head, &|_| true)?;
+    if request.head.method == "OPTIONS" {
+        return Ok(options(METHODS).into());
+    }
+    let access_key = match login::log_in(service, &request) {
+        Ok(access_key) => access_key,
+        Err(answer) => return Ok(answer),
+    };
+    if access_key.is_none() {
+        check_head(service.env(), &request.head)?;
+    }
+    let outcome = match DavCall::admit(service, request, access_key).await {
+        Ok(call) => run(call).await,
+        Err(rejection) => Err(rejection),
+    };
+    Ok(match outcome {
+        Ok(answer) => answer,
+        Err(rejection) => reject(service, rejection).await,
+    })
+}
+
+async fn run<B: Backend>(mut call: DavCall<B>) -> Outcome {
+    match call.request.head.method.as_str() {
+        "GET" | "HEAD" => Box::pin(call.get()).await,
+        "PUT" => Box::pin(call.put()).await,
+        "MKCOL" => Box::pin(call.make_folder()).await,
+        "DELETE" => Box::pin(call.delete()).await,
+        "COPY" | "MOVE" => Box::pin(call.relocate()).await,
+        "PROPFIND" => Box::pin(call.find()).await,
+        "PROPPATCH" => Box::pin(call.patch()).await,
+        "LOCK" => Box::pin(call.lock()).await,
+        "UNLOCK" => Box::pin(call.unlock()).await,
+        _ => refused(
+            405,
+            "this is no method of WebDAV; use one of those in Allow",
+        ),
+    }
+}
+
+/// Encodes a rejection as plain text, which some clients show.
+async fn reject<B: Backend>(service: &Service<B>, rejection: Rejection) -> StreamAnswer {
+    let (status, reason) = match &rejection {
+        Rejection::Refused(status, reason) => (*status, reason.clone()),
+        Rejection::Failed(FileError::Object(error @ ObjectError::Full(_))) => (
+            507,
+            Box::pin(service.explain_full(&error.to_string())).await,
+        ),
+        Rejection::Failed(error) => (error.status(), error.to_string()),
+    };
+    let answer = call::text(status, &reason);
+    match (rejection, status) {
+        (Rejection::Failed(FileError::Range(size)), _) => {
+            answer.with("content-range", format!("bytes */{size}"))
+        }
+        (_, 405) => answer.with("allow", METHODS),
+        (_, 503) => answer.with("retry-after", "1"),
+        _ => answer,
+    }
+}

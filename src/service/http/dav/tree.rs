@@ -1,0 +1,216 @@
+//! COPY, MOVE and DELETE.
+
+use roundel_base::access::Scope;
+use roundel_base::object::{KEY_BYTES_MAX, ObjectName};
+use roundel_proto::object::folder::{Changes, Relocation, Resource, is_below};
+use roundel_proto::object::{Condition, ObjectError};
+use roundel_wire::dav::header::Place;
+use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START, push_failure};
+
+use super::call::{DavCall, Outcome, refused, xml};
+use super::lock::Write;
+use crate::Backend;
+use crate::file::{FileError, write_condition};
+use crate::http::file::Rejection;
+use crate::http::guard::without_port;
+use crate::stream::StreamAnswer;
+
+impl<B: Backend> DavCall<B> {
+    pub(super) async fn delete(&self) -> Outcome {
+        if self.place.key.is_empty() {
+            let bucket = self.bucket(&self.place, Scope::Write)?;
+            self.service.remove_bucket(&bucket).await?;
+            return Ok(StreamAnswer::empty(204));
+        }
+        let name = self.name(&self.place, Scope::Write)?;
+        let resource = self.existing(&name).await?;
+        let locks = self.check_locks(&[(&name, Write::Remove)]).await?;
+        let time_ms = self.service.write_time_ms().await;
+        self.objects.keep_parent(&name, time_ms).await;
+        let condition = write_condition(&self.request.headers)?;
+        let changes = self.remove(&name, &resource, &condition).await?;
+        if changes.failed.is_empty() {
+            self.release_below(&name, locks).await;
+        }
+        conclude(204, &resource, changes)
+    }
+
+    async fn remove(
+        &self,
+        name: &ObjectName,
+        resource: &Resource,
+        condition: &Condition,
+    ) -> Result<Changes, Rejection> {
+        let mut changes = Changes::default();
+        if !resource.is_folder() {
+            let removed = self.objects.delete(name, condition).await?;
+            changes
+                .written
+                .extend(removed.map(|it| (name.clone(), true, it)));
+            self.notify(&mut changes).await;
+            return Ok(changes);
+        }
+        let (_slot, mut after) = (self.service.take_transfer(&self.request).await?, None);
+        loop {
+            after = self.objects.remove_some(name, after, &mut changes).await?;
+            self.notify(&mut changes).await;
+            if after.is_none() {
+                return Ok(changes);
+            }
+        }
+    }
+
+    async fn notify(&self, changes: &mut Changes) {
+        for (name, is_removed, version) in std::mem::take(&mut changes.written) {
+            self.service
+                .notify_file_triggers(&name, is_removed, version, 0)
+                .await;
+        }
+    }
+
+    fn destination(&self) -> Result<ObjectName, Rejection> {
+        let Some(url) = self.request.header("destination") else {
+            return refused(400, "the request has no Destination; add that header");
+        };
+        let host = self
+            .request
+            .header("host")
+            .map(without_port)
+            .unwrap_or_default();
+        match Place::parse(url)? {
+            // The port may be that of a proxy.
+            (authority, Some(place))
+                if authority.is_none_or(|it| without_port(it).eq_ignore_ascii_case(host)) =>
+            {
+                self.name(&place, Scope::Write)
+            }
+            _ => refused(
+                502,
+                "the destination is not on this drive; download and upload the file",
+            ),
+        }
+    }
+
+    /// Returns what is at the destination, after checking that it may be written.
+    async fn replaced(&self, to: &ObjectName) -> Result<Option<Resource>, Rejection> {
+        let old = self.objects.resource(to).await?;
+        match (&old, self.request.header("overwrite")) {
+            (None, _) => self.check_parent(to).await.map(|()| old),
+            (_, Some("F" | "f")) => refused(412, "the destination exists; choose another name"),
+            _ => Ok(old),
+        }
+    }
+
+    /// Handles COPY and MOVE.
+    pub(super) async fn relocate(&self) -> Outcome {
+        let is_move = self.request.head.method == "MOVE";
+        let from = self.name(
+            &self.place,
+            if is_move { Scope::Write } else { Scope::Read },
+        )?;
+        let to = self.destination()?;
+        let (one, other) = (from.to_string(), to.to_string());
+        if one == other || is_below(&one, &other) || is_below(&other, &one) {
+            return refused(
+                403,
+                "the source and the destination overlap; choose another place",
+            );
+        }
+        let source = self.existing(&from).await?;
+        let old = self.replaced(&to).await?;
+        if let Resource::File(object) = &source {
+            write_condition(&self.request.headers)?.check(Some(object))?;
+        }
+        let writes = [(&to, Write::Remove), (&from, Write::Remove)];
+        let locks = self
+            .check_locks(&writes[..1 + usize::from(is_move)])
+            .await?;
+        let slot = match source.is_folder() {
+            true => Some(self.service.take_transfer(&self.request).await?),
+            false => None,
+        };
+        let (keys, time_ms) = (
+            self.keys_of(&from, &source).await?,
+            self.service.write_time_ms().await,
+        );
+        if keys
+            .iter()
+            .any(|it| to.key().len() + it.len() > KEY_BYTES_MAX)
+        {
+            return refused(
+                403,
+                "a name would exceed 1,024 bytes; choose a shorter destination",
+            );
+        }
+        let relocation = Relocation {
+            from: &from,
+            to: &to,
+            keys: &keys,
+            is_move,
+            time_ms,
+        };
+        let mut changes = self.objects.relocate(relocation).await;
+        if source == Resource::Folder(None) && keys == ["/"] {
+            let marker = ObjectName::new(to.bucket().clone(), &format!("{}/", to.key()))?;
+            self.objects
+                .put_empty(&marker, time_ms, &Condition::None)
+                .await?;
+        }
+        self.notify(&mut changes).await;
+        // Two folders are merged, and a file replaces another. Otherwise the old one must go.
+        let replaced = old
+            .as_ref()
+            .filter(|it| it.is_folder() != source.is_folder());
+        if let Some(replaced) = replaced.filter(|_| changes.failed.is_empty()) {
+            drop(slot);
+            changes = self.remove(&to, replaced, &Condition::None).await?;
+        }
+        if is_move && changes.failed.is_empty() {
+            self.release_below(&from, locks).await;
+        }
+        conclude(if old.is_some() { 204 } else { 201 }, &source, changes)
+    }
+
+    /// Returns the keys to copy, relative to the source.
+    async fn keys_of(
+        &self,
+        from: &ObjectName,
+        source: &Resource,
+    ) -> Result<Vec<String>, Rejection> {
+        let is_shallow =
+            self.request.header("depth") == Some("0") && self.request.head.method == "COPY";
+        match source {
+            Resource::File(_) => Ok(vec![String::new()]),
+            Resource::Folder(_) if is_shallow => Ok(vec!["/".to_owned()]),
+            Resource::Folder(_) => self.objects.contents(from).await?.map_or_else(
+                || {
+                    refused(
+                        403,
+                        "this folder has over 10,000 files; take its subfolders one by one",
+                    )
+                },
+                Ok,
+            ),
+        }
+    }
+}
+
+/// Returns the response, which lists the failures within a folder.
+fn conclude(status: u16, resource: &Resource, mut changes: Changes) -> Outcome {
+    let status_of = |error: ObjectError| FileError::from(error).status();
+    match changes.failed.pop() {
+        None => Ok(StreamAnswer::empty(status)),
+        Some((_, error)) if !resource.is_folder() => Err(error.into()),
+        Some(last) => {
+            let mut document = MULTISTATUS_START.to_owned();
+            for (name, error) in changes.failed.into_iter().chain([last]) {
+                let place = Place {
+                    bucket: name.bucket().to_string(),
+                    key: name.key().to_owned(),
+                };
+                push_failure(&mut document, &place.href(false), status_of(error));
+            }
+            Ok(xml(207, document + MULTISTATUS_END))
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Fuzzes `request` of `dav.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::dav::request(bytes));
