@@ -113,7 +113,7 @@ impl Query {
                 let mut text = String::new();
                 push_text(
                     &mut text,
-                    &content_type(&place.key, file?.header("content-type")),
+                    content_type(&place.key, file?.header("content-type")),
                 )
                 .ok()?;
                 text
