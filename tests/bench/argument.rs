@@ -68,10 +68,10 @@ pub struct FileArgs {
     /// The program of Garage 2.2.
     #[arg(long, value_name = "FILE", env = "GARAGE_BINARY")]
     pub garage: Option<PathBuf>,
-    /// An earlier roundel, for rows 43 and 48.
+    /// An earlier roundel, for rows 43, 48, 63 and 64. The last two need one that stores files.
     #[arg(long, value_name = "FILE")]
     pub previous_binary: Option<PathBuf>,
-    /// The size of the large object in rows 31, 32, 37 to 39, 41, 56 and 59.
+    /// The size of the large object in rows 31, 32, 37 to 39, 41, 56, 59, 63 and 67.
     #[arg(long, value_name = "MB", default_value_t = 100,
         value_parser = clap::value_parser!(u64).range(1..=5_000))]
     pub object_mb: u64,
@@ -91,7 +91,7 @@ pub struct FileArgs {
     #[arg(long, value_name = "MB", default_value_t = 5_000,
         value_parser = clap::value_parser!(u64).range(1..=5_000))]
     pub huge_mb: u64,
-    /// The number of small objects in row 42.
+    /// The number of small objects in rows 42, 66 and 67.
     #[arg(long, value_name = "N", default_value_t = 100_000,
         value_parser = clap::value_parser!(u64).range(10..))]
     pub small_objects: u64,

@@ -1,7 +1,9 @@
-//! Rows 31 to 43, 56 to 59 and 62: files, compared with Garage where it has the same feature.
+//! Rows 31 to 43, 56 to 59 and 62 to 67: files, compared with Garage where it has the same feature.
 
 pub mod absent;
 pub mod disk;
+pub mod drive;
+pub mod history;
 pub mod memory;
 pub mod slow;
 pub mod small;
