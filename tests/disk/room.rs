@@ -119,6 +119,8 @@ fn disk_without_inodes_refuses_files_but_not_keys() {
         let refused =
             (0..64).find(|it| upload(&mut model, &board, *it, 4) != Outcome::Acknowledged);
         assert!(refused > Some(8), "{refused:?}");
+        // The number of inodes that are left depends on the files of the database.
+        assert!((64..72).any(|it| upload(&mut model, &board, it, 1) != Outcome::Acknowledged));
         assert!(statvfs(&card.path()).unwrap().files_available() > 10);
         board
             .call("put", json!({"key": "lamp", "value": 1}))
