@@ -281,7 +281,7 @@ pub struct Settings {
 /// The state of S3 versioning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Versioning {
-    /// It was never enabled, so S3 clients see only current objects.
+    /// Versioning was never enabled, so S3 clients see only current objects.
     #[default]
     Off,
     /// New entries are numbered.

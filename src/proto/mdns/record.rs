@@ -9,7 +9,8 @@ use super::{RING_NAME, Settings};
 
 /// The TTL in seconds of records that contain a host name, and of all others (§10).
 pub(super) const HOST_TTL: u32 = 120;
-/// That of `roundel.local`, which moves when a board fails. A client may miss the announcement.
+/// The TTL in seconds of `roundel.local`. It is short, because a client may miss the announcement
+/// of the board that takes over the name.
 pub(super) const RING_TTL: u32 = 10;
 const OTHER_TTL: u32 = 4_500;
 /// The highest conflict suffix. After it, the plain name is tried again.

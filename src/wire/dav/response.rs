@@ -23,7 +23,7 @@ pub struct ActiveLock<'a> {
     pub owner: &'a str,
     /// Other shared locks may exist beside it.
     pub is_shared: bool,
-    /// It covers all that is in the folder.
+    /// The lock also covers everything in the folder (`Depth: infinity`).
     pub is_deep: bool,
     /// The seconds for which it was granted.
     pub timeout_s: u32,

@@ -28,7 +28,7 @@ pub struct Lock {
     pub bucket: String,
     /// The key, without a final slash. It is empty for the bucket.
     pub key: String,
-    /// It covers all that is in the folder.
+    /// The lock also covers everything in the folder (`Depth: infinity`).
     pub is_deep: bool,
     /// Other shared locks may exist beside it.
     pub is_shared: bool,

@@ -1,6 +1,6 @@
 //! Thinning: bounds the versions of a name that is written very often.
 //!
-//! It keeps the ten newest distinct contents that are not empty, the last content of each hour, the
+//! Thinning keeps the ten newest distinct, non-empty contents, the last content of each hour, the
 //! oldest content, and the marker that follows each of them. An attacker can therefore displace
 //! only what was written in the same hour, and never a file that is written once, as backups are.
 //!

@@ -52,7 +52,7 @@ pub struct Listed {
     pub is_numbered: bool,
     /// An undo wrote it.
     pub is_undo: bool,
-    /// It determines what a read of the name returns now.
+    /// This entry is the file's current version.
     pub is_current: bool,
     /// In [`View::Removed`], the time of the removal in milliseconds since 1970.
     pub removed_ms: Option<u64>,

@@ -28,11 +28,11 @@ const LOCKED: &str = "another program has locked this file or folder; close it t
 /// The effect of a write on a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Write {
-    /// It changes the content or the properties.
+    /// The write changes the content or the properties.
     Change,
-    /// It adds the name to its folder.
+    /// The write adds the name to its folder.
     Create,
-    /// It removes or replaces the name, with all that is below it.
+    /// The write removes or replaces the name, and everything below it.
     Remove,
 }
 
