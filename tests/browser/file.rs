@@ -205,6 +205,21 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
     });
 }
 
+/// A search clears the selection when typing pauses, so its rows must not appear before that.
+fn assert_refresh_ignores_unfinished_search(browser: &Browser) {
+    let rows = browser.run_async(
+        "const [done, files] = [arguments[0], document.getElementById('files')];
+        const search = document.getElementById('file-search');
+        search.value = 'zzz';
+        let loads = 0;
+        new MutationObserver(() => {
+            loads += !files.hasAttribute('aria-busy');
+            if (loads === 2) done(document.querySelectorAll('#file-rows th').length);
+        }).observe(files, {attributeFilter: ['aria-busy']});",
+    );
+    assert_eq!(rows, 3);
+}
+
 #[test]
 fn files_are_searched_viewed_and_changed_together() {
     exclusive(|| {
@@ -247,6 +262,7 @@ fn files_are_searched_viewed_and_changed_together() {
         browser.fill("#field-key", "old");
         browser.save_form();
         wait_for_rows(&browser, &["old/", "10.svg", "zzz"]);
+        assert_refresh_ignores_unfinished_search(&browser);
         browser.fill("#file-search", "CAFE");
         wait_for_rows(&browser, &["old/trip/Café.txt"]);
         browser.fill("#file-search", "*.svg");

@@ -47,6 +47,8 @@ let isComplete = false;
 let first = 0;
 /** @type {Set<string>} The names of the selected rows of this page. */
 const selected = new Set();
+/** The text that the rows are filtered by. It follows the search field when typing pauses. */
+let searched = '';
 let refreshAtMs = 0;
 /** Counts the loads, so that the answer to an earlier one is dropped. */
 let loads = 0;
@@ -133,7 +135,7 @@ export async function load() {
 }
 
 function reset() {
-  [rows, isComplete, first] = [null, false, 0];
+  [rows, isComplete, first, searched] = [null, false, 0, search.value.trim()];
   selected.clear();
   say(byId('file-done'), '');
   report('file-fault', '');
@@ -149,7 +151,7 @@ function turn(pages) {
 
 async function list() {
   loads += 1;
-  const [mine, begin, text] = [loads, performance.now(), search.value.trim()];
+  const [mine, begin, text] = [loads, performance.now(), searched];
   refreshAtMs = Infinity;
   byId('files').setAttribute('aria-busy', 'true');
   try {
@@ -281,7 +283,7 @@ function showRows() {
 }
 
 function emptyText() {
-  if (search.value.trim()) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
+  if (searched) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
   if (earlier.isShown()) return earlier.current().isTrash ? 'The trash has nothing from here.' : 'Nothing was stored here then.';
   if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its trash.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
