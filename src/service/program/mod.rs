@@ -33,6 +33,7 @@ mod label;
 mod log;
 mod method;
 mod reconcile;
+mod replaceable;
 mod route;
 mod run;
 mod running;
@@ -62,7 +63,7 @@ pub use show::exported_text;
 
 use self::budget::Budgets;
 use self::catalog::{Alias, Catalog, Script};
-use self::define::{ADDED, is_replaceable};
+use self::replaceable::{ADDED, is_replaceable};
 use super::method::Method;
 use super::registry::Registry;
 use super::{Backend, Failure, Service};

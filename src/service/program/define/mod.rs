@@ -18,6 +18,7 @@ use roundel_base::program::{Kind, Namespace, Schedule, Slot, When};
 use roundel_wire::jsonrpc::{Code, Dest};
 
 use super::catalog::{Alias, Device, RingZone, Route, Rule, Script, ZONE};
+use super::replaceable::is_replaceable;
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
@@ -27,78 +28,6 @@ use crate::method::{Args, Table};
 const NAME_CHARS_MAX: usize = 64;
 /// The default time limit of a run, in milliseconds.
 const TIMEOUT_MS_DEFAULT: usize = 1_000;
-/// Built-in methods that a script may replace, since roundel does not rely on them.
-const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_registry"];
-/// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
-/// or an alias takes precedence, and the page and the command line call them as `_name`.
-pub(super) const ADDED: &[&str] = &[
-    "get_health",
-    "add_notification",
-    "get_notifications",
-    "test_notification",
-    "remove_notification",
-    "expect_writes",
-    "sum_objects",
-    "end_shares",
-    "drop_uploads",
-    "set_private",
-    "export_program",
-    "set_delay",
-    "remove_delay",
-    "get_delays",
-    "create_token",
-    "revoke_token",
-    "create_hook",
-    "revoke_hook",
-    "get_credentials",
-    "export_key",
-    "set_label",
-    "get_machine",
-    "blink_machine",
-    "restart_machine",
-    "shut_down_machine",
-    "erase_disk",
-    "use_old_store",
-    "delete_old_store",
-    "get_data_state",
-    "check_data",
-    "raise_ring",
-    "get_file_state",
-    "set_bucket",
-    "remove_bucket",
-    "list_objects",
-    "get_object",
-    "put_object",
-    "remove_object",
-    "copy_object",
-    "share_object",
-    "make_s3_key",
-    "list_s3_keys",
-    "remove_s3_key",
-    "add_count",
-    "add_elements",
-    "remove_elements",
-    "set_fields",
-    "remove_fields",
-    "get_sites",
-    "invite_site",
-    "add_site",
-    "set_site",
-    "remove_site",
-    "set_copy",
-    "restore_copy",
-    "put_entry",
-    "remove_entry",
-    "get_entry",
-    "list_entries",
-    "watch_entries",
-    "get_proof",
-    "get_council",
-    "found_council",
-    "join_council",
-    "leave_council",
-    "move_council",
-];
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
 pub(super) const HIDDEN: &str = "…";
@@ -286,11 +215,6 @@ pub(super) fn timeout(args: &Args<'_>) -> Result<u64, Failure> {
     Ok(args
         .number("timeout", 1, max)?
         .unwrap_or(TIMEOUT_MS_DEFAULT) as u64)
-}
-
-/// Returns whether a script may take the name of this built-in method.
-pub(super) fn is_replaceable(name: &str) -> bool {
-    REPLACEABLE.contains(&name) || ADDED.contains(&name)
 }
 
 fn check_name_available(name: &str, table: &Table) -> Result<(), Failure> {
