@@ -33,7 +33,10 @@ const GROUPS: [(&str, &[&str]); 11] = [
             "status", "notify", "nodes", "ring", "top", "search", "doctor", "bench",
         ],
     ),
-    ("Administration", &["key", "join", "leave", "update"]),
+    (
+        "Administration",
+        &["key", "certificate", "join", "leave", "update"],
+    ),
     (
         "Scripts and messaging",
         &["script", "job", "call", "shell", "relay", "zre"],

@@ -18,6 +18,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 mod backup;
 pub mod bench;
 pub mod call;
+mod certificate;
 mod check;
 pub mod client;
 pub mod completions;
@@ -176,6 +177,8 @@ enum Verb {
     Relay(relay::Args),
     /// Manage the cluster key, admit boards, and create tokens and webhooks.
     Key(key::Args),
+    /// Import a TLS certificate for all boards.
+    Certificate(certificate::Args),
     /// Remember a ring and a token, so that commands need no options.
     Login(key::login::Args),
     /// Remove the stored login.
@@ -299,6 +302,7 @@ impl Verb {
                 Verb::Mv(args) => file::copy::run_move(args, out).await,
                 Verb::Login(args) => key::login::log_in(&args, out).await,
                 Verb::Logout { json } => key::login::log_out(json, out).await,
+                Verb::Certificate(args) => certificate::run(args, out).await,
                 Verb::Notify(args) => notify::run(args, out).await,
                 Verb::Ls(args) => file::list::run(args, out).await,
                 Verb::Rm(args) => file::remove::run(args, out).await,

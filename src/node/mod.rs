@@ -315,6 +315,7 @@ impl Node {
         drop(advisors);
         tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());
+        issuer.terminator().follow(service.imported_certificate());
         options.tls = Some(issuer.terminator().clone());
         options.zmq = config.zmq;
         options.zre = channels.zre.as_ref().map(|channels| channels.heard.clone());

@@ -6,12 +6,15 @@
 //! Sessions are not resumed, so no state is kept for a disconnected client. On a CPU without AES
 //! instructions ChaCha20 is preferred, which is several times faster there.
 //!
+//! A client that asks for a name of the owner's imported certificate gets that one instead. The
+//! command line sends no name.
+//!
 //! Source: RFC 8446; RFC 7469 §2.4 (the form `sha256//…` of a pin, as curl writes it).
 
 use std::io;
 use std::pin::Pin as Pinned;
 use std::str::FromStr;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -33,6 +36,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_security::cipher::has_aes_instructions;
+use roundel_service::certificate::Imported;
 
 use super::opening::Opened;
 
@@ -67,6 +71,7 @@ pub struct Terminator {
 struct ServerIdentity {
     key: Arc<dyn rustls::sign::SigningKey>,
     certified: RwLock<Arc<CertifiedKey>>,
+    imported: OnceLock<Arc<Imported>>,
 }
 
 impl Terminator {
@@ -79,6 +84,7 @@ impl Terminator {
         let key = ring::sign::any_ecdsa_type(&key)?;
         let own = Arc::new(ServerIdentity {
             certified: RwLock::new(certified(&key, certificate)),
+            imported: OnceLock::new(),
             key,
         });
         Ok(Terminator {
@@ -96,6 +102,12 @@ impl Terminator {
         *write_lock(&self.own.certified) = certified;
     }
 
+    /// Presents the owner's certificate for its names, whenever there is one.
+    #[doc(hidden)]
+    pub fn follow(&self, imported: &Arc<Imported>) {
+        self.own.imported.get_or_init(|| imported.clone());
+    }
+
     /// Performs the handshake. The caller applies the timeout.
     ///
     /// # Errors
@@ -109,8 +121,12 @@ impl Terminator {
 }
 
 impl ResolvesServerCert for ServerIdentity {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(read_lock(&self.certified).clone())
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let imported = (hello.server_name()).and_then(|it| self.imported.get()?.for_host(it));
+        Some(match imported {
+            Some(chain) => chain.certified().clone(),
+            None => read_lock(&self.certified).clone(),
+        })
     }
 }
 

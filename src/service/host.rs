@@ -97,6 +97,11 @@ impl<'a, B: Backend> Host<'a, B> {
             .collect()
     }
 
+    /// Returns the problem of the imported certificate, with its key.
+    pub(crate) fn certificate_problem(&self) -> Option<(String, String)> {
+        self.0.certificate_problem()
+    }
+
     /// Returns `site NAME` for each site without a link.
     pub(crate) fn unlinked_sites(&self) -> Vec<String> {
         self.0

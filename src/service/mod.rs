@@ -28,6 +28,7 @@
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
+//! | `certificate` | the TLS certificate that the owner has imported |
 //! | [`update`] | the interface to the installer of image updates |
 //! | [`machine`] | the interface to the image's scripts: hardware, disks and power |
 //! | [`program`] | the owner's scripts, rules, routes, aliases and devices |
@@ -50,6 +51,8 @@
 pub mod address;
 pub mod call;
 mod cause;
+#[doc(hidden)]
+pub mod certificate;
 mod context;
 mod council;
 pub mod delta;
@@ -230,6 +233,7 @@ struct Shared {
     admission: Mutex<Admission>,
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
+    certificate: Arc<certificate::Imported>,
     files: file::FileState,
     sites: site::SiteState,
     council: council::CouncilState,
@@ -258,6 +262,7 @@ impl<B: Backend> Service<B> {
                 admission: Mutex::new(http::caller::admission(&env)),
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
+                certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 files: file::FileState::default(),
                 sites: Default::default(),
                 council: Default::default(),
@@ -309,7 +314,8 @@ impl<B: Backend> Service<B> {
                     .notifier()
                     .problems()
                     .into_iter()
-                    .chain(self.histories().problems());
+                    .chain(self.histories().problems())
+                    .chain(self.certificate_problem());
                 let texts = of_sites.chain(keyed.map(|it| it.1));
                 (overview.health.troubles).extend(texts.map(HealthProblem::Site));
                 Ok(overview)

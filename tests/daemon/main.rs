@@ -8,6 +8,7 @@
 mod access;
 mod backup;
 mod boundary;
+mod certificate;
 mod copy;
 mod council;
 mod datagram;

@@ -105,6 +105,7 @@ fn dead_disk_is_named_everywhere_and_its_peer_keeps_the_data() {
         println!("the peer named the disk after {:?}", since.elapsed());
         assert!(!status.contains(" yes"), "{status}");
         home.wait_for_status(0, "no data partition");
+        home.wait_for_status(0, "Replicated      no: this board has no storage");
         until_true("the peer takes puts", DEADLINE, || {
             home.cli(1, &["put", "k", "v"]).0 == Some(0)
         });

@@ -144,3 +144,28 @@ pub fn swim(bytes: &[u8]) {
         while detector.poll_transmit().is_some() || detector.poll_finding().is_some() {}
     }
 }
+
+/// A chain and its key in PEM, or the DER of a certificate that follows a valid key.
+pub fn certificate(bytes: &[u8]) {
+    use base64::Engine;
+    use roundel_service::certificate::Chain;
+
+    let section = |label: &str, der: &[u8]| {
+        let encoded = base64::engine::general_purpose::STANDARD.encode(der);
+        format!("-----BEGIN {label}-----\n{encoded}\n-----END {label}-----\n")
+    };
+    // PKCS#8 for Ed25519 (RFC 8410 §7), followed by a seed of zeros.
+    let header = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+    let key = section("PRIVATE KEY", &[&header[..], &[0; 32]].concat());
+    let texts = [
+        String::from_utf8_lossy(bytes).into_owned(),
+        key + &section("CERTIFICATE", bytes),
+    ];
+    for chain in texts.iter().filter_map(|it| Chain::parse(it).ok()) {
+        chain
+            .certified()
+            .keys_match()
+            .expect("the first one is for the key");
+        assert!(!chain.covers(""));
+    }
+}

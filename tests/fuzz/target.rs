@@ -81,6 +81,7 @@ pub const TARGETS: &[Target] = &[
     ("key", key),
     ("config", config),
     ("token", secret::token),
+    ("certificate", secret::certificate),
     ("update", update),
     ("keyring", secret::keyring),
     ("offer", secret::offer),

@@ -36,6 +36,11 @@ pub struct Slot {
     pub name: String,
 }
 
+/// The name of the setting that holds the owner's TLS certificate and its key. It is stored as a
+/// token with a name that no token can have, so every release keeps it secret and replicates it.
+#[doc(hidden)]
+pub const CERTIFICATE: &str = "token//certificate";
+
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {

@@ -14,11 +14,12 @@ use crate::script::{MASK, METADATA};
 use roundel_base::time::WallTime;
 
 /// Data that every backup leaves out.
-const ALWAYS_OMITTED: [&str; 4] = [
+const ALWAYS_OMITTED: [&str; 5] = [
     "locks and the keys attached to them",
     "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     "pending delays, the message log and the script log",
     "S3 keys, sites and the council",
+    "an imported certificate",
 ];
 
 /// The result of `export_program`.

@@ -185,8 +185,11 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     }
     // Asked first, because a revocation replaces the key that this client may be using.
     let advice = match request {
-        KeyRequest::Revoke(_) => site::revocation_advice(&mut board).await,
-        _ => None,
+        KeyRequest::Revoke(_) => [
+            site::revocation_advice(&mut board).await,
+            crate::certificate::revocation_advice(&mut board).await,
+        ],
+        _ => [None, None],
     };
     let result = board.call(method, &params).await?;
     if let Some(previous_state) = previous_state
@@ -200,7 +203,7 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
-    if let Some(advice) = advice {
+    for advice in advice.into_iter().flatten() {
         out.flush()?;
         note(&advice);
     }

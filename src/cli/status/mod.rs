@@ -349,6 +349,9 @@ fn replicated(
     if stats.store == "diskless" && storage_members == 0 {
         return paint.warn("no: nothing can be stored, because no board in the ring has storage");
     }
+    if stats.store == "diskless" && evidence.replicated.as_deref() == Some("no") {
+        return paint.warn("no: this board has no storage, and another board is offline");
+    }
     if stats.store == "diskless" {
         let text = format!(
             "not here: this board has no storage; each key is on {}",

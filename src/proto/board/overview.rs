@@ -155,6 +155,7 @@ impl Board {
         problems.extend(self.replaced(members));
         problems.extend(self.strong.problems(&self.cx));
         problems.extend(self.program.problem(&self.cx));
+        problems.extend(self.program.certificate_problem(&self.cx));
         problems.extend(self.scheduler.problems(now));
         problems.extend(self.member.diskless_problems(&self.cx, members));
         problems.extend(self.links.unreachable_problems(&self.cx));

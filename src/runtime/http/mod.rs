@@ -167,7 +167,11 @@ async fn open_tls<B: Backend>(
     }
     // Time in the queue does not count against the client.
     let deadline = deadline + queued.elapsed();
-    let established = timeout_at(deadline, tls.accept(opened)).await;
+    let handshake = timeout_at(deadline, tls.accept(opened));
+    let established = match slot.is_counted() {
+        true => connections.limiter.handshakes().meter(handshake).await,
+        false => handshake.await,
+    };
     let refused = |error| tracing::debug!(%from, %error, "TLS handshake failed");
     let established = established.map_err(too_slow).ok()?.map_err(refused).ok()?;
     let deadline = Instant::now() + connections.options.header_time_max;

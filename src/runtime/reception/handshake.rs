@@ -4,9 +4,12 @@
 //! each script is served quickly on a quiet board, and one host cannot starve another. The limits
 //! on connections bound the number of handshakes that wait.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use nix::time::{ClockId, clock_gettime};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use roundel_base::endpoint::IpAddr;
@@ -20,6 +23,8 @@ use crate::tls::HANDSHAKE_WAIT_MAX;
 const INTERVAL: Duration = Duration::from_micros(1_000_000 / limit::TLS_HANDSHAKES_MAX as u64);
 /// Handshakes that may follow each other without a pause: a browser opens six connections at once.
 const BURST: u32 = 8;
+/// Handshakes get at most a quarter of the processor.
+const TIME_FACTOR: u32 = 4;
 
 /// A fair rate limiter for TLS handshakes.
 pub(crate) struct HandshakeLimiter {
@@ -51,6 +56,22 @@ impl HandshakeLimiter {
         timeout(HANDSHAKE_WAIT_MAX, admitted).await.is_ok()
     }
 
+    /// Runs an admitted handshake. One that takes more processor time than its interval allows for,
+    /// as with an imported RSA key, delays the next ones.
+    pub(crate) async fn meter<T>(&self, handshake: impl Future<Output = T>) -> T {
+        let mut handshake = pin!(handshake);
+        poll_fn(|context| {
+            let before = processor_time();
+            let poll = handshake.as_mut().poll(context);
+            let due = processor_time().saturating_sub(before) * TIME_FACTOR;
+            if let Some(paid_until) = lock(&self.paid_until).as_mut() {
+                *paid_until += due.saturating_sub(INTERVAL);
+            }
+            poll
+        })
+        .await
+    }
+
     /// Counts a handshake, and returns how long it has to wait.
     fn reserve(&self, now: Instant) -> Duration {
         let mut paid_until = lock(&self.paid_until);
@@ -60,10 +81,28 @@ impl HandshakeLimiter {
     }
 }
 
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::Arc;
+
+    #[tokio::test]
+    async fn costly_handshake_delays_the_next_and_a_slow_client_does_not() {
+        let (handshakes, start) = (HandshakeLimiter::default(), Instant::now());
+        assert!(handshakes.reserve(start).is_zero());
+        handshakes.meter(tokio::time::sleep(INTERVAL * 4)).await;
+        assert!(handshakes.reserve(start).is_zero());
+        let compute = async {
+            let end = processor_time() + INTERVAL * 4;
+            while processor_time() < end {}
+        };
+        handshakes.meter(compute).await;
+        assert!(handshakes.reserve(start) >= INTERVAL * 10);
+    }
 
     #[tokio::test]
     async fn handshakes_above_the_rate_wait_and_sources_take_turns() {

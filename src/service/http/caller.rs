@@ -108,8 +108,8 @@ impl<B: Backend> Service<B> {
     /// request.
     pub fn enter(&self, request: &Request) -> Entry {
         let keys = self.keys();
-        let principal = check_head(self.env(), request)
-            .and_then(|fields| self.principal(request, fields, &keys));
+        let principal =
+            check_head(self, request).and_then(|fields| self.principal(request, fields, &keys));
         let principal =
             principal.and_then(|it| self.enforce_privacy(request, it.caller).map(|()| it));
         let is_authenticated = matches!(&principal,

@@ -12,25 +12,33 @@ use roundel_base::object::BucketName;
 use roundel_wire::mdns::LABEL_BYTES_MAX;
 
 use super::notation::Notation;
-use crate::Environment;
 use crate::exchange::{Fields, Request};
 use crate::principal::{Refusal, refuse};
+use crate::{Backend, Environment, Service};
 
 /// Checks target, Host and Origin. Returns the header fields.
 pub(crate) fn check_head<'r>(
-    env: &Environment,
+    service: &Service<impl Backend>,
     request: &'r Request,
 ) -> Result<&'r Fields, Refusal> {
-    check_head_for(request, &|host| is_own_host(env, request.local.ip(), host))
+    check_head_for(request, &|host| {
+        is_own_host(service.env(), request.local.ip(), host) || is_certified(service, host)
+    })
+}
+
+/// Returns whether the imported certificate is for `host`.
+fn is_certified(service: &Service<impl Backend>, host: &str) -> bool {
+    let imported = service.imported_certificate();
+    imported.for_host(without_port(host)).is_some()
 }
 
 /// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket,
 /// and the reason to refuse a foreign Host or Origin, which applies only without a secret key.
 pub(super) fn check_s3_head(
-    env: &Environment,
+    service: &Service<impl Backend>,
     request: &Request,
 ) -> Result<(Option<BucketName>, Option<String>), Refusal> {
-    let is_own = |host: &str| is_own_host(env, request.local.ip(), host);
+    let is_own = |host: &str| is_own_host(service.env(), request.local.ip(), host);
     let bucket_of = |host: &str| {
         let host = without_port(host).to_ascii_lowercase();
         let host = host.strip_suffix('.').unwrap_or(&host);
@@ -44,7 +52,9 @@ pub(super) fn check_s3_head(
         })?;
         BucketName::new(bucket).ok()
     };
-    let foreign = match check_head_for(request, &|host| is_own(host) || bucket_of(host).is_some()) {
+    let is_known =
+        |host: &str| is_own(host) || bucket_of(host).is_some() || is_certified(service, host);
+    let foreign = match check_head_for(request, &is_known) {
         Err(malformed) if malformed.status == 400 => return Err(malformed),
         checked => checked.err().map(|refusal| refusal.reason),
     };

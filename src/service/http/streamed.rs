@@ -65,7 +65,7 @@ impl<B: Backend> Service<B> {
     }
 
     async fn route_gateway(&self, request: StreamRequest) -> StreamAnswer {
-        let checked = check_head(self.env(), &request.head);
+        let checked = check_head(self, &request.head);
         match checked.map(|fields| self.redirect_port_80(&request.head, fields)) {
             Err(refusal) => self.refuse(&refusal).into(),
             Ok(Some(redirect)) => redirect.into(),
@@ -76,13 +76,13 @@ impl<B: Backend> Service<B> {
     async fn route_stream(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
         if s3::is_s3(request.header("authorization"), &request.head.target) {
             let foreign;
-            (request.host_bucket, foreign) = check_s3_head(self.env(), &request.head)?;
+            (request.host_bucket, foreign) = check_s3_head(self, &request.head)?;
             return Ok(Box::pin(self.handle_s3(request, foreign)).await);
         }
         if below(ROOT, path(&request.head.target)).is_some() {
             return Box::pin(super::dav::handle(self, request)).await;
         }
-        let fields = check_head(self.env(), &request.head)?;
+        let fields = check_head(self, &request.head)?;
         if let Some(redirect) = self.redirect_port_80(&request.head, fields) {
             return Ok(redirect.into());
         }

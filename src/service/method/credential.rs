@@ -1,5 +1,5 @@
-//! The methods for tokens, webhooks, S3 keys, the cluster key file and the labels of boards.
-//! `service/program` implements them.
+//! The methods for tokens, webhooks, S3 keys, the imported certificate, the cluster key file and
+//! the labels of boards. `service/program` and `service/certificate` implement them.
 
 use roundel_base::program::Kind;
 
@@ -94,6 +94,33 @@ pub(super) const METHODS: &[Method] = &[
         &[Param::required("access_key", "text")],
         "{access_key}",
         "Revokes an S3 key.",
+    ),
+    method(
+        "set_certificate",
+        Scope::Admin,
+        ProgramMethod::SetCertificate,
+        &[Param::required(
+            "pem",
+            "the certificate, its issuers and its private key",
+        )],
+        "{names, expires_ms, fingerprint}",
+        "Imports a TLS certificate for all boards. Only over TLS or on the board itself.",
+    ),
+    method(
+        "get_certificate",
+        Scope::Admin,
+        ProgramMethod::GetCertificate,
+        &[],
+        "{names, expires_ms, fingerprint}",
+        "Describes the imported certificate.",
+    ),
+    method(
+        "remove_certificate",
+        Scope::Admin,
+        ProgramMethod::RemoveCertificate,
+        &[],
+        "{removed}",
+        "Removes the imported certificate and its key.",
     ),
     method(
         "export_key",

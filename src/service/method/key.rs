@@ -297,7 +297,10 @@ fn defined_before(env: &Environment, newest: &KeyName) -> Vec<String> {
     let program = env.program.borrow();
     let all = program.definitions();
     let older = all.filter(|(_, it, _)| hex::encode(&it.author.key) != newest.kid);
-    older.map(|(slot, ..)| slot.name.clone()).collect()
+    let names = older.map(|(slot, ..)| slot.name.clone());
+    names
+        .filter(|it| it != roundel_base::program::CERTIFICATE)
+        .collect()
 }
 
 fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {

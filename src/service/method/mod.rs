@@ -165,6 +165,7 @@ impl Method {
                         | ProgramMethod::CreateToken
                         | ProgramMethod::CreateHook
                         | ProgramMethod::MakeS3Key
+                        | ProgramMethod::SetCertificate
                 ) | Run::Site(SiteMethod::InviteSite | SiteMethod::AddSite)
                     | Run::Notify(NotifyMethod::Add)
             )
@@ -182,6 +183,7 @@ impl Method {
                     | ProgramMethod::GetDelays
                     | ProgramMethod::GetCredentials
                     | ProgramMethod::ListS3Keys
+                    | ProgramMethod::GetCertificate
             ) | Run::File(
                 FileMethod::ShareObject
                     | FileMethod::History(HistoryMethod::Get | HistoryMethod::ListVersions)

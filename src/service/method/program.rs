@@ -54,6 +54,12 @@ pub enum ProgramMethod {
     ListS3Keys,
     /// Removes an S3 key.
     RemoveS3Key,
+    #[doc(hidden)]
+    SetCertificate,
+    #[doc(hidden)]
+    GetCertificate,
+    #[doc(hidden)]
+    RemoveCertificate,
 }
 
 pub(super) const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");

@@ -16,7 +16,7 @@ use super::format::Format;
 use crate::Backend;
 use crate::method::labels;
 use crate::program::ring_zone;
-use crate::words::data::describe_finding;
+use crate::words::data::{describe_finding, outage_remedy};
 use crate::words::describe_problem;
 
 /// The prefix of the keys of offline boards.
@@ -108,6 +108,7 @@ impl<B: Backend> Notifier<'_, B> {
         let mut named = self.host.site_problems();
         named.extend(self.problems());
         named.extend(self.host.histories().problems());
+        named.extend(self.host.certificate_problem());
         // A board without a disk has a temporary identity, which ends when it is repaired.
         for member in overview
             .members
@@ -179,7 +180,7 @@ impl<B: Backend> Notifier<'_, B> {
             " {data} has {} instead of {wanted}.",
             counted(left, "replica")
         );
-        text += " Check its power and cable.";
+        text += &format!(" {}", outage_remedy(&name_of(member)));
         use HealthProblem::{LogsAbsent, VotersAbsent};
         if overview
             .health

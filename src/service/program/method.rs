@@ -120,6 +120,9 @@ impl<B: Backend> Service<B> {
                 ProgramMethod::MakeS3Key => self.make_s3_key(args, context).await,
                 ProgramMethod::ListS3Keys => self.list_s3_keys(),
                 ProgramMethod::RemoveS3Key => self.remove_s3_key(args, context).await,
+                ProgramMethod::SetCertificate => self.set_certificate(args, context).await,
+                ProgramMethod::GetCertificate => self.get_certificate(),
+                ProgramMethod::RemoveCertificate => self.remove_certificate(context).await,
                 ProgramMethod::SetRegistry => self.set_registry(args, context),
                 ProgramMethod::GetRegistry => self.get_registry(args, context),
                 ProgramMethod::RemoveRegistry => {

@@ -55,9 +55,32 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
              while all boards are online."
         ),
         Finding::BoardRemoved(name) => format!(
-            "{name} stayed offline and was removed, so two replicas are left of three. Add a \
-             board, or dismiss this with `roundel check --accept`."
+            "{name} stayed offline and was removed, so two replicas are left of three. {} To do \
+             without it, dismiss this with `roundel check --accept`.",
+            outage_remedy(name)
         ),
+    }
+}
+
+/// Returns what to do about an offline board. `name` ends in its short id.
+pub(crate) fn outage_remedy(name: &str) -> String {
+    format!(
+        "Check its power and cable. If it has died, unplug it, run `roundel nodes --forget {}`, and \
+         add a new board.",
+        short_id(name)
+    )
+}
+
+/// Returns the id in "attic (7002aaed)", for a command: a board and its successor may share a name.
+fn short_id(name: &str) -> &str {
+    let id = name
+        .rsplit('(')
+        .next()
+        .unwrap_or(name)
+        .trim_end_matches(')');
+    match !id.is_empty() && id.bytes().all(|it| it.is_ascii_hexdigit()) {
+        true => id,
+        false => "ID",
     }
 }
 
@@ -78,12 +101,14 @@ pub(super) fn replaced(old: &str, new: &str) -> String {
     format!(
         "A new board, {new}, has taken the place of {old}, without its data. If the disk of that \
          board is not mounted, mount it and restart the board. If it was replaced on purpose, \
-         remove the old one with `roundel nodes --forget ID`."
+         remove the old one with `roundel nodes --forget {}`.",
+        short_id(old)
     )
 }
 
 /// Returns "yes", "no" or "unknown": whether the other replicas have all of this board's data. The
-/// reason for any other answer than "yes" is that of the risk or, without one, a full disk.
+/// reason for any other answer than "yes" is that of the risk or, without one, a full or
+/// missing disk.
 pub(crate) fn replicated(health: &Health) -> &'static str {
     let is_full = |problem: &HealthProblem| {
         matches!(
@@ -94,7 +119,13 @@ pub(crate) fn replicated(health: &Health) -> &'static str {
             }
         )
     };
+    let has_outage = |it: &HealthProblem| matches!(it, HealthProblem::Absent { .. });
     match health.risk {
+        // A diskless board is safe to unplug, but knows nothing of the replicas.
+        None if health.store == "diskless" => match health.troubles.iter().any(has_outage) {
+            true => "no",
+            false => "unknown",
+        },
         None if health.troubles.iter().any(is_full) => "unknown",
         None => "yes",
         Some(Risk::Unconfirmed(_) | Risk::Unsettled | Risk::Copying(_)) => "unknown",

@@ -30,6 +30,13 @@ fn trigger_overflowed(name: &str) -> String {
 const NAMED_MAX: usize = 4;
 
 fn unreadable(boards: &[String], definitions: &[String]) -> String {
+    if definitions == [roundel_base::program::CERTIFICATE] {
+        return format!(
+            "The older software on {} cannot use the imported certificate, and presents its \
+             self-signed one. Update it.",
+            boards.join(", ")
+        );
+    }
     let mut named = definitions[..definitions.len().min(NAMED_MAX)].join(", ");
     if definitions.len() > NAMED_MAX {
         named += &format!(" and {} more", definitions.len() - NAMED_MAX);

@@ -95,11 +95,12 @@ const NEEDS: [(Scope, &str); 3] = [
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
-         purge_history",
+         purge_history set_certificate get_certificate remove_certificate",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.
-const SECRET: [&str; 10] = [
+const SECRET: [&str; 11] = [
+    "set_certificate",
     "add_notification",
     "make_join_code",
     "enter_join_code",

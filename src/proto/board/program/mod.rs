@@ -23,10 +23,11 @@ use bytes::Bytes;
 
 use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
+use crate::session::VERSION_HISTORY;
 use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{Definition, Namespace, Program, Slot};
+use roundel_base::program::{CERTIFICATE, Definition, Namespace, Program, Slot};
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -182,6 +183,19 @@ impl ProgramReplica {
         let names: Vec<String> = older.map(|id| cx.name_of(id)).collect();
         let is_missed = !self.definitions.is_empty() && !names.is_empty();
         is_missed.then_some(HealthProblem::ProgramPassedOver(names))
+    }
+
+    /// Returns a problem that names the members that do not present the imported certificate.
+    pub(super) fn certificate_problem(&self, cx: &Context) -> Option<HealthProblem> {
+        let (shelf, name) = (Namespace::Setting, CERTIFICATE.to_owned());
+        self.definitions.version(&Slot { shelf, name })?;
+        let others = cx.roster.as_ref()?.members().filter(|it| it.id != cx.me);
+        let older = others.filter(|it| !cx.lists_protocol(&it.id, VERSION_HISTORY));
+        let boards: Vec<String> = older.map(|it| cx.name_of(&it.id)).collect();
+        (!boards.is_empty()).then(|| HealthProblem::DefinitionsUnreadable {
+            boards,
+            definitions: vec![CERTIFICATE.to_owned()],
+        })
     }
 
     /// Returns the program if it has changed since the last poll.

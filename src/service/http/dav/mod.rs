@@ -60,7 +60,7 @@ pub(super) async fn handle<B: Backend>(
         Err(answer) => return Ok(answer),
     };
     if access_key.is_none() {
-        check_head(service.env(), &request.head)?;
+        check_head(service, &request.head)?;
     }
     let outcome = match DavCall::admit(service, request, access_key).await {
         Ok(call) => run(call).await,

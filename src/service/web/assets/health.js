@@ -103,7 +103,8 @@ function replicated(cluster, stats) {
   const pending = stats.handover_pending ? `; ${many(stats.handover_pending, 'key')} being handed over` : '';
   const keys = many(stats.items, 'key');
   if (stats.store === 'diskless') {
-    fact('health-copies', `not here: each key is on ${copies} of the other boards`, 'warn');
+    const text = stats.replicated === 'no' ? 'no: this board has no storage, and another board is offline' : `not here: each key is on ${copies} of the other boards`;
+    fact('health-copies', text, 'warn');
   } else if (stats.under_replicated > 0) {
     fact('health-copies', `no: ${stats.under_replicated} of ${keys} here have too few replicas${pending}`, 'warn');
   } else if (copies === 1) {

@@ -1,0 +1,129 @@
+//! `roundel certificate`: imports, shows and removes the owner's TLS certificate.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::client::args::ClientArgs;
+use crate::client::rpc::{Client, RpcError};
+use crate::client::target;
+use crate::failure::{Failure, Kind};
+use crate::file::session::failure_of;
+use crate::output::out::{Out, escaped, note};
+use roundel_base::text;
+use roundel_base::time::WallTime;
+use roundel_service::certificate::PEM_BYTES_MAX;
+use roundel_wire::jsonrpc::Code;
+
+/// Arguments of `roundel certificate`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Every board presents the certificate to clients that ask for one of its names. Others still get the \
+board's self-signed one. Requires admin access.
+
+Example:
+  roundel certificate import fullchain.pem key.pem")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// Import a certificate for all boards, in place of an earlier one.
+    Import {
+        /// The PEM files with the certificate, its issuers and its private key.
+        #[arg(value_name = "FILE", required = true, num_args = 1..=4)]
+        files: Vec<PathBuf>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Show the certificate's names and expiry.
+    Show(ClientArgs),
+    /// Remove the certificate and its key from all boards.
+    Remove(ClientArgs),
+}
+
+/// Runs the subcommand.
+pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failure> {
+    let (Verb::Import { client, .. } | Verb::Show(client) | Verb::Remove(client)) = &verb;
+    let result = match &verb {
+        Verb::Import { files, .. } => {
+            let texts: Result<Vec<_>, _> = files.iter().map(|it| read(it)).collect();
+            let params = json!({"pem": texts?.join("\n")});
+            let mut board = target::connect(client).await?.confidential().await?;
+            call(&mut board, "_set_certificate", params).await?
+        }
+        Verb::Show(_) => {
+            let mut board = target::connect(client).await?;
+            call(&mut board, "_get_certificate", json!({})).await?
+        }
+        Verb::Remove(_) => {
+            let mut board = target::connect(client).await?;
+            call(&mut board, "_remove_certificate", json!({})).await?
+        }
+    };
+    if client.json {
+        return Ok(writeln!(out, "{result}")?);
+    }
+    let Some(names) = result["names"].as_array() else {
+        note("removed the certificate; the boards present their self-signed ones");
+        return Ok(());
+    };
+    let names = Vec::from_iter(names.iter().filter_map(Value::as_str).map(escaped));
+    let expiry = WallTime(result["expires_ms"].as_u64().unwrap_or_default());
+    let fingerprint = escaped(result["fingerprint"].as_str().unwrap_or_default());
+    writeln!(out, "Names        {}", names.join(", "))?;
+    writeln!(out, "Expires      {expiry} UTC")?;
+    Ok(writeln!(out, "Fingerprint  {fingerprint}")?)
+}
+
+/// Returns the advice for an owner who revokes a board, if the ring has an imported certificate.
+pub(crate) async fn revocation_advice(board: &mut Client) -> Option<String> {
+    call(board, "_get_certificate", json!({})).await.ok()?;
+    let advice = "the revoked board has the key of the imported certificate. Have its issuer \
+                  revoke it, and import a new one with a new key";
+    Some(advice.to_owned())
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let failure = |cause: &str, next: &str| {
+        let what = format!("cannot read {}: {cause}", escaped(&path.to_string_lossy()));
+        Failure::new(Kind::Failed, what, next)
+    };
+    let mut bytes = Vec::new();
+    let file = File::open(path).map(|it| it.take(PEM_BYTES_MAX as u64 + 1));
+    file.and_then(|mut it| it.read_to_end(&mut bytes))
+        .map_err(|error| failure(&error.to_string(), "check its name and permissions"))?;
+    if bytes.len() > PEM_BYTES_MAX {
+        let cause = format!("it exceeds {} KiB", PEM_BYTES_MAX / 1_024);
+        return Err(failure(
+            &cause,
+            "give only your certificate and its issuers",
+        ));
+    }
+    // PEM is ASCII, so this decodes UTF-16 and skips comments in other encodings.
+    let is_wide = text::is_utf16(&bytes);
+    bytes.retain(|it| it.is_ascii() && (*it != 0 || !is_wide));
+    let text = String::from_utf8_lossy(&bytes).into_owned();
+    match text.contains("-----BEGIN ") {
+        true => Ok(text),
+        false => Err(failure(
+            "it is not PEM",
+            "convert DER with `openssl x509` or `openssl pkey`, and a .pfx or .p12 file with \
+             `openssl pkcs12 -nodes -in FILE -out all.pem`",
+        )),
+    }
+}
+
+async fn call(board: &mut Client, method: &str, params: Value) -> Result<Value, Failure> {
+    let result = board.call_as(method, &params).await;
+    result.map_err(|error| match &error {
+        RpcError::Answer(it) if it.code == Code::MethodNotFound.number() => {
+            failure_of(error).with_what("this board's release cannot import a certificate")
+        }
+        _ => failure_of(error),
+    })
+}

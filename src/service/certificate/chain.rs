@@ -1,0 +1,138 @@
+//! Reads a certificate chain and its private key from PEM (RFC 7468).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::sign::CertifiedKey;
+use webpki::{EndEntityCert, KeyUsage};
+
+/// The limit on certificates. Real chains have up to four.
+const CERTIFICATES_MAX: usize = 10;
+
+/// The reason why a chain and a key are unusable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChainError {
+    /// A section does not end, is not Base64, or is no X.509 certificate of version 3.
+    #[error("a certificate or the key is damaged or incomplete; get the files again")]
+    Damaged,
+    /// There is no certificate.
+    #[error(
+        "there is no certificate in PEM; give a file with the line -----BEGIN CERTIFICATE-----"
+    )]
+    NoCertificate,
+    /// There are more than [`CERTIFICATES_MAX`].
+    #[error("there are over {CERTIFICATES_MAX} certificates; give only yours and its issuers")]
+    TooMany,
+    /// There is no key.
+    #[error("there is no private key in PEM; give a file with a line -----BEGIN … KEY-----")]
+    NoKey,
+    /// The key needs a passphrase.
+    #[error("the key is encrypted; decrypt it with `openssl pkey -in KEY -out plain.pem`")]
+    Encrypted,
+    /// The key's algorithm or size is not supported.
+    #[error(
+        "the key is damaged or not supported; use ECDSA with P-256 or P-384, Ed25519, or RSA with \
+         2048, 3072 or 4096 bits"
+    )]
+    Unsupported,
+    /// No certificate is for the key.
+    #[error("the key does not belong to the certificate; give the key that it was issued for")]
+    OtherKey,
+    /// The certificate has no DNS name.
+    #[error(
+        "the certificate has no DNS name in subjectAltName, so no client would get it; have one \
+         issued for a host name"
+    )]
+    NoName,
+}
+
+/// A certificate, its issuers and its private key.
+#[derive(Debug)]
+pub struct Chain {
+    certified: Arc<CertifiedKey>,
+    names: Vec<String>,
+    expires_s: u64,
+}
+
+impl Chain {
+    /// Parses PEM with the certificates and the key in any order. Other text is ignored.
+    ///
+    /// # Errors
+    /// Any [`ChainError`].
+    pub fn parse(text: &str) -> Result<Chain, ChainError> {
+        // Text that was pasted from a page or a mail may be indented.
+        let lines = text.split(['\n', '\r']);
+        let lines = lines.map(|it| it.trim_start_matches('\u{feff}').trim());
+        let text = Vec::from_iter(lines).join("\n");
+        if text.contains("-----BEGIN ENCRYPTED") || text.contains("Proc-Type: 4,ENCRYPTED") {
+            return Err(ChainError::Encrypted);
+        }
+        let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
+        let certificates: Result<Vec<_>, _> = certificates.collect();
+        let mut certificates = certificates.map_err(|_| ChainError::Damaged)?;
+        match certificates.len() {
+            0 => return Err(ChainError::NoCertificate),
+            1..=CERTIFICATES_MAX => {}
+            _ => return Err(ChainError::TooMany),
+        }
+        let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| ChainError::NoKey)?;
+        let key = any_supported_type(&key).map_err(|_| ChainError::Unsupported)?;
+        let (mut own, mut expires_s) = (None, u64::MAX);
+        for (index, der) in certificates.iter().enumerate() {
+            let certificate = EndEntityCert::try_from(der).map_err(|_| ChainError::Damaged)?;
+            expires_s = expires_s.min(expiry_s(&certificate).ok_or(ChainError::Damaged)?);
+            if own.is_none() && key.public_key() == Some(certificate.subject_public_key_info()) {
+                let names = certificate.valid_dns_names().map(str::to_ascii_lowercase);
+                own = Some((index, Vec::from_iter(names)));
+            }
+        }
+        let (index, names) = own.ok_or(ChainError::OtherKey)?;
+        if names.is_empty() {
+            return Err(ChainError::NoName);
+        }
+        certificates[..=index].rotate_right(1);
+        Ok(Chain {
+            certified: Arc::new(CertifiedKey::new(certificates, key)),
+            names,
+            expires_s,
+        })
+    }
+
+    /// Returns the certificates, beginning with the board's, and the key.
+    pub fn certified(&self) -> &Arc<CertifiedKey> {
+        &self.certified
+    }
+
+    /// Returns whether the certificate is for a host. `*` stands for one label (RFC 9525 §6.3).
+    pub fn covers(&self, host: &str) -> bool {
+        let host = host.strip_suffix('.').unwrap_or(host);
+        let parent = host.split_once('.').filter(|it| !it.0.is_empty());
+        self.names.iter().any(|name| match name.strip_prefix("*.") {
+            Some(domain) => parent.is_some_and(|it| it.1.eq_ignore_ascii_case(domain)),
+            None => name.eq_ignore_ascii_case(host),
+        })
+    }
+
+    pub(super) fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// Returns the time at which the first certificate expires, in milliseconds since 1970.
+    pub(super) fn expires_ms(&self) -> u64 {
+        self.expires_s.saturating_mul(1_000)
+    }
+}
+
+/// Returns a certificate's `notAfter`, which the library reveals only in an error.
+fn expiry_s(certificate: &EndEntityCert<'_>) -> Option<u64> {
+    let end = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
+    let usage = KeyUsage::server_auth();
+    match certificate.verify_for_usage(&[], &[], &[], end, usage, None, None) {
+        Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after.as_secs()),
+        _ => None,
+    }
+}

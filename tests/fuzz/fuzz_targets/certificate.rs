@@ -1,0 +1,5 @@
+//! Fuzzes `certificate` of `secret.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::secret::certificate(bytes));
