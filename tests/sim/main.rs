@@ -31,6 +31,7 @@ mod entry;
 mod etcd;
 mod fault;
 mod file;
+mod folder;
 mod forge;
 mod history;
 mod history_tests;
@@ -233,6 +234,11 @@ fn history_keeps_each_version_for_its_time_under_random_faults() {
     run_file_campaign(version::run, "ROUNDEL_HISTORY");
 }
 
+#[test]
+fn folders_lose_no_file_and_grant_no_conflicting_locks_under_random_faults() {
+    run_file_campaign(folder::run, "ROUNDEL_FOLDERS");
+}
+
 fn run_file_campaign(run: campaign::Run, variable: &str) {
     let count = env_number("ROUNDEL_FILE_SEEDS").unwrap_or(campaign_seeds() as u64 / 5);
     let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
@@ -301,6 +307,7 @@ fn replay() {
         _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_FILES") => file::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_HISTORY") => version::run(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_FOLDERS") => folder::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_MERGE") => merge::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
@@ -387,6 +394,7 @@ fn regression_seeds_pass() {
                     (seed, |seed, _, verbose| campaign::run_keyed(seed, verbose))
                 }
                 Some((seed, "files")) => (seed, file::run),
+                Some((seed, "folders")) => (seed, folder::run),
                 Some((seed, "history")) => (seed, version::run),
                 Some((seed, "merge")) => (seed, merge::run),
                 Some((seed, "pair")) => (seed, campaign::run_pair),
