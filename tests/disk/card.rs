@@ -7,8 +7,10 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use roundel_test_support::namespace::run;
+use roundel_test_support::wait::until;
 
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const NO_LOG_FLUSH: u32 = 2;
@@ -71,7 +73,7 @@ impl Card {
     ///
     /// # Panics If the file system is inconsistent.
     pub fn check(&self) {
-        run("umount", &[&text(&self.path())]);
+        self.unmount();
         let image = self.directory.join("image");
         run("e2fsck", &["-f", "-n", &text(&image)]);
         self.mount();
@@ -88,13 +90,22 @@ impl Card {
 
     /// Unmounts and mounts the card, which replays its journal.
     pub fn remount(&self) {
-        run("umount", &[&text(&self.path())]);
+        self.unmount();
         self.mount();
     }
 
     /// Makes the kernel abort the file system and refuse writes, as it does when a card fails.
     pub fn turn_read_only(&self) {
         run("mount", &["-o", "remount,abort", &text(&self.path())]);
+    }
+
+    /// A process that another thread is starting holds this process's open files until its exec.
+    fn unmount(&self) {
+        until("the card is unmounted", Duration::from_secs(10), || {
+            let output = Command::new("umount").arg(self.path()).output().unwrap();
+            let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+            output.status.success().then_some(()).ok_or(errors)
+        });
     }
 
     fn mount(&self) {

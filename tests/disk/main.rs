@@ -27,6 +27,7 @@ mod repair;
 mod ring;
 mod room;
 mod write_log;
+mod year;
 
 /// The program that Cargo built for this target.
 const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -73,6 +73,12 @@ impl Inbox {
         texts.find(|it| it.contains(text)).expect(text)
     }
 
+    /// Returns the texts of the messages that have arrived since the last call.
+    pub fn take_texts(&self) -> Vec<String> {
+        let text = |it: Value| it["message"].as_str().map(str::to_owned);
+        self.messages.try_iter().filter_map(text).collect()
+    }
+
     /// Asserts that no message arrives for some time.
     #[track_caller]
     pub fn expect_silence(&self, time: Duration) {

@@ -1,0 +1,188 @@
+//! Compares what the ring says and serves with what is on its disks.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal::SIGKILL;
+use roundel_test_support::wait::poll;
+use serde_json::Value;
+
+use super::Year;
+use super::family::{make_s3_key, restic_environment};
+use super::house::{TIME_MAX, shell};
+use crate::home::{extract, files_below};
+
+/// The last replica of a write may follow its acknowledgement by this much.
+const REPLICA_DELAY: Duration = Duration::from_secs(10);
+/// Every board knows of a defect after this time.
+const DETECTION_TIME: Duration = Duration::from_secs(20);
+/// The offset of a block's content in its file.
+const CONTENT_OFFSET: u64 = 57;
+
+/// The anonymous memory and the open files of the largest board.
+#[derive(Clone, Copy, Debug)]
+pub struct Footprint {
+    bytes: u64,
+    files: usize,
+}
+
+impl Year<'_> {
+    /// Asks each running board for its status, and asserts that it is true. Returns whether all
+    /// boards report that all is well, or else what one of them reports.
+    pub(super) fn audit_status(&self, defect_since: Instant) -> Result<(), String> {
+        let mut verdict = Ok(());
+        for (at, machine) in self.house.machines.iter().enumerate() {
+            let asked = Instant::now();
+            let status = match machine.daemon {
+                Some(_) => self.house.status(at),
+                None => Value::Null,
+            };
+            // The previous release has no member `replicated`.
+            let is_replicated = status["replicated"] == "yes";
+            let is_clean = status["problems"].as_array().is_some_and(Vec::is_empty);
+            let defect = self.house.machines.iter().find_map(|it| it.defect);
+            if defect.is_some() && asked > defect_since + DETECTION_TIME {
+                // A ring that has removed a board has a replica on each of the others.
+                let has_shrunk = status["problems"]
+                    .to_string()
+                    .contains("two replicas are left");
+                let is_true = !is_clean && (!is_replicated || has_shrunk);
+                assert!(is_true, "despite {defect:?}: {status}");
+            } else if is_replicated && defect.is_none() && !self.has_blundered {
+                let missing = self.missing_replicas(asked - REPLICA_DELAY);
+                assert_eq!(missing, [], "boards lack these photos, despite {status}");
+            }
+            if !(is_clean && status["safe_to_unplug"] == true && defect.is_none()) {
+                verdict = Err(format!("{} ({defect:?}): {status}", machine.name));
+            }
+        }
+        verdict
+    }
+
+    /// Returns the boards and the photos for which they have no block.
+    fn missing_replicas(&self, before: Instant) -> Vec<(&str, u64)> {
+        let mut missing = Vec::new();
+        for machine in &self.house.machines {
+            let blocks = files_below(&machine.disk.data().join("store/large"));
+            let stored = BTreeSet::from_iter(blocks.iter().filter_map(|path| {
+                let mut head = [0; 13];
+                let file = File::open(path).ok()?;
+                file.read_exact_at(&mut head, CONTENT_OFFSET).ok()?;
+                let number = head.strip_prefix(b"photo ")?;
+                str::from_utf8(number).ok()?.parse::<u64>().ok()
+            }));
+            let photos = self.family.photos_before(before).into_iter();
+            missing.extend(
+                photos
+                    .filter(|it| !stored.contains(it))
+                    .map(|it| (machine.name, it)),
+            );
+        }
+        missing
+    }
+
+    pub(super) fn footprint(&self) -> Footprint {
+        let daemons = || self.house.machines.iter().flat_map(|it| &it.daemon);
+        let files = daemons().map(|it| fs::read_dir(format!("/proc/{}/fd", it.pid())));
+        Footprint {
+            bytes: daemons().map(|it| it.anonymous_bytes()).max().unwrap(),
+            files: files.map(|it| it.unwrap().count()).max().unwrap(),
+        }
+    }
+
+    /// Asserts that the ring serves everything that it has acknowledged.
+    pub(super) fn assert_ring_is_complete(&self, label: &str) {
+        let (family, now) = (&self.family, Instant::now());
+        let acknowledged = family.counts_acknowledged.load(Ordering::Relaxed);
+        let count = self.house.command("get litres").trim().parse().unwrap();
+        let sent = family.counts_sent.load(Ordering::Relaxed) + 1;
+        assert!(
+            (acknowledged..=sent).contains(&count),
+            "{acknowledged} <= {count} <= {sent}"
+        );
+        self.house.command(&format!("cp -r ring:photos {label}"));
+        let folder = self.house.lab.directory().join(label);
+        family.assert_photos_in(&folder, now, "in the ring");
+        fs::remove_dir_all(folder).unwrap();
+    }
+
+    /// The checks at the end of the year, when nothing is written any more.
+    pub(super) fn audit_year(&mut self, before: Footprint) {
+        let (family, now) = (self.family, Instant::now());
+        self.assert_ring_is_complete("final");
+        let restore = "restic --no-cache --no-lock check --read-data; rm -rf restored
+            restic --no-cache --no-lock restore latest --target restored
+            diff -r papers restored/papers";
+        family.restic(&self.house, restore);
+        self.wait_until_garbage_is_freed();
+        let after = self.footprint();
+        super::say(&format!("{before:?} at the start, {after:?} at the end"));
+        assert!(after.bytes <= 2 * before.bytes && after.files <= before.files + 16);
+
+        self.wait_for_copies();
+        self.aunt.command("cp -r ring:home.photos photos");
+        let copy = self.aunt.lab.directory().join("photos");
+        family.assert_photos_in(&copy, now, "in the off-site copy");
+        let key = make_s3_key(&self.aunt);
+        let script = restic_environment(&key, [127, 0, 0, 1].into(), "home.backup") + restore;
+        shell(self.aunt.lab.board(0), &family.directory, &script).unwrap();
+
+        self.house
+            .boards()
+            .for_each(|at| self.house.power_off(at, SIGKILL));
+        for machine in &self.house.machines {
+            let saved = self.house.lab.directory().join(machine.name);
+            let (code, text) = extract(&[&machine.disk.data()], &saved);
+            assert_eq!(code, Some(0), "{}: {text}", machine.name);
+            family.assert_photos_in(&saved.join("files/photos"), now, machine.name);
+        }
+    }
+
+    /// Waits until no disk has a block or a tombstone that nothing needs.
+    fn wait_until_garbage_is_freed(&self) {
+        let bytes = |bucket: &str| {
+            let sum = (self.house).command(&format!("call _sum_objects '[\"{bucket}\"]'"));
+            serde_json::from_str::<Value>(&sum).expect(&sum)["bytes"]
+                .as_u64()
+                .expect(&sum)
+        };
+        let used = bytes("photos") + bytes("backup");
+        let freed = poll(TIME_MAX, Duration::from_secs(2), || {
+            self.house.boards().try_for_each(|at| {
+                let store = self.house.machines[at].disk.data().join("store/large");
+                let sizes = files_below(&store).into_iter().flat_map(fs::metadata);
+                let stored: u64 = sizes
+                    .map(|it| it.len().saturating_sub(CONTENT_OFFSET))
+                    .sum();
+                let status = self.house.status(at);
+                let is_freed = stored <= used && status["tombstones"] == 0;
+                is_freed
+                    .then_some(())
+                    .ok_or(format!("{stored} bytes for {used}: {status}"))
+            })
+        });
+        freed.expect("the garbage is freed");
+    }
+
+    /// Waits until the relative's copies have the same files as the ring.
+    pub(super) fn wait_for_copies(&self) {
+        for bucket in ["photos", "backup"] {
+            let list = |name: &str| format!("call _sum_objects '[\"{name}\"]' | cut -d, -f1,2");
+            let own = self.house.command(&list(bucket));
+            let is_equal = poll(TIME_MAX, Duration::from_secs(2), || {
+                let _ = self
+                    .aunt
+                    .try_command(0, &format!("site keep home {bucket} --now"));
+                let copy = self.aunt.command(&list(&format!("home.{bucket}")));
+                let sites = || self.aunt.command("site");
+                (copy == own)
+                    .then_some(())
+                    .ok_or_else(|| format!("{copy}{own}{}", sites()))
+            });
+            is_equal.expect("the off-site copy is complete");
+        }
+    }
+}

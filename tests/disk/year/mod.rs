@@ -1,0 +1,245 @@
+//! A year of a home ring, in some minutes.
+//!
+//! The ring starts on the previous release and is updated board by board. Then something goes wrong
+//! each month (`mishap`), while the family's programs keep writing (`family`). The owner acts only
+//! on notifications (`owner`). `audit` compares each status with the disks.
+//!
+//! The timers that no setting shortens are played by commands: the scrub, the passes of history and
+//! of the off-site copy, and the quiet hour of a notification's target.
+//!
+//! `ROUNDEL_SEEDS` and `ROUNDEL_FIRST_SEED` choose the seeds, and `ROUNDEL_YEARS_AT_ONCE` how many
+//! run in parallel. `ROUNDEL_PREVIOUS_BINARY` saves building the previous release.
+
+mod audit;
+mod family;
+mod house;
+mod mishap;
+mod owner;
+
+use std::net::{SocketAddrV4, TcpListener};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal::SIGTERM;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use roundel_test_support::inbox::Inbox;
+use roundel_test_support::lab::router::{Internet, Router};
+use roundel_test_support::lab::{Lab, node};
+use roundel_test_support::namespace::{self, isolated};
+use roundel_test_support::wait::poll;
+
+use self::family::Family;
+use self::house::{GRACE_TIME, House, TIME_MAX};
+use self::mishap::MISHAPS;
+use crate::ROUNDEL;
+
+const PREVIOUS_RELEASE: &str = "9736fbc";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The errors that a board may log when its disk fails or is damaged.
+const EXPECTED_ERRORS: [&str; 2] = ["store", "disk"];
+
+struct Year<'a> {
+    house: House<'a>,
+    aunt: House<'a>,
+    router: Router<'a>,
+    family: &'a Family,
+    inbox: Inbox,
+    rng: StdRng,
+    has_blundered: bool,
+}
+
+thread_local! {
+    static STORY: (Instant, Mutex<String>) = (Instant::now(), Mutex::default());
+}
+
+/// Adds a line to the story of this thread's year.
+fn say(text: &str) {
+    STORY.with(|(start, story)| {
+        *story.lock().unwrap() += &format!("{:4} s  {text}\n", start.elapsed().as_secs());
+    });
+}
+
+/// Stops the family's programs, also after a panic.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Year<'_> {
+    fn wait_until_well(&self) {
+        let audit = || self.audit_status(Instant::now());
+        poll(TIME_MAX, POLL_INTERVAL, audit).expect("all is well");
+    }
+
+    /// Sets up the backups, and then updates the boards as `docs/upgrading.md` says.
+    fn begin(&mut self, current: &Path, reach: &str) {
+        self.family.restic(&self.house, "restic init");
+        self.family.back_up(&self.house, &mut self.rng);
+        let invite = format!("site invite home --reach {reach} --as aunt 2>/dev/null");
+        let invitation = self.aunt.command(&invite);
+        self.house
+            .command(&format!("site add {}", invitation.trim()));
+        for bucket in ["photos", "backup"] {
+            self.house.command(&format!("site share aunt {bucket}"));
+            let keep = format!("site keep home {bucket} --max 100M");
+            poll(TIME_MAX, POLL_INTERVAL, || self.aunt.try_command(0, &keep)).unwrap();
+        }
+        self.house.command("site set aunt --rate 20M");
+        self.aunt.command("site set home --rate 20M");
+        for at in self.house.boards() {
+            self.wait_until_well();
+            self.house.power_off(at, SIGTERM);
+            self.house.machines[at].program = current.to_owned();
+            self.house.power_on(at);
+        }
+        self.wait_until_well();
+        self.family.has_drive.store(true, Ordering::Relaxed);
+        self.house.command("history ring:photos --keep 30d");
+    }
+
+    /// Does what the clock does in a month. No board is offline.
+    fn pass_time(&mut self, month: usize) {
+        self.family.back_up(&self.house, &mut self.rng);
+        if month % 4 == 3 {
+            (self.family).restic(&self.house, "restic forget --keep-last 2 --prune");
+        }
+        self.house.command("check --now");
+        self.house.command("history ring:photos --now");
+        for bucket in ["photos", "backup"] {
+            self.aunt.command(&format!("site keep home {bucket} --now"));
+        }
+        let _ = self.house.try_command(0, "notify remove phone");
+        let url = &self.inbox.url;
+        (self.house).command(&format!("notify add {url}{month} --name phone --after 4s"));
+    }
+
+    /// Lets the owner follow the notifications until all is well again.
+    fn recover(&mut self) {
+        let since = Instant::now();
+        // An owner who is away reads the messages only after the ring has removed a board.
+        let away = GRACE_TIME * 3 / 2 * self.rng.random_range(0..2);
+        let is_over = poll(away + TIME_MAX, POLL_INTERVAL, || {
+            let texts = match since.elapsed() > away {
+                true => self.inbox.take_texts(),
+                false => Vec::new(),
+            };
+            for problem in texts.iter().flat_map(|it| it.split("\n\n")) {
+                say(&format!("notification: {problem}"));
+                let ends = ["Resolved", "is back online", "is no longer part of"];
+                if !ends.iter().any(|it| problem.contains(it)) {
+                    owner::follow(&mut self.house, problem, &mut self.has_blundered);
+                }
+            }
+            self.audit_status(since)?;
+            match self.has_blundered {
+                true => Err("the photos are still deleted".to_owned()),
+                false => Ok(()),
+            }
+        });
+        is_over.expect("the notifications lead the owner to a healthy ring");
+    }
+}
+
+fn live(seed: u64, boards: usize, previous: &Path) {
+    let (name, current) = (format!("year-{boards}-{seed}"), node::binary(ROUNDEL));
+    let internet = Internet::new(ROUNDEL, &name);
+    let labs = [boards + 2, 2].map(|hosts| Lab::new(ROUNDEL, &name, hosts));
+    EXPECTED_ERRORS
+        .iter()
+        .for_each(|it| labs[0].expect_error(it));
+    let (router, far_router) = (internet.connect(&labs[0], 1), internet.connect(&labs[1], 2));
+    far_router.forward(SocketAddrV4::new(labs[1].board(0).address(), 38_480));
+    let public = far_router.address();
+    let listen = move || TcpListener::bind((public, 0)).unwrap();
+    let house = House::new(&labs[0], boards, previous, "01");
+    let is_formed = || {
+        house
+            .boards()
+            .all(|at| house.status(at)["safe_to_unplug"] == true)
+    };
+    poll(TIME_MAX, POLL_INTERVAL, || {
+        is_formed().then_some(()).ok_or(())
+    })
+    .unwrap();
+    let (family, laptop) = (&Family::new(&house), house.laptop());
+    let mut year = Year {
+        house,
+        aunt: House::new(&labs[1], 1, current.as_ref(), "02"),
+        router,
+        family,
+        inbox: Inbox::serve(labs[1].board(1).agent().run(listen)),
+        rng: StdRng::seed_from_u64(seed * 4 + boards as u64),
+        has_blundered: false,
+    };
+    let footprint = thread::scope(|scope| {
+        let _stop = Stop(&family.is_over);
+        scope.spawn(|| family.run_phone(laptop));
+        scope.spawn(|| family.run_sensor(laptop));
+        year.begin(current.as_ref(), &format!("{public}:38480"));
+        year.pass_time(1);
+        let (footprint, mut mishaps) = (year.footprint(), MISHAPS);
+        mishaps.shuffle(&mut year.rng);
+        for (month, mishap) in (2..).zip(mishaps) {
+            year.suffer(mishap);
+            year.recover();
+            year.pass_time(month);
+            year.assert_ring_is_complete("monthly");
+            year.recover();
+        }
+        footprint
+    });
+    let counts = family.counts_acknowledged.load(Ordering::Relaxed);
+    let photos = family.photos_before(Instant::now()).len();
+    say(&format!(
+        "{photos} photos and {counts} counts were acknowledged"
+    ));
+    assert!(photos > 24 && counts > 100);
+    year.audit_year(footprint);
+}
+
+/// Returns the program of the previous release, which is built from the repository's history.
+fn previous_binary() -> PathBuf {
+    if let Some(path) = std::env::var_os("ROUNDEL_PREVIOUS_BINARY") {
+        return path.into();
+    }
+    let root = env!("CARGO_MANIFEST_DIR");
+    let directory = format!("{root}/target/{PREVIOUS_RELEASE}");
+    let script = "mkdir -p \"$1\" && git -C \"$0\" archive \"$2\" | tar -xC \"$1\" && cd \"$1\" && \
+        CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --target-dir target --bin roundel";
+    namespace::run("sh", &["-c", script, root, &directory, PREVIOUS_RELEASE]);
+    format!("{directory}/target/debug/roundel").into()
+}
+
+#[test]
+#[ignore = "each year takes minutes: ./tests/run --long"]
+fn owner_who_only_follows_notifications_loses_nothing_in_a_year() {
+    let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let (first, previous) = (number("ROUNDEL_FIRST_SEED", 0), previous_binary());
+    let seeds = first..first + number("ROUNDEL_SEEDS", 20);
+    let years = Mutex::new(seeds.flat_map(|seed| [(seed, 2), (seed, 3)]));
+    let failed = Mutex::new(Vec::new());
+    let work = || {
+        while let Some((seed, boards)) = { years.lock().unwrap().next() } {
+            isolated(|| {
+                let result = catch_unwind(AssertUnwindSafe(|| live(seed, boards, &previous)));
+                let outcome = if result.is_ok() { "passed" } else { "FAILED" };
+                let story = STORY.with(|it| it.1.lock().unwrap().clone());
+                println!("{story}seed {seed} with {boards} boards {outcome}\n");
+                (failed.lock().unwrap()).extend(result.is_err().then_some((seed, boards)));
+            });
+        }
+    };
+    thread::scope(|scope| {
+        (0..number("ROUNDEL_YEARS_AT_ONCE", 4)).for_each(|_| drop(scope.spawn(work)));
+    });
+    assert_eq!(*failed.lock().unwrap(), [], "seeds and numbers of boards");
+}

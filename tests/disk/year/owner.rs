@@ -1,0 +1,84 @@
+//! An owner who reads only notifications, and does only what they say.
+//!
+//! Where a message leaves a choice, the owner looks at the board and sees its [`Defect`].
+
+use std::fs;
+
+use nix::sys::signal::Signal::SIGKILL;
+
+use super::house::{Defect, House};
+
+/// Sentences that ask for nothing, or for nothing yet.
+const INFORMATION: [&str; 4] = [
+    "is being resynchronised",
+    "Replicas are missing for",
+    "runs without a data partition",
+    "Strong keys and locks are unavailable",
+];
+
+/// Acts on one problem. `has_blundered` tells whether the owner has deleted photos by mistake.
+pub fn follow(house: &mut House, problem: &str, has_blundered: &mut bool) {
+    let says = |text: &str| problem.contains(text);
+    let named = |at: &usize| says(house.machines[*at].name);
+    let broken =
+        (house.boards().filter(named)).find_map(|at| Some((at, house.machines[at].defect?)));
+    let is_about_disk = says("Check the disk and its cable") || says("Check the device that holds");
+    match broken {
+        Some((at, Defect::Unplugged)) if says("Check its power") => {
+            house.machines[at].defect = None;
+            house.power_on(at);
+        }
+        Some((at, Defect::DeadCard)) if says("add a new board") => {
+            run_quoted(house, problem, "nodes --forget");
+            house.replace_disk(at);
+            house.machines[at].defect = None;
+            house.power_on(at);
+        }
+        Some((at, Defect::LooseDiskCable)) if is_about_disk => restart(house, at),
+        Some((at, Defect::DeadDisk)) if says("or replace it, and restart") => {
+            house.power_off(at, SIGKILL);
+            house.replace_disk(at);
+            restart(house, at);
+        }
+        Some((at, Defect::Junk)) if says("Free some space") => {
+            fs::remove_file(house.machines[at].disk.path().join("junk")).unwrap();
+            house.machines[at].defect = None;
+        }
+        Some((at, Defect::SmallDisk)) if says("use a larger") => {
+            house.enlarge_disk(at);
+            house.machines[at].defect = None;
+        }
+        _ if says("has taken the place of") => run_quoted(house, problem, "nodes --forget"),
+        _ if says("If you did not mean that") => match std::mem::take(has_blundered) {
+            true => run_quoted(house, problem, "undo"),
+            false => run_quoted(house, problem, "history"),
+        },
+        _ if says("may have come back") && !says("may be lost") => {
+            run_quoted(house, problem, "check --accept");
+        }
+        _ => {
+            let hardware = ["Check its power", "Free some space", "use a larger"];
+            let is_known = is_about_disk || INFORMATION.into_iter().chain(hardware).any(says);
+            assert!(is_known, "the owner does not know what to do: {problem}");
+        }
+    }
+}
+
+fn restart(house: &mut House, at: usize) {
+    house.power_off(at, SIGKILL);
+    house.machines[at].defect = None;
+    house.power_on(at);
+}
+
+/// Runs the command that a message quotes, as it stands, and confirms its question.
+fn run_quoted(house: &House, problem: &str, verb: &str) {
+    let mut quoted = problem
+        .split('`')
+        .filter_map(|it| it.strip_prefix("roundel "));
+    let command = quoted.find(|it| it.starts_with(verb));
+    let command = command.unwrap_or_else(|| panic!("no `roundel {verb}` in: {problem}"));
+    let consent = if verb == "undo" { " --yes" } else { "" };
+    let output = house.try_command(house.working(), &format!("{command}{consent}"));
+    // A message may arrive after its problem has ended. If it has not, the month never ends.
+    super::say(&format!("the owner runs `{command}`: {output:?}"));
+}
