@@ -4,7 +4,7 @@ use roundel::wire::xml::Element;
 use roundel_test_support::daemon::Daemon;
 use serde_json::json;
 
-use super::connection::{Connection, content, expect, with_board};
+use super::connection::{Connection, content, expect, with_board, with_disk};
 
 const LOCK: &[u8] = b"<D:lockinfo xmlns:D='DAV:'><D:lockscope><D:exclusive/></D:lockscope>\
     <D:locktype><D:write/></D:locktype><D:owner><D:href>PC\\me</D:href></D:owner></D:lockinfo>";
@@ -83,6 +83,51 @@ fn explorer_saves_a_file_and_its_date() {
         }
         let file = expect(board, 200, "GET /files/box/a.txt", &[], b"");
         assert_eq!(file.field("x-amz-meta-mtime"), "1557126489");
+    });
+}
+
+#[test]
+fn undo_brings_back_a_deleted_folder_and_not_the_old_name_of_a_renamed_one() {
+    with_board(|board| {
+        expect(board, 201, "MKCOL /dav/box", &[], b"");
+        let keep = json!({"bucket": "box", "keep_s": 600});
+        board.call("set_history", keep).unwrap();
+        expect(board, 201, "MKCOL /dav/box/Deleted", &[], b"");
+        expect(board, 204, "DELETE /dav/box/Deleted", &[], b"");
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        expect(board, 201, "MKCOL /dav/box/New", &[], b"");
+        expect(board, 201, "PUT /dav/box/New/a", &[], b"a");
+        let destination = ["Destination: /dav/box/Trip"];
+        expect(board, 201, "MOVE /dav/box/New", &destination, b"");
+        board.call("undo_objects", json!(["box"])).unwrap();
+        assert_eq!(list(board, "/dav/box/"), ["Deleted/", "Trip/"]);
+    });
+}
+
+#[test]
+fn full_drive_refuses_uploads_keeps_its_files_and_lets_them_be_deleted() {
+    with_disk(600, |board, data| {
+        expect(board, 201, "MKCOL /dav/box", &[], b"");
+        let old = content(700_000);
+        expect(board, 201, "PUT /dav/box/a", &[], &old);
+        let junk = data.with_file_name("junk").display().to_string();
+        roundel_test_support::namespace::run("fallocate", &["-l", "500M", &junk]);
+        let mut connection = Connection::local(board);
+        let fields = ["content-length: 700000", "expect: 100-continue"];
+        crate::backup::roundel(board, &["status"]);
+        connection.send_head("PUT /dav/box/a", &fields);
+        assert_eq!(connection.read().status, 507);
+        expect(
+            board,
+            201,
+            "MOVE /dav/box/a",
+            &["Destination: /dav/box/b"],
+            b"",
+        );
+        assert_eq!(list(board, "/dav/box/"), ["b"]);
+        assert!(expect(board, 200, "GET /dav/box/b", &[], b"").body == old);
+        expect(board, 204, "DELETE /dav/box/b", &[], b"");
+        assert_eq!(list(board, "/dav/box/"), [""; 0]);
     });
 }
 

@@ -119,8 +119,11 @@ impl Undo<'_> {
             Some(time) => walk.row_at(time).await?.and_then(|row| row.entry.object),
             None if current.is_some() => return Ok(None),
             None => walk.last_object().await?.and_then(|(row, removed_ms)| {
-                let is_missed =
-                    |it: &Object| !is_scratch_file(key) && !self.moves.has(it, removed_ms);
+                let is_moved = |it: &Object| match key.ends_with('/') && it.size() == 0 {
+                    true => self.moves.has_marker(it, removed_ms),
+                    false => self.moves.has(it, removed_ms),
+                };
+                let is_missed = |it: &Object| !is_scratch_file(key) && !is_moved(it);
                 row.entry.object.filter(|it| is_named || is_missed(it))
             }),
         };

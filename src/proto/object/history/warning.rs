@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use super::walk::Row;
 use crate::object::list::Cursor;
 use crate::object::{ObjectError, Objects, Ring};
-use roundel_base::limit;
 use roundel_base::object::history::{Head, Warning};
 use roundel_base::object::{BucketName, Object, key};
+use roundel_base::{limit, mtime};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Changes count for this long.
@@ -32,6 +32,12 @@ impl Fingerprint {
     pub(super) fn of(object: &Object) -> Self {
         let md5 = u128::from_le_bytes(object.md5);
         Fingerprint(md5 as u64 ^ (md5 >> 64) as u64 ^ object.size().rotate_left(32))
+    }
+
+    /// Identifies a folder's marker, which is empty, by its date. A move keeps that.
+    fn of_marker(object: &Object) -> Self {
+        let nanos = object.header(mtime::FIELD).and_then(mtime::parse);
+        Fingerprint(nanos.map_or(object.time_ms, |it| (it / 1_000_000) as u64))
     }
 }
 
@@ -52,7 +58,15 @@ pub struct Moves(Vec<(Fingerprint, u64)>);
 impl Moves {
     /// Returns whether an object that was removed at this time lives on under another name.
     pub(super) fn has(&self, object: &Object, removed_ms: Option<u64>) -> bool {
-        let fingerprint = Fingerprint::of(object);
+        self.has_fingerprint(Fingerprint::of(object), removed_ms)
+    }
+
+    /// As [`Moves::has`], for the marker of a folder.
+    pub(super) fn has_marker(&self, object: &Object, removed_ms: Option<u64>) -> bool {
+        self.has_fingerprint(Fingerprint::of_marker(object), removed_ms)
+    }
+
+    fn has_fingerprint(&self, fingerprint: Fingerprint, removed_ms: Option<u64>) -> bool {
         let last = self.0[..self.0.partition_point(|it| it.0 <= fingerprint)].last();
         let copied = last.filter(|it| it.0 == fingerprint).zip(removed_ms);
         copied.is_some_and(|((_, copied_ms), removed_ms)| copied_ms + HOUR_MS >= removed_ms)
@@ -71,13 +85,16 @@ impl<R: Ring> Objects<R> {
                 moves.sort_unstable_by_key(|(_, time_ms)| Reverse(*time_ms));
                 moves.truncate(MOVES_MAX / 2);
             }
-            for (_, value, version) in page {
+            for (name, value, version) in page {
                 let time_ms = version.stamp.wall_ms();
                 if time_ms + HOUR_MS >= since_ms
                     && let Some(Head::Object(object, Some(_))) = Head::from_value(&value)
-                    && object.size() > 0
                 {
-                    moves.push((Fingerprint::of(&object), time_ms));
+                    if object.size() > 0 {
+                        moves.push((Fingerprint::of(&object), time_ms));
+                    } else if name.ends_with('/') {
+                        moves.push((Fingerprint::of_marker(&object), time_ms));
+                    }
                 }
             }
         }
