@@ -1,8 +1,11 @@
 //! Phones have no UPnP and find boards and their page by mDNS names. A third-party mDNS client
 //! looks those up here.
 
-use roundel_test_support::lab::Lab;
+use std::time::Duration;
+
 use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::process::{Process, bound_command};
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
@@ -81,4 +84,36 @@ fn board_that_waits_to_be_accepted_leaves_the_ring_name_alone() {
             .then_some(())
             .ok_or(output.clone())
     });
+}
+
+#[test]
+fn drive_is_found_by_dns_sd_and_answers_on_port_80_after_its_board_has_failed() {
+    let lab = Lab::new(ROUNDEL, "cp-drive", 4);
+    let start = |at: usize| {
+        Node::start_configured(&lab, at, &format!("n{at}"), "mdns = true\nopen = true\n")
+    };
+    let mut nodes = [0, 1, 2].map(start);
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    ring::wait_until_settled(&nodes);
+    nodes.sort_by_key(|node| node.id.clone());
+    let laptop = lab.board(3);
+    let mut command = bound_command(installed("venv/bin/python"));
+    command.args([script("drive.py"), laptop.address().to_string()]);
+    let client = laptop.agent().run(move || Process::spawn(&mut command));
+    let wait_for = |node: &Node, deadline| {
+        let line = format!("207 from {}\n", node.board().address());
+        wait::until_timed(&line, deadline, || {
+            let output = client.stdout();
+            output.ends_with(&line).then_some(()).ok_or(output)
+        })
+    };
+    wait_for(&nodes[0], TIMEOUT);
+    assert!(
+        client
+            .stdout()
+            .starts_with("found roundel.local.:38400/dav/")
+    );
+    lab.set_cable(nodes[0].index(), false);
+    let (_, took) = wait_for(&nodes[1], Duration::from_secs(15));
+    println!("the drive answered again after {took:?}");
 }
