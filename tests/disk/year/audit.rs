@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,8 @@ use crate::home::{extract, files_below};
 const REPLICA_DELAY: Duration = Duration::from_secs(10);
 /// Every board knows of a defect after this time.
 const DETECTION_TIME: Duration = Duration::from_secs(20);
+/// The store's caches and write buffers may fill up to this.
+const CACHE_BYTES: u64 = 8 << 20;
 /// The offset of a block's content in its file.
 const CONTENT_OFFSET: u64 = 57;
 
@@ -40,17 +43,15 @@ impl Year<'_> {
                 Some(_) => self.house.status(at),
                 None => Value::Null,
             };
-            // The previous release has no member `replicated`.
-            let is_replicated = status["replicated"] == "yes";
             let is_clean = status["problems"].as_array().is_some_and(Vec::is_empty);
             let defect = self.house.machines.iter().find_map(|it| it.defect);
+            // A ring that has removed a board has a replica on each of the others.
+            let has_shrunk = status["problems"]
+                .to_string()
+                .contains("two replicas are left");
+            let is_replicated = status["replicated"] == "yes" && !has_shrunk;
             if defect.is_some() && asked > defect_since + DETECTION_TIME {
-                // A ring that has removed a board has a replica on each of the others.
-                let has_shrunk = status["problems"]
-                    .to_string()
-                    .contains("two replicas are left");
-                let is_true = !is_clean && (!is_replicated || has_shrunk);
-                assert!(is_true, "despite {defect:?}: {status}");
+                assert!(!is_clean && !is_replicated, "despite {defect:?}: {status}");
             } else if is_replicated && defect.is_none() && !self.has_blundered {
                 let missing = self.missing_replicas(asked - REPLICA_DELAY);
                 assert_eq!(missing, [], "boards lack these photos, despite {status}");
@@ -84,12 +85,21 @@ impl Year<'_> {
         missing
     }
 
+    /// Returns the open files and sockets of the board that has the most.
+    fn open_files(&self) -> Vec<PathBuf> {
+        let daemons = self.house.machines.iter().flat_map(|it| &it.daemon);
+        let lists = daemons.map(|it| {
+            let entries = fs::read_dir(format!("/proc/{}/fd", it.pid())).unwrap();
+            Vec::from_iter(entries.flatten().flat_map(|it| fs::read_link(it.path())))
+        });
+        lists.max_by_key(Vec::len).unwrap()
+    }
+
     pub(super) fn footprint(&self) -> Footprint {
-        let daemons = || self.house.machines.iter().flat_map(|it| &it.daemon);
-        let files = daemons().map(|it| fs::read_dir(format!("/proc/{}/fd", it.pid())));
+        let daemons = self.house.machines.iter().flat_map(|it| &it.daemon);
         Footprint {
-            bytes: daemons().map(|it| it.anonymous_bytes()).max().unwrap(),
-            files: files.map(|it| it.unwrap().count()).max().unwrap(),
+            bytes: daemons.map(|it| it.anonymous_bytes()).max().unwrap(),
+            files: self.open_files().len(),
         }
     }
 
@@ -120,7 +130,8 @@ impl Year<'_> {
         self.wait_until_garbage_is_freed();
         let after = self.footprint();
         super::say(&format!("{before:?} at the start, {after:?} at the end"));
-        assert!(after.bytes <= 2 * before.bytes && after.files <= before.files + 16);
+        assert!(after.bytes <= before.bytes + CACHE_BYTES);
+        assert!(after.files <= before.files + 8, "{:#?}", self.open_files());
 
         self.wait_for_copies();
         self.aunt.command("cp -r ring:home.photos photos");

@@ -5,7 +5,8 @@
 //! on notifications (`owner`). `audit` compares each status with the disks.
 //!
 //! The timers that no setting shortens are played by commands: the scrub, the passes of history and
-//! of the off-site copy, and the quiet hour of a notification's target.
+//! of the off-site copy, and the quiet hour of a notification's target. A restart of the
+//! relative's board stands for the ten minutes after which it learns of new boards.
 //!
 //! `ROUNDEL_SEEDS` and `ROUNDEL_FIRST_SEED` choose the seeds, and `ROUNDEL_YEARS_AT_ONCE` how many
 //! run in parallel. `ROUNDEL_PREVIOUS_BINARY` saves building the previous release.
@@ -114,6 +115,16 @@ impl Year<'_> {
         }
         self.house.command("check --now");
         self.house.command("history ring:photos --now");
+        self.aunt.power_off(0, SIGTERM);
+        self.aunt.power_on(0);
+        let is_linked = || {
+            let sites = self.aunt.command("site --json");
+            sites
+                .contains(r#""linked":true"#)
+                .then_some(())
+                .ok_or(sites)
+        };
+        poll(TIME_MAX, POLL_INTERVAL, is_linked).expect("the site has a link");
         for bucket in ["photos", "backup"] {
             self.aunt.command(&format!("site keep home {bucket} --now"));
         }

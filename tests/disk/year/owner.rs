@@ -9,7 +9,11 @@ use nix::sys::signal::Signal::SIGKILL;
 use super::house::{Defect, House};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 4] = [
+const INFORMATION: [&str; 6] = [
+    // The relative's board is on, and another board takes the link over.
+    "has no link",
+    // It ends with the owner's `undo`.
+    "restore the copy",
     "is being resynchronised",
     "Replicas are missing for",
     "runs without a data partition",
@@ -49,7 +53,7 @@ pub fn follow(house: &mut House, problem: &str, has_blundered: &mut bool) {
             house.machines[at].defect = None;
         }
         _ if says("has taken the place of") => run_quoted(house, problem, "nodes --forget"),
-        _ if says("If you did not mean that") => match std::mem::take(has_blundered) {
+        _ if says("roundel undo") => match std::mem::take(has_blundered) {
             true => run_quoted(house, problem, "undo"),
             false => run_quoted(house, problem, "history"),
         },
