@@ -19,7 +19,7 @@ const ALWAYS_OMITTED: [&str; 5] = [
     "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
     "pending delays, the message log and the script log",
     "S3 keys, sites and the council",
-    "an imported certificate",
+    "notifications and an imported certificate",
 ];
 
 /// The result of `export_program`.

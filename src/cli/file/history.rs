@@ -66,10 +66,17 @@ pub(crate) struct Args {
     client: ClientArgs,
 }
 
+const KEEP_DAYS_MAX: u64 = 3_650;
+
 fn parse_keep(text: &str) -> Result<u64, String> {
     match text {
         "0" | "0d" => Ok(0),
-        text => crate::span::parse(text).map(|it| it.as_secs()),
+        text => match crate::span::parse(text)?.as_secs() {
+            seconds if seconds <= KEEP_DAYS_MAX * 86_400 => Ok(seconds),
+            _ => Err(format!(
+                "the longest time is {KEEP_DAYS_MAX}d; give that or less"
+            )),
+        },
     }
 }
 

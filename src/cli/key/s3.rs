@@ -30,7 +30,7 @@ const WELL_KNOWN_RESTORE: &str = "roundel-restore";
 #[command(after_help = "\
 Prints shell commands that set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_DEFAULT_REGION and \
 AWS_ENDPOINT_URL. The secret is shown only once. Requires admin access: run it on a board, or add \
---key FILE.
+--key FILE. The key is also a login for the network drive.
 
 Example:
   eval \"$(roundel key s3)\"

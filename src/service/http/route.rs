@@ -22,7 +22,7 @@ use crate::{Backend, Failure, Service};
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
 const UNKNOWN_PATH: &str = "nothing is served at this path; try /presentation, /kv/, /files/, \
-     /jsonrpc, /rpc, /chord, /healthz, /metrics or /description.xml";
+     /dav/, /jsonrpc, /rpc, /chord, /healthz, /metrics or /description.xml";
 /// The authentication schemes offered to a refused caller (RFC 9110 §11.6.1).
 const CHALLENGE_FIELD: (&str, &str) = ("WWW-Authenticate", "RND1, Bearer");
 

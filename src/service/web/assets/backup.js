@@ -65,7 +65,7 @@ const objectOf = (members) => `{${members.map(([name, text]) => `${JSON.stringif
 async function save() {
   const omitted = ['locks and the keys attached to them',
     "the cluster key, tokens, webhooks, the owner's password, and boards' settings and labels",
-    'pending delays, the message log and the script log', 'S3 keys, sites and the council', 'an imported certificate'];
+    'pending delays, the message log and the script log', 'S3 keys, sites and the council', 'notifications and an imported certificate'];
   const files = await poll('_get_file_state');
   if (files === null || files.bytes > 0) omitted.unshift(`${files ? `${bytes(files.bytes)} of` : 'any'} files (copy them with roundel cp -r)`);
   const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');

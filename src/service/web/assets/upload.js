@@ -5,6 +5,7 @@ import { bytes, count, duration, keyText, many } from './word.js';
 import { choose } from './dialog.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf, urlOf } from './object.js';
+import * as retention from './retention.js';
 import * as space from './space.js';
 
 /**
@@ -118,7 +119,7 @@ async function approved(folder, sources, signal) {
   const names = [...taken].slice(0, NAMES_SHOWN_MAX).map((path) => keyText(path, 60)).join(', ');
   const more = taken.size > NAMES_SHOWN_MAX ? ` and ${count(taken.size - NAMES_SHOWN_MAX)} more` : '';
   const answer = await choose(`Replace ${many(taken.size, 'file')}?`,
-    [`${titleOf(folder)} already has ${names}${more}.`, 'Replacing a file cannot be undone.'],
+    [`${titleOf(folder)} already has ${names}${more}.`, retention.of(folder.bucket)?.keep_s ? 'Each stays among the versions of its name.' : 'Replacing a file cannot be undone.'],
     'Replace', others.length > 0 ? 'Skip existing' : undefined);
   return answer === 'Replace' ? sources : answer ? others : [];
 }
