@@ -266,7 +266,10 @@ impl SiteView<'_> {
                     remote_problem(it, name, false),
                 )
             }));
-            let subject = format!("The copy of this ring's data at site {name}");
+            let subject = match share {
+                Share::Bucket(bucket) => format!("The copy of the bucket {bucket} at site {name}"),
+                Share::Keys(_) => format!("The copy of this ring's keys at site {name}"),
+            };
             let text = incomplete(&subject, &status, problem, is_stale);
             problems.extend(text.map(|text| (format!("{name}/{share}"), text)));
         }

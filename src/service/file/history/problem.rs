@@ -105,7 +105,9 @@ impl<B: Backend> Histories<'_, B> {
         let room = room.map(|it| {
             (
                 "history".to_owned(),
-                format!("The ring is over nine tenths full. {it}."),
+                format!(
+                    "The ring is over nine tenths full. Remove files, or use a larger disk. {it}."
+                ),
             )
         });
         warnings.chain(room).collect()
