@@ -131,7 +131,12 @@ impl Year<'_> {
         let after = self.footprint();
         super::say(&format!("{before:?} at the start, {after:?} at the end"));
         assert!(after.bytes <= before.bytes + CACHE_BYTES);
-        assert!(after.files <= before.files + 8, "{:#?}", self.open_files());
+        // The search for a replaced board leaves spare links, which close when they are idle.
+        let closed = poll(TIME_MAX, Duration::from_secs(2), || {
+            let files = self.open_files();
+            (files.len() <= before.files + 4).then_some(()).ok_or(files)
+        });
+        closed.expect("no more files are open than at the start");
 
         self.wait_for_copies();
         self.aunt.command("cp -r ring:home.photos photos");
@@ -160,6 +165,15 @@ impl Year<'_> {
                 .as_u64()
                 .expect(&sum)
         };
+        let files = self.house.command("call _get_file_state");
+        let files: Value = serde_json::from_str(&files).unwrap();
+        for board in files["awaited"].as_array().into_iter().flatten() {
+            super::say(
+                &self
+                    .house
+                    .command(&format!("nodes --forget {}", board["id"])),
+            );
+        }
         let used = bytes("photos") + bytes("backup");
         let freed = poll(TIME_MAX, Duration::from_secs(2), || {
             self.house.boards().try_for_each(|at| {

@@ -103,7 +103,7 @@ impl Year<'_> {
         }
     }
 
-    /// Gives each host an address in another subnet, seconds apart, and the home another public one.
+    /// Gives each host an address in another subnet, seconds apart. The public one changes too.
     fn replace_router(&mut self) {
         let boards = self.house.machines.len();
         let (lab, router) = (self.house.lab, boards + 1);

@@ -6,10 +6,12 @@
 //!
 //! The timers that no setting shortens are played by commands: the scrub, the passes of history and
 //! of the off-site copy, and the quiet hour of a notification's target. A restart of the
-//! relative's board stands for the ten minutes after which it learns of new boards.
+//! relative's board stands for the ten minutes after which it learns of new boards. At the end,
+//! `nodes --forget` stands for the 30 days for which a ring keeps all blocks for a removed board.
 //!
-//! `ROUNDEL_SEEDS` and `ROUNDEL_FIRST_SEED` choose the seeds, and `ROUNDEL_YEARS_AT_ONCE` how many
-//! run in parallel. `ROUNDEL_PREVIOUS_BINARY` saves building the previous release.
+//! `ROUNDEL_SEEDS` and `ROUNDEL_FIRST_SEED` choose the seeds, `ROUNDEL_BOARDS` one size of ring,
+//! and `ROUNDEL_YEARS_AT_ONCE` how many run in parallel. `ROUNDEL_PREVIOUS_BINARY` saves building
+//! the previous release.
 
 mod audit;
 mod family;
@@ -37,13 +39,11 @@ use roundel_test_support::wait::poll;
 
 use self::family::Family;
 use self::house::{GRACE_TIME, House, TIME_MAX};
-use self::mishap::MISHAPS;
+use self::mishap::{MISHAPS, Mishap};
 use crate::ROUNDEL;
 
 const PREVIOUS_RELEASE: &str = "9736fbc";
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The errors that a board may log when its disk fails or is damaged.
-const EXPECTED_ERRORS: [&str; 2] = ["store", "disk"];
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Year<'a> {
     house: House<'a>,
@@ -113,8 +113,20 @@ impl Year<'_> {
         if month % 4 == 3 {
             (self.family).restic(&self.house, "restic forget --keep-last 2 --prune");
         }
-        self.house.command("check --now");
+        // A scrub that finds damage is complete only after the repair.
+        let scrub = || self.house.try_command(0, "check --now");
+        poll(TIME_MAX, POLL_INTERVAL, scrub).expect("the data is verified");
         self.house.command("history ring:photos --now");
+        for bucket in ["photos", "backup"] {
+            self.aunt.command(&format!("site keep home {bucket} --now"));
+        }
+        let _ = self.house.try_command(0, "notify remove phone");
+        let url = &self.inbox.url;
+        (self.house).command(&format!("notify add {url}{month} --name phone --after 4s"));
+    }
+
+    /// Lets the relative's ring learn of a new board.
+    fn restart_aunt(&mut self) {
         self.aunt.power_off(0, SIGTERM);
         self.aunt.power_on(0);
         let is_linked = || {
@@ -125,12 +137,6 @@ impl Year<'_> {
                 .ok_or(sites)
         };
         poll(TIME_MAX, POLL_INTERVAL, is_linked).expect("the site has a link");
-        for bucket in ["photos", "backup"] {
-            self.aunt.command(&format!("site keep home {bucket} --now"));
-        }
-        let _ = self.house.try_command(0, "notify remove phone");
-        let url = &self.inbox.url;
-        (self.house).command(&format!("notify add {url}{month} --name phone --after 4s"));
     }
 
     /// Lets the owner follow the notifications until all is well again.
@@ -147,10 +153,19 @@ impl Year<'_> {
                 say(&format!("notification: {problem}"));
                 let ends = ["Resolved", "is back online", "is no longer part of"];
                 if !ends.iter().any(|it| problem.contains(it)) {
-                    owner::follow(&mut self.house, problem, &mut self.has_blundered);
+                    owner::follow(
+                        &mut self.house,
+                        &self.aunt,
+                        problem,
+                        &mut self.has_blundered,
+                    );
                 }
             }
-            self.audit_status(since)?;
+            self.audit_status(since).inspect_err(|status| {
+                if status.contains("The copy of the bucket photos") && !self.has_blundered {
+                    self.aunt.command("site keep home photos --now");
+                }
+            })?;
             match self.has_blundered {
                 true => Err("the photos are still deleted".to_owned()),
                 false => Ok(()),
@@ -164,9 +179,6 @@ fn live(seed: u64, boards: usize, previous: &Path) {
     let (name, current) = (format!("year-{boards}-{seed}"), node::binary(ROUNDEL));
     let internet = Internet::new(ROUNDEL, &name);
     let labs = [boards + 2, 2].map(|hosts| Lab::new(ROUNDEL, &name, hosts));
-    EXPECTED_ERRORS
-        .iter()
-        .for_each(|it| labs[0].expect_error(it));
     let (router, far_router) = (internet.connect(&labs[0], 1), internet.connect(&labs[1], 2));
     far_router.forward(SocketAddrV4::new(labs[1].board(0).address(), 38_480));
     let public = far_router.address();
@@ -202,6 +214,9 @@ fn live(seed: u64, boards: usize, previous: &Path) {
         for (month, mishap) in (2..).zip(mishaps) {
             year.suffer(mishap);
             year.recover();
+            if matches!(mishap, Mishap::DeadCard | Mishap::DyingDisk) {
+                year.restart_aunt();
+            }
             year.pass_time(month);
             year.assert_ring_is_complete("monthly");
             year.recover();
@@ -236,7 +251,8 @@ fn owner_who_only_follows_notifications_loses_nothing_in_a_year() {
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let (first, previous) = (number("ROUNDEL_FIRST_SEED", 0), previous_binary());
     let seeds = first..first + number("ROUNDEL_SEEDS", 20);
-    let years = Mutex::new(seeds.flat_map(|seed| [(seed, 2), (seed, 3)]));
+    let years = seeds.flat_map(|seed| [(seed, 2), (seed, 3)]);
+    let years = Mutex::new(years.filter(|it| number("ROUNDEL_BOARDS", it.1 as u64) == it.1 as u64));
     let failed = Mutex::new(Vec::new());
     let work = || {
         while let Some((seed, boards)) = { years.lock().unwrap().next() } {

@@ -12,8 +12,8 @@ use super::house::{Defect, House};
 const INFORMATION: [&str; 6] = [
     // The relative's board is on, and another board takes the link over.
     "has no link",
-    // It ends with the owner's `undo`.
-    "restore the copy",
+    // It ends at the first pass after the owner's `undo`.
+    "The copy of the bucket photos",
     "is being resynchronised",
     "Replicas are missing for",
     "runs without a data partition",
@@ -21,7 +21,7 @@ const INFORMATION: [&str; 6] = [
 ];
 
 /// Acts on one problem. `has_blundered` tells whether the owner has deleted photos by mistake.
-pub fn follow(house: &mut House, problem: &str, has_blundered: &mut bool) {
+pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mut bool) {
     let says = |text: &str| problem.contains(text);
     let named = |at: &usize| says(house.machines[*at].name);
     let broken =
@@ -53,6 +53,10 @@ pub fn follow(house: &mut House, problem: &str, has_blundered: &mut bool) {
             house.machines[at].defect = None;
         }
         _ if says("has taken the place of") => run_quoted(house, problem, "nodes --forget"),
+        // restic's prune was meant.
+        _ if says("The copy of the bucket backup") && says("to accept the removals") => {
+            aunt.command("site keep home backup --accept-removals");
+        }
         _ if says("roundel undo") => match std::mem::take(has_blundered) {
             true => run_quoted(house, problem, "undo"),
             false => run_quoted(house, problem, "history"),
