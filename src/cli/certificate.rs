@@ -20,8 +20,8 @@ use roundel_wire::jsonrpc::Code;
 /// Arguments of `roundel certificate`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Every board presents the certificate to clients that ask for one of its names. Others still get the \
-board's self-signed one. Requires admin access.
+Every board presents the certificate to clients that ask for one of its names. Others still get \
+the board's self-signed one. Requires admin access.
 
 Example:
   roundel certificate import fullchain.pem key.pem")]

@@ -99,7 +99,7 @@ impl<'a, B: Backend> Host<'a, B> {
 
     /// Returns the problem of the imported certificate, with its key.
     pub(crate) fn certificate_problem(&self) -> Option<(String, String)> {
-        self.0.certificate_problem()
+        crate::certificate::problem(self.0)
     }
 
     /// Returns `site NAME` for each site without a link.

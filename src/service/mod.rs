@@ -291,6 +291,12 @@ impl<B: Backend> Service<B> {
         &self.shared.env
     }
 
+    /// Returns the imported certificate, for the TLS server.
+    #[doc(hidden)]
+    pub fn imported_certificate(&self) -> &Arc<certificate::Imported> {
+        &self.shared.certificate
+    }
+
     /// Returns the method table.
     pub fn table(&self) -> &Table {
         &self.shared.table
@@ -315,7 +321,7 @@ impl<B: Backend> Service<B> {
                     .problems()
                     .into_iter()
                     .chain(self.histories().problems())
-                    .chain(self.certificate_problem());
+                    .chain(certificate::problem(self));
                 let texts = of_sites.chain(keyed.map(|it| it.1));
                 (overview.health.troubles).extend(texts.map(HealthProblem::Site));
                 Ok(overview)

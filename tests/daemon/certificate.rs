@@ -50,8 +50,9 @@ fn issue(dir: &Path, name: &str, days: u32, options: &str) {
     run(
         dir,
         &format!(
-            "set -f; openssl req -nodes -subj /CN={name} -keyout {name}.key {options} | openssl x509 \
-             -req -copy_extensions copy -CA issuer.pem -CAkey issuer.key -days {days} -out {name}.pem"
+            "set -f; openssl req -nodes -subj /CN={name} -keyout {name}.key {options} | \
+             openssl x509 -req -copy_extensions copy -CA issuer.pem -CAkey issuer.key \
+             -days {days} -out {name}.pem"
         ),
     );
 }

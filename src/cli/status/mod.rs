@@ -331,6 +331,18 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     }
 }
 
+/// Describes the replicas for a board that has no storage itself.
+fn replicated_elsewhere(storage_members: usize, copies: usize, evidence: &Evidence) -> String {
+    match (storage_members, evidence.replicated.as_deref()) {
+        (0, _) => "no: nothing can be stored, because no board in the ring has storage".to_owned(),
+        (_, Some("no")) => "no: this board has no storage, and another board is offline".to_owned(),
+        _ => format!(
+            "not here: this board has no storage; each key is on {}",
+            counted(copies, "other board")
+        ),
+    }
+}
+
 fn replicated(
     state: &ClusterState,
     stats: &NodeStats,
@@ -346,18 +358,8 @@ fn replicated(
         .unwrap_or(1)
         .min(storage_members)
         .max(1);
-    if stats.store == "diskless" && storage_members == 0 {
-        return paint.warn("no: nothing can be stored, because no board in the ring has storage");
-    }
-    if stats.store == "diskless" && evidence.replicated.as_deref() == Some("no") {
-        return paint.warn("no: this board has no storage, and another board is offline");
-    }
     if stats.store == "diskless" {
-        let text = format!(
-            "not here: this board has no storage; each key is on {}",
-            counted(copies, "other board")
-        );
-        return paint.warn(&text);
+        return paint.warn(&replicated_elsewhere(storage_members, copies, evidence));
     }
     let pending = match stats.handover_pending {
         0 => String::new(),

@@ -117,12 +117,12 @@ impl Chain {
         })
     }
 
-    pub(super) fn names(&self) -> &[String] {
+    pub(crate) fn names(&self) -> &[String] {
         &self.names
     }
 
     /// Returns the time at which the first certificate expires, in milliseconds since 1970.
-    pub(super) fn expires_ms(&self) -> u64 {
+    pub(crate) fn expires_ms(&self) -> u64 {
         self.expires_s.saturating_mul(1_000)
     }
 }

@@ -8,21 +8,15 @@ mod chain;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::sync::watch;
 
 use roundel_base::limit;
-use roundel_base::program::{CERTIFICATE, Definition, Kind, Namespace, Program, Slot};
+use roundel_base::program::{CERTIFICATE, Namespace, Program};
 use roundel_base::sync::lock;
 use roundel_base::time::WallTime;
 use roundel_base::version::Version;
-use roundel_wire::jsonrpc::Code;
 
-use crate::context::CallContext;
-use crate::method::{Args, Outcome};
-use crate::program::device::fingerprint;
-use crate::program::to_json;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Service};
 
 pub use chain::{Chain, ChainError};
 
@@ -33,8 +27,8 @@ const WARNING_MS: u64 = 14 * 86_400_000;
 
 /// The stored form. The type has no `Debug`, which keeps the key out of logs.
 #[derive(Serialize, Deserialize)]
-struct Stored {
-    certificate_pem: String,
+pub(crate) struct Stored {
+    pub(crate) certificate_pem: String,
 }
 
 /// The imported certificate of the current program.
@@ -57,7 +51,7 @@ impl Imported {
         self.current().filter(|it| it.covers(host))
     }
 
-    fn current(&self) -> Option<Arc<Chain>> {
+    pub(crate) fn current(&self) -> Option<Arc<Chain>> {
         let program = self.program.borrow().clone();
         let mut parsed = lock(&self.parsed);
         let Some((definition, version)) = program.get(Namespace::Setting, CERTIFICATE) else {
@@ -73,96 +67,29 @@ impl Imported {
     }
 }
 
-impl<B: Backend> Service<B> {
-    /// Returns the imported certificate, for the TLS server.
-    #[doc(hidden)]
-    pub fn imported_certificate(&self) -> &Arc<Imported> {
-        &self.shared.certificate
-    }
-
-    /// Implements `set_certificate`.
-    pub(crate) async fn set_certificate(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
-        self.check_confirmed()?;
-        let certificate_pem = args.text_of("pem")?.unwrap_or_default().into_owned();
-        if certificate_pem.len() > PEM_BYTES_MAX {
-            return Err(Failure::params(format!(
-                "the chain and its key exceed {} KiB; give only your certificate, its issuers and \
-                 its key",
-                PEM_BYTES_MAX / 1_024
-            )));
-        }
-        let chain = Chain::parse(&certificate_pem);
-        let chain = chain.map_err(|error| Failure::params(error.to_string()))?;
-        if self.remaining_ms(&chain) == Some(0) {
-            return Err(Failure::params(format!(
-                "a certificate of the chain expired on {}; renew it",
-                date(&chain)
-            )));
-        }
-        let definition = Definition {
-            kind: Kind::Token,
-            author: self.author(context)?,
-            text: to_json(&Stored { certificate_pem })?.get().to_owned(),
-            duty: None,
-        };
-        self.define(vec![(slot(), Some(definition))], context)
-            .await?;
-        describe(&chain)
-    }
-
-    /// Implements `get_certificate`.
-    pub(crate) fn get_certificate(&self) -> Outcome {
-        describe(&*self.shared.certificate.current().ok_or_else(not_found)?)
-    }
-
-    /// Implements `remove_certificate`.
-    pub(crate) async fn remove_certificate(&self, context: &CallContext) -> Outcome {
-        let program = self.env().program.borrow().clone();
-        (program.get(Namespace::Setting, CERTIFICATE)).ok_or_else(not_found)?;
-        self.define(vec![(slot(), None)], context).await?;
-        to_json(&json!({"removed": true}))
-    }
-
-    /// Returns the problem of a certificate that expires soon or has expired, with its key.
-    pub(crate) fn certificate_problem(&self) -> Option<(String, String)> {
-        let chain = self.shared.certificate.current()?;
-        let verb = match self.remaining_ms(&chain)? {
-            0 => "expired",
-            1..=WARNING_MS => "expires",
-            _ => return None,
-        };
-        let text = format!(
-            "The imported certificate {verb} on {}. Programs that check it cannot connect after \
+/// Returns the problem of a certificate that expires soon or has expired, with its key.
+pub(crate) fn problem(service: &Service<impl Backend>) -> Option<(String, String)> {
+    let chain = service.shared.certificate.current()?;
+    let verb = match remaining_ms(service, &chain)? {
+        0 => "expired",
+        1..=WARNING_MS => "expires",
+        _ => return None,
+    };
+    let text = format!(
+        "The imported certificate {verb} on {}. Programs that check it cannot connect after \
              that. Renew it, and run `roundel certificate import` again.",
-            date(&chain)
-        );
-        Some(("certificate".to_owned(), text))
-    }
-
-    /// Returns the time until a chain expires, or `None` if the board does not know the time.
-    fn remaining_ms(&self, chain: &Chain) -> Option<u64> {
-        let remaining = chain.expires_ms().saturating_sub(self.now().wall.0);
-        (self.env().entrance.is_clock_set)().then_some(remaining)
-    }
+        date(&chain)
+    );
+    Some(("certificate".to_owned(), text))
 }
 
-fn slot() -> Slot {
-    Slot {
-        shelf: Namespace::Setting,
-        name: CERTIFICATE.to_owned(),
-    }
+/// Returns the time until a chain expires, or `None` if the board does not know the time.
+pub(crate) fn remaining_ms(service: &Service<impl Backend>, chain: &Chain) -> Option<u64> {
+    let remaining = chain.expires_ms().saturating_sub(service.now().wall.0);
+    (service.env().entrance.is_clock_set)().then_some(remaining)
 }
 
-fn date(chain: &Chain) -> String {
+/// Returns the day on which a chain expires.
+pub(crate) fn date(chain: &Chain) -> String {
     format!("{:.10}", WallTime(chain.expires_ms()).to_string())
-}
-
-fn describe(chain: &Chain) -> Outcome {
-    let own = chain.certified().cert.first().map(|it| fingerprint(it));
-    to_json(&json!({"names": chain.names(), "expires_ms": chain.expires_ms(), "fingerprint": own}))
-}
-
-fn not_found() -> Failure {
-    let reason = "no certificate is imported; import one with `roundel certificate import`";
-    Failure::new(Code::NotFound, reason)
 }

@@ -1,5 +1,5 @@
 //! The methods for tokens, webhooks, S3 keys, the imported certificate, the cluster key file and
-//! the labels of boards. `service/program` and `service/certificate` implement them.
+//! the labels of boards. `service/program` implements them.
 
 use roundel_base::program::Kind;
 

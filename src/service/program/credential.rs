@@ -1,4 +1,5 @@
-//! Credentials that an administrator creates on a board: revocable tokens, and the cluster key.
+//! Credentials that an administrator creates on a board: revocable tokens, the cluster key, and an
+//! imported certificate.
 //!
 //! A revocable token is signed like any other, but is valid only while a definition lists its id.
 //! Removing that definition revokes it on every board. The token itself is not stored.
@@ -10,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_base::program::{Definition, Kind};
+use roundel_base::program::{CERTIFICATE, Definition, Kind, Namespace, Slot};
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_security::token::Token;
 use roundel_security::{hex, hkdf};
@@ -19,7 +20,9 @@ use roundel_wire::jsonrpc::Code;
 use super::Reach;
 use super::catalog::{LIMITED, ListedToken, ShareSalt, read};
 use super::define;
+use super::device::fingerprint;
 use super::method::to_json;
+use crate::certificate::{Chain, PEM_BYTES_MAX, Stored, date, remaining_ms};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
 use crate::{Backend, Failure, Service};
@@ -124,6 +127,55 @@ impl<B: Backend> Service<B> {
         to_json(&json!({"key": self.confirmed_key()?.to_text()}))
     }
 
+    /// Implements `set_certificate`.
+    pub(super) async fn set_certificate(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        self.check_confirmed()?;
+        let certificate_pem = args.text_of("pem")?.unwrap_or_default().into_owned();
+        if certificate_pem.len() > PEM_BYTES_MAX {
+            return Err(Failure::params(format!(
+                "the chain and its key exceed {} KiB; give only your certificate, its issuers and \
+                 its key",
+                PEM_BYTES_MAX / 1_024
+            )));
+        }
+        let chain = Chain::parse(&certificate_pem);
+        let chain = chain.map_err(|error| Failure::params(error.to_string()))?;
+        if remaining_ms(self, &chain) == Some(0) {
+            return Err(Failure::params(format!(
+                "a certificate of the chain expired on {}; renew it",
+                date(&chain)
+            )));
+        }
+        let definition = Definition {
+            kind: Kind::Token,
+            author: self.author(context)?,
+            text: to_json(&Stored { certificate_pem })?.get().to_owned(),
+            duty: None,
+        };
+        self.define(vec![(certificate_slot(), Some(definition))], context)
+            .await?;
+        describe_chain(&chain)
+    }
+
+    /// Implements `get_certificate`.
+    pub(super) fn get_certificate(&self) -> Outcome {
+        describe_chain(
+            &*self
+                .imported_certificate()
+                .current()
+                .ok_or_else(no_certificate)?,
+        )
+    }
+
+    /// Implements `remove_certificate`.
+    pub(super) async fn remove_certificate(&self, context: &CallContext) -> Outcome {
+        let program = self.env().program.borrow().clone();
+        (program.get(Namespace::Setting, CERTIFICATE)).ok_or_else(no_certificate)?;
+        self.define(vec![(certificate_slot(), None)], context)
+            .await?;
+        to_json(&json!({"removed": true}))
+    }
+
     /// Stores the definition of a token, a webhook or an S3 key. An existing one is never replaced,
     /// because that would silently lock its users out.
     pub(super) async fn add_credential(
@@ -170,4 +222,21 @@ impl<B: Backend> Service<B> {
         };
         Err(Failure::new(Code::Unauthorized, reason))
     }
+}
+
+fn certificate_slot() -> Slot {
+    Slot {
+        shelf: Namespace::Setting,
+        name: CERTIFICATE.to_owned(),
+    }
+}
+
+fn describe_chain(chain: &Chain) -> Outcome {
+    let own = chain.certified().cert.first().map(|it| fingerprint(it));
+    to_json(&json!({"names": chain.names(), "expires_ms": chain.expires_ms(), "fingerprint": own}))
+}
+
+fn no_certificate() -> Failure {
+    let reason = "no certificate is imported; import one with `roundel certificate import`";
+    Failure::new(Code::NotFound, reason)
 }

@@ -65,8 +65,8 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
 /// Returns what to do about an offline board. `name` ends in its short id.
 pub(crate) fn outage_remedy(name: &str) -> String {
     format!(
-        "Check its power and cable. If it has died, unplug it, run `roundel nodes --forget {}`, and \
-         add a new board.",
+        "Check its power and cable. If it has died, unplug it, run `roundel nodes --forget {}`, \
+         and add a new board.",
         short_id(name)
     )
 }
