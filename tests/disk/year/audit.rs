@@ -146,13 +146,23 @@ impl Year<'_> {
         let script = restic_environment(&key, [127, 0, 0, 1].into(), "home.backup") + restore;
         shell(self.aunt.lab.board(0), &family.directory, &script).unwrap();
 
+        self.house.command("cp -r ring:backup backup");
+        let backup = self.house.lab.directory().join("backup");
+        assert!(backup.join("config").exists());
         self.house
             .boards()
             .for_each(|at| self.house.power_off(at, SIGKILL));
         for machine in &self.house.machines {
             let saved = self.house.lab.directory().join(machine.name);
-            let (code, text) = extract(&[&machine.disk.data()], &saved);
-            assert_eq!(code, Some(0), "{}: {text}", machine.name);
+            // A database that was damaged is kept, and may name files that are long removed.
+            let (_, text) = extract(&[&machine.disk.data()], &saved);
+            for file in files_below(&backup) {
+                let extracted = saved
+                    .join("files/backup")
+                    .join(file.strip_prefix(&backup).unwrap());
+                let is_same = fs::read(&extracted).ok() == Some(fs::read(&file).unwrap());
+                assert!(is_same, "{extracted:?} is missing or wrong: {text}");
+            }
             family.assert_photos_in(&saved.join("files/photos"), now, machine.name);
         }
     }
