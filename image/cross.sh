@@ -81,6 +81,8 @@ export RUSTFLAGS="-C link-self-contained=no --remap-path-prefix=$PWD=roundel \
 # Selects a 64-bit time_t, also in the standard library. Otherwise reading the clock aborts the program
 # from January 2038 on.
 [ "${triple%%-*}" != armv7 ] || export RUST_LIBC_UNSTABLE_MUSL_V1_2_3=1
+# Thumb-2, which Debian uses too, makes smaller code than the 32-bit instructions.
+[ "${triple%%-*}" != armv7 ] || RUSTFLAGS="$RUSTFLAGS -C target-feature=+thumb-mode"
 export CARGO_TARGET_DIR="$PWD/target/cross"
 # A test run has programs unwind; what is flashed is as Cargo.toml says.
 unset RUSTUP_TOOLCHAIN CARGO CARGO_PROFILE_RELEASE_PANIC
