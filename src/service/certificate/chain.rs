@@ -24,7 +24,7 @@ pub enum ChainError {
         "there is no certificate in PEM; give a file with the line -----BEGIN CERTIFICATE-----"
     )]
     NoCertificate,
-    /// There are more than [`CERTIFICATES_MAX`].
+    /// There are too many certificates.
     #[error("there are over {CERTIFICATES_MAX} certificates; give only yours and its issuers")]
     TooMany,
     /// There is no key.
