@@ -232,7 +232,8 @@ impl Advertiser {
             (Via::Multicast, None) => return,
             (Via::Multicast, Some(mx)) => {
                 let seconds = u64::from(mx.get()).min(limit::SSDP_MX_SECONDS_MAX);
-                Duration::from_micros(rng.random_range(0..=seconds * 1_000_000))
+                // Many control points stop listening after exactly MX, so the last tenth is spare.
+                Duration::from_micros(rng.random_range(0..=seconds * 900_000))
             }
         };
         let items: Vec<_> = self

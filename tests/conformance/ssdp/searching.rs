@@ -45,8 +45,8 @@ fn answers_are_spread_over_mx_and_mx_over_five_counts_as_five() {
             let start = harness.now;
             let lines = format!("MX: {mx}\r\nST: upnp:rootdevice\r\n");
             harness.search(Via::Multicast, "192.0.2.9:5000", &lines);
-            harness.run(seconds * SECOND);
-            assert_eq!(harness.sent.len(), 1, "within {seconds} s");
+            harness.run(seconds * SECOND * 9 / 10);
+            assert_eq!(harness.sent.len(), 1, "well within {seconds} s");
             delays.push(harness.sent[0].0.since(start));
         }
         let middle = seconds * SECOND / 2;
