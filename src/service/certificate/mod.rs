@@ -1,6 +1,6 @@
 //! The TLS certificate that an owner has imported for all boards.
 //!
-//! It is a definition of the program. A board presents it to clients that ask for one of its names,
+//! The certificate is a definition. A board presents it to clients that ask for one of its names,
 //! and accepts those names as hosts. All other clients get the board's self-signed certificate.
 
 mod chain;

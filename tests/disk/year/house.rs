@@ -1,4 +1,4 @@
-//! The hardware of a home: boards, their disks, and what can be done to them by hand.
+//! The hardware of a home: boards and disks that a test powers, replaces and queries.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -22,7 +22,7 @@ const TOMBSTONE_AGE_S: u32 = 30;
 const NAMES: [&str; 3] = ["attic", "cellar", "shed"];
 const DISK_MIB: u64 = 640;
 
-/// What is physically wrong with a board.
+/// A hardware fault of a board.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Defect {
     Unplugged,

@@ -1,4 +1,4 @@
-//! What goes wrong in a year.
+//! The faults and mistakes that the test injects, one each month.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
