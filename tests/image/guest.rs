@@ -61,6 +61,14 @@ pub fn binary(architecture: &str) -> PathBuf {
         .clone()
 }
 
+/// Returns the program to package for this machine. Only the long run builds the shipped one.
+pub fn host_binary() -> PathBuf {
+    match wait::is_long() {
+        true => binary("x86_64"),
+        false => crate::ROUNDEL.into(),
+    }
+}
+
 /// Runs `ip` commands in the bridge's namespace.
 pub fn hub_ip(lab: &Lab, lines: &str) {
     let lines = lines.to_owned();

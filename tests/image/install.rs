@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::wait;
 
 use crate::{ROUNDEL, guest};
 
@@ -53,14 +52,7 @@ fn cargo_install_builds_a_working_program() {
 
 #[test]
 fn archive_contains_executable_and_documentation() {
-    // The static x86_64 executable is built only for the long run.
-    let own = Path::new(ROUNDEL).to_owned();
-    let binary = if wait::is_long() {
-        guest::binary("x86_64")
-    } else {
-        own
-    };
-    let binary = binary.display().to_string();
+    let binary = guest::host_binary().display().to_string();
     let machine = std::env::consts::ARCH;
     let printed = guest::script("archive.sh", &[machine, "--binary", &binary]);
     let archive: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join(&printed);

@@ -36,7 +36,7 @@ fn field(package: &Path, name: &str) -> String {
 
 #[test]
 fn package_installs_starts_and_is_removed() {
-    let package = build_package("amd64", Path::new(ROUNDEL));
+    let package = build_package("amd64", &guest::host_binary());
     assert_eq!(field(&package, "Architecture"), "amd64");
     assert_eq!(field(&package, "Version"), env!("CARGO_PKG_VERSION"));
     let lab = Lab::new(ROUNDEL, "package", 1);

@@ -32,8 +32,9 @@ allowed >"$top/may"
 # From the program's own start on.
 sed -n '/execve("[^"]*\/roundel"/,$s/^[0-9]* *\([a-z][a-z0-9_]*\)(.*/\1/p' "$top/trace" |
     sort -u >"$top/does"
-for name in openat capset; do
-    grep -qx $name "$top/does" || fail "the trace has no $name, so it is no trace of a start"
+# On x86-64, musl calls open where glibc calls openat.
+for name in 'open|openat' capset; do
+    grep -Eqx "$name" "$top/does" || fail "the trace has no $name, so it is no trace of a start"
 done
 refused=$(comm -13 "$top/may" "$top/does")
 [ -z "$refused" ] ||
