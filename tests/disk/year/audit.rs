@@ -203,11 +203,13 @@ impl Year<'_> {
     }
 
     /// Waits until the relative's copies have the same files as the ring.
-    pub(super) fn wait_for_copies(&self) {
+    pub(super) fn wait_for_copies(&mut self) {
         for bucket in ["photos", "backup"] {
             let list = |name: &str| format!("call _sum_objects '[\"{name}\"]' | cut -d, -f1,2");
             let own = self.house.command(&list(bucket));
             let is_equal = poll(TIME_MAX, Duration::from_secs(2), || {
+                // A pass that had to wait for the link may hold the copy only now.
+                self.follow_notifications();
                 let _ = self
                     .aunt
                     .try_command(0, &format!("site keep home {bucket} --now"));

@@ -139,27 +139,31 @@ impl Year<'_> {
         poll(TIME_MAX, POLL_INTERVAL, is_linked).expect("the site has a link");
     }
 
+    /// Lets the owner act on the notifications that have arrived.
+    fn follow_notifications(&mut self) {
+        let texts = self.inbox.take_texts();
+        for problem in texts.iter().flat_map(|it| it.split("\n\n")) {
+            say(&format!("notification: {problem}"));
+            let ends = ["Resolved", "is back online", "is no longer part of"];
+            if !ends.iter().any(|it| problem.contains(it)) {
+                owner::follow(
+                    &mut self.house,
+                    &self.aunt,
+                    problem,
+                    &mut self.has_blundered,
+                );
+            }
+        }
+    }
+
     /// Lets the owner follow the notifications until all is well again.
     fn recover(&mut self) {
         let since = Instant::now();
         // An owner who is away reads the messages only after the ring has removed a board.
         let away = GRACE_TIME * 3 / 2 * self.rng.random_range(0..2);
         let is_over = poll(away + TIME_MAX, POLL_INTERVAL, || {
-            let texts = match since.elapsed() > away {
-                true => self.inbox.take_texts(),
-                false => Vec::new(),
-            };
-            for problem in texts.iter().flat_map(|it| it.split("\n\n")) {
-                say(&format!("notification: {problem}"));
-                let ends = ["Resolved", "is back online", "is no longer part of"];
-                if !ends.iter().any(|it| problem.contains(it)) {
-                    owner::follow(
-                        &mut self.house,
-                        &self.aunt,
-                        problem,
-                        &mut self.has_blundered,
-                    );
-                }
+            if since.elapsed() > away {
+                self.follow_notifications();
             }
             self.audit_status(since).inspect_err(|status| {
                 if status.contains("The copy of the bucket photos") && !self.has_blundered {
