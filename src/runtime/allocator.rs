@@ -1,8 +1,22 @@
-//! Tunes the system allocator so that freed large blocks are returned to the kernel.
+//! Works around the allocators of the C libraries, so that freed memory is reused or returned.
 //!
 //! glibc raises its mmap threshold each time a large block is freed. The memory of a single
 //! password hash or large body would then be retained forever, once for each thread that allocated
 //! one. Other C libraries do not do this.
+//!
+//! The static binary has zig's allocator in place of musl's. That keeps a free list for each core,
+//! and maps new memory after searching only two of them. Blocks that one thread allocates and
+//! another frees therefore pile up without bound, so `Heap` takes small blocks from dlmalloc.
+//!
+//! Source: zig 0.17, `lib/std/heap/SmpAllocator.zig`.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::ptr;
+
+use dlmalloc::GlobalDlmalloc;
+
+/// zig maps and unmaps each block above this size on its own.
+const SMALL_BYTES_MAX: usize = 32 * 1_024;
 
 /// Blocks of at least this size are always returned to the kernel. This covers the largest body and
 /// the memory of a password hash.
@@ -29,5 +43,69 @@ pub fn give_back_large_blocks() {
         if set != 1 {
             tracing::debug!("cannot set the allocator's mmap threshold");
         }
+    }
+}
+
+/// The allocator of all memory outside the pool for the buffers of blocks.
+pub(crate) struct Heap;
+
+fn is_small(size: usize) -> bool {
+    cfg!(any(target_env = "musl", test)) && size <= SMALL_BYTES_MAX
+}
+
+// SAFETY: the size alone decides which of the two allocators owns a block.
+unsafe impl GlobalAlloc for Heap {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: as the caller promises.
+        match is_small(layout.size()) {
+            true => unsafe { GlobalDlmalloc.alloc(layout) },
+            false => unsafe { System.alloc(layout) },
+        }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: as the caller promises.
+        match is_small(layout.size()) {
+            true => unsafe { GlobalDlmalloc.alloc_zeroed(layout) },
+            false => unsafe { System.alloc_zeroed(layout) },
+        }
+    }
+
+    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
+        // SAFETY: the memory was allocated with this layout.
+        match is_small(layout.size()) {
+            true => unsafe { GlobalDlmalloc.dealloc(memory, layout) },
+            false => unsafe { System.dealloc(memory, layout) },
+        }
+    }
+
+    unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: as the caller promises.
+        match [layout.size(), size].map(is_small) {
+            [true, true] => unsafe { GlobalDlmalloc.realloc(memory, layout, size) },
+            [false, false] => unsafe { System.realloc(memory, layout, size) },
+            _ => unsafe { relocate(self, memory, layout, size) },
+        }
+    }
+}
+
+/// Resizes a block by copying it to a new one.
+///
+/// # Safety
+/// As for [`GlobalAlloc::realloc`].
+pub(crate) unsafe fn relocate(
+    allocator: &impl GlobalAlloc,
+    memory: *mut u8,
+    layout: Layout,
+    size: usize,
+) -> *mut u8 {
+    // SAFETY: the memory was allocated with `layout`, and `size` is valid with its alignment.
+    unsafe {
+        let new = allocator.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+        if !new.is_null() {
+            ptr::copy_nonoverlapping(memory, new, size.min(layout.size()));
+            allocator.dealloc(memory, layout);
+        }
+        new
     }
 }

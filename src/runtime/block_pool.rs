@@ -1,14 +1,16 @@
-//! An allocator that reuses the buffers of blocks, and leaves all else to the C library.
+//! An allocator that reuses the buffers of blocks, and leaves all else to the heap.
 //!
 //! A block passes through several buffers between two sockets and a disk. The C library maps each
 //! afresh, and the page faults take a quarter of an upload's processor time. The buffers are made
 //! by different layers and libraries, so only the allocator sees them all.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use roundel_base::object::BLOCK_BYTES;
+
+use crate::allocator::{Heap, relocate};
 
 /// Every request for a block, with or without the head of a frame, gets a buffer of this layout.
 const BUFFER: Layout = match Layout::from_size_align(BLOCK_BYTES + 64 * 1_024, 16) {
@@ -23,7 +25,7 @@ pub static POOL: BlockPool = BlockPool::new();
 
 /// Free buffers. It keeps none before the first call of [`BlockPool::trim`].
 pub struct BlockPool {
-    /// Each is null, or owns a buffer that came from `System` with the layout [`BUFFER`].
+    /// Each is null, or owns a buffer that came from `Heap` with the layout [`BUFFER`].
     slots: [AtomicPtr<u8>; BUFFERS_MAX],
     is_enabled: AtomicBool,
     /// A buffer was requested since the last trim.
@@ -52,7 +54,7 @@ impl BlockPool {
         if !self.was_used.swap(false, Ordering::Relaxed) {
             while let Some(buffer) = self.take() {
                 // SAFETY: the slot owned the buffer.
-                unsafe { System.dealloc(buffer, BUFFER) };
+                unsafe { Heap.dealloc(buffer, BUFFER) };
             }
         }
     }
@@ -69,8 +71,7 @@ impl BlockPool {
     fn allocate(&self) -> *mut u8 {
         self.was_used.store(true, Ordering::Relaxed);
         // SAFETY: the layout is not empty.
-        self.take()
-            .unwrap_or_else(|| unsafe { System.alloc(BUFFER) })
+        self.take().unwrap_or_else(|| unsafe { Heap.alloc(BUFFER) })
     }
 
     /// # Safety
@@ -81,51 +82,42 @@ impl BlockPool {
         let keeps = |it: &AtomicPtr<u8>| it.compare_exchange(empty, buffer, stored, seen).is_ok();
         if !self.is_enabled.load(Ordering::Relaxed) || !self.slots.iter().any(keeps) {
             // SAFETY: as the caller promises.
-            unsafe { System.dealloc(buffer, BUFFER) };
+            unsafe { Heap.dealloc(buffer, BUFFER) };
         }
     }
 }
 
-// SAFETY: the size and alignment alone decide whether memory belongs to the pool or to `System`,
+// SAFETY: the size and alignment alone decide whether memory belongs to the pool or to `Heap`,
 // and a pooled buffer is at least as large and as aligned as any request that it serves.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match is_pooled(layout.size(), layout.align()) {
             true => POOL.allocate(),
             // SAFETY: as the caller promises.
-            false => unsafe { System.alloc(layout) },
+            false => unsafe { Heap.alloc(layout) },
         }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let is_pooled = is_pooled(layout.size(), layout.align());
         // SAFETY: neither layout is empty.
-        unsafe { System.alloc_zeroed(if is_pooled { BUFFER } else { layout }) }
+        unsafe { Heap.alloc_zeroed(if is_pooled { BUFFER } else { layout }) }
     }
 
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
         // SAFETY: the memory was allocated with this layout.
         match is_pooled(layout.size(), layout.align()) {
             true => unsafe { POOL.release(memory) },
-            false => unsafe { System.dealloc(memory, layout) },
+            false => unsafe { Heap.dealloc(memory, layout) },
         }
     }
 
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the memory was allocated with `layout`, and `size` is valid with its alignment.
-        unsafe {
-            match [layout.size(), size].map(|it| is_pooled(it, layout.align())) {
-                [false, false] => System.realloc(memory, layout, size),
-                [true, true] => memory,
-                _ => {
-                    let new = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
-                    if !new.is_null() {
-                        ptr::copy_nonoverlapping(memory, new, size.min(layout.size()));
-                        self.dealloc(memory, layout);
-                    }
-                    new
-                }
-            }
+        // SAFETY: as the caller promises.
+        match [layout.size(), size].map(|it| is_pooled(it, layout.align())) {
+            [false, false] => unsafe { Heap.realloc(memory, layout, size) },
+            [true, true] => memory,
+            _ => unsafe { relocate(self, memory, layout, size) },
         }
     }
 }
@@ -160,10 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn content_survives_moves_into_and_out_of_the_pool() {
+    fn content_survives_moves_between_the_pool_and_both_allocators() {
         let layout = |size| Layout::from_size_align(size, 1).unwrap();
         let sizes = [
             100,
+            32 * 1_024,
+            32 * 1_024 + 1,
+            200,
             BLOCK_BYTES,
             BUFFER.size(),
             BUFFER.size() + 1,

@@ -20,6 +20,7 @@ mod install;
 mod link_local;
 mod lone;
 mod machines;
+mod memory;
 mod package;
 mod problem;
 mod release;
