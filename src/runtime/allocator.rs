@@ -5,8 +5,8 @@
 //! one. Other C libraries do not do this.
 //!
 //! The static binary has zig's allocator in place of musl's. That keeps a free list for each core,
-//! and maps new memory after searching only two of them. Blocks that one thread allocates and
-//! another frees therefore pile up without bound, so `Heap` takes small blocks from dlmalloc.
+//! and maps new memory after searching only two of them. Memory that one thread allocates and
+//! another frees therefore accumulates without bound, so `Heap` uses dlmalloc for small sizes.
 //!
 //! Source: zig 0.17, `lib/std/heap/SmpAllocator.zig`.
 
@@ -15,7 +15,7 @@ use std::ptr;
 
 use dlmalloc::GlobalDlmalloc;
 
-/// zig maps and unmaps each block above this size on its own.
+/// Larger allocations bypass zig's free lists: each is a mapping of its own.
 const SMALL_BYTES_MAX: usize = 32 * 1_024;
 
 /// Blocks of at least this size are always returned to the kernel. This covers the largest body and
@@ -46,14 +46,14 @@ pub fn give_back_large_blocks() {
     }
 }
 
-/// The allocator of all memory outside the pool for the buffers of blocks.
+/// The system allocator, with dlmalloc for small sizes in builds with musl.
 pub(crate) struct Heap;
 
 fn is_small(size: usize) -> bool {
     cfg!(any(target_env = "musl", test)) && size <= SMALL_BYTES_MAX
 }
 
-// SAFETY: the size alone decides which of the two allocators owns a block.
+// SAFETY: the size alone decides which of the two allocators owns the memory.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as the caller promises.
@@ -89,7 +89,7 @@ unsafe impl GlobalAlloc for Heap {
     }
 }
 
-/// Resizes a block by copying it to a new one.
+/// Resizes an allocation by copying it to a new one.
 ///
 /// # Safety
 /// As for [`GlobalAlloc::realloc`].
