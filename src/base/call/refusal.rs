@@ -158,8 +158,8 @@ pub enum Unavailability {
     ProgramBusy,
     /// The program could not be stored, so it is unchanged.
     #[error(
-        "this board could not save the program, so nothing has changed; see `roundel status`, or \
-         send the definition to another board"
+        "this board could not write to its disk, so nothing has changed; see `roundel status`, or \
+         send the request to another board"
     )]
     ProgramNotStored,
     /// A later release wrote the stored strong keys, and this one cannot read them.
