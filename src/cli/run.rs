@@ -69,6 +69,10 @@ pub struct Args {
     /// claim it without the code.
     #[arg(long, value_name = "FILE")]
     owner_code: Option<PathBuf>,
+    /// Write `ADDRESS PORT` to this file as soon as the board listens, for a supervisor that
+    /// queries /healthz.
+    #[arg(long, value_name = "FILE")]
+    address_file: Option<PathBuf>,
     /// Print the `ready` line, the log and errors as JSON.
     #[arg(long)]
     pub(super) json: bool,
@@ -86,6 +90,7 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let json = args.json;
     let guessed_clock = args.guessed_clock.clone();
     let owner_code = args.owner_code.clone();
+    let address_file = args.address_file.clone();
     let mut config = configure(args)?;
     config.guessed_clock = guessed_clock;
     config.owner_code = owner_code;
@@ -103,7 +108,7 @@ pub fn run(args: Args) -> Result<(), Failure> {
     if stop_with_stdin {
         std::thread::spawn(stop_when_stdin_closes);
     }
-    roundel_node::run(config)
+    roundel_node::run_supervised(config, address_file)
         .map_err(|error| Failure::new(Kind::Node(error.exit_code()), error.to_string(), ""))
 }
 

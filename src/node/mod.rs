@@ -75,7 +75,7 @@ use roundel_service::web::PRESENTATION_PATH;
 use roundel_wire::description::Description;
 
 pub use failure::RunError;
-pub use process::run;
+pub use process::{run, run_supervised};
 
 use failure::system;
 use members::{MdnsElection, Members};

@@ -5,6 +5,7 @@
 //! the same port. A board run from a terminal therefore needs no supervisor.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
@@ -26,6 +27,8 @@ pub(super) struct Process {
     pub(super) failed_disk: Option<RunError>,
     pub(super) targets: roundel_service::notify::FallbackTargets,
     bound: Option<Bound>,
+    /// The file that is still to receive the address.
+    address_file: Option<PathBuf>,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
 }
@@ -45,6 +48,11 @@ impl Process {
             None => bind::bind(config)?,
         };
         let bound = self.bound.insert(bound);
+        if let Some(path) = self.address_file.take() {
+            // Written in place, because the directory may be the supervisor's.
+            let line = format!("{} {}\n", bound.endpoint.ip(), bound.endpoint.port());
+            std::fs::write(path, line).map_err(system("cannot write the --address-file"))?;
+        }
         let listeners = bound.listeners.iter().chain(&bound.page);
         let listeners: Result<_, _> = listeners
             .map(|it| TcpListener::from_std(it.try_clone()?))
@@ -61,10 +69,21 @@ impl Process {
 /// # Errors
 /// [`RunError`].
 pub fn run(config: Config) -> Result<(), RunError> {
+    run_supervised(config, None)
+}
+
+/// Like [`run`], and writes the address at which local programs reach the board to `address_file`.
+///
+/// # Errors
+/// [`RunError`].
+pub fn run_supervised(config: Config, address_file: Option<PathBuf>) -> Result<(), RunError> {
     allocator::give_back_large_blocks();
     // No signal handler is installed yet, so a signal ends this wait at once.
     bind::wait_for_port(&config);
-    let mut process = Process::default();
+    let mut process = Process {
+        address_file,
+        ..Process::default()
+    };
     let mut last = None::<Instant>;
     loop {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -123,7 +123,12 @@ fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     wait_output(&mut guest, "ls /run/led.identifies", "No such file");
     wait_led(&mut guest, "trigger none 1");
 
-    override_limit(&mut guest, "health", "silent_max=7", "silent_max=2");
+    override_limit(
+        &mut guest,
+        "health",
+        "silent_seconds_max=75",
+        "silent_seconds_max=10",
+    );
     // Stop every new roundel process before it can respond.
     guest.shell("(while :; do killall -q -STOP roundel; sleep 0.1; done) & :");
     wait_led(&mut guest, "trigger timer 80 80");

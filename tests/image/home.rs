@@ -16,7 +16,8 @@ use crate::usb_disk::{blank_disk, plug};
 
 const BOARDS: [&str; 3] = ["raspi3b", "armv7-virt", "aarch64-virt"];
 
-fn assert_control_point_is_answered(lab: &Lab, guest: &Guest<'_>) {
+/// Has a third-party control point find the guest, and read "bright" from the key `lamp`.
+pub fn assert_control_point_is_answered(lab: &Lab, guest: &Guest<'_>) {
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/upnp-client");
     let run = |arguments: &[&str]| lab.board(0).output(client.to_str().unwrap(), arguments);
     let location = format!("http://{}/description.xml", guest.endpoint());

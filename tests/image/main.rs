@@ -3,10 +3,12 @@
 //! builds it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG boots all of
 //! them.
 
+mod ask;
 mod boards;
 mod boot;
 mod boot_partition;
 mod cable;
+mod chroot;
 mod clock;
 mod damage;
 mod disk_failure;
@@ -18,6 +20,7 @@ mod hang;
 mod home;
 mod install;
 mod link_local;
+mod listeners;
 mod lone;
 mod machines;
 mod memory;

@@ -24,7 +24,7 @@ const ROLL_TIME_MAX: Duration = Duration::from_secs(900);
 const COMMIT: &str = "1111111111111111111111111111111111111111";
 
 /// Builds a signed update from the image's own root, labelled with `COMMIT`.
-fn next_update(lab: &Lab) -> PathBuf {
+pub fn next_update(lab: &Lab) -> PathBuf {
     let change = format!("sed -i 's/^COMMIT=.*/COMMIT={COMMIT}/' etc/roundel-release");
     let path = update::variant(lab, "next", &change);
     let bytes = fs::read(&path).expect("it was written");
