@@ -103,6 +103,8 @@ pub const JSON_DEPTH_MAX: usize = 64;
 /// Depth of a JSON reply. A batch of every board's pages of items has seven levels around a value,
 /// while the request that stored the value had two.
 pub const ANSWER_DEPTH_MAX: usize = JSON_DEPTH_MAX + 8;
+/// Bytes of the reason in an error response, which may quote the request with escapes.
+pub const REASON_BYTES_MAX: usize = 8 * 1_024;
 /// Requests of a JSON-RPC batch.
 pub const BATCH_MAX: usize = 64;
 /// Bytes of a combined reply (a batch, or the replies of every board). Replies beyond this are
@@ -200,6 +202,9 @@ pub const OWNER_CODE_TIME_MAX: Duration = Duration::from_secs(600);
 pub const XML_DEPTH_MAX: usize = 32;
 /// Bytes of an XML document.
 pub const XML_BYTES_MAX: usize = 64 * 1_024;
+/// Bytes of the elements of a parsed XML document, each of which has a copy of its namespace. It
+/// allows 5,000 ordinary elements.
+pub const XML_PARSED_BYTES_MAX: usize = 1_024 * 1_024;
 /// Devices the SSDP cache remembers.
 pub const SSDP_CACHE_MAX: usize = 2_048;
 /// SSDP responses per source and second.

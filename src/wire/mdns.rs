@@ -15,6 +15,11 @@ pub const PACKET_BYTES_MAX: usize = 9_000;
 pub const LABEL_BYTES_MAX: usize = 63;
 /// Bytes of the header, after which the questions begin (RFC 1035 §4.1.1).
 const HEADER_BYTES: usize = 12;
+/// The lowest first byte of a compression pointer (RFC 1035 §4.1.4).
+const POINTER: u8 = 0xc0;
+/// The labels that all compression pointers of a packet may stand for. Two bytes can stand for 127
+/// labels, each of which is allocated. The largest packet of ordinary records has under 6,000.
+const COMPRESSED_LABELS_MAX: usize = 8_192;
 
 /// The data of a resource record (RDATA).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,6 +172,9 @@ impl Received {
     pub fn parse(bytes: &[u8]) -> Result<Self, MdnsError> {
         let mut bytes = bytes.to_vec();
         let types = take_question_types(&mut bytes).ok_or(MdnsError)?;
+        if expands_too_far(&bytes) {
+            return Err(MdnsError);
+        }
         let packet = Packet::parse(&bytes)?;
         if packet.opcode() != OPCODE::StandardQuery || packet.rcode() != RCODE::NoError {
             return Err(MdnsError);
@@ -285,11 +293,38 @@ fn to_dns_name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
     ))
 }
 
+/// Returns whether a packet exceeds [`COMPRESSED_LABELS_MAX`]. Many types of records hold names, so
+/// any two bytes that could be a pointer count as one.
+fn expands_too_far(bytes: &[u8]) -> bool {
+    /// A name has at most 255 bytes. The parser stops at a longer one, and so does a loop.
+    const NAME_BYTES_MAX: usize = 255;
+    let mut steps = 0;
+    for mut at in (HEADER_BYTES..bytes.len()).filter(|at| bytes[*at] >= POINTER) {
+        let mut name_bytes = 0;
+        while name_bytes < NAME_BYTES_MAX && steps <= COMPRESSED_LABELS_MAX {
+            match bytes.get(at..) {
+                Some(&[high @ POINTER..=u8::MAX, low, ..]) => {
+                    match usize::from(u16::from_be_bytes([high - POINTER, low])) {
+                        target if target < at => at = target,
+                        _ => break,
+                    }
+                }
+                Some(&[length @ 1..64, ..]) => {
+                    name_bytes += 1 + usize::from(length);
+                    at += 1 + usize::from(length);
+                }
+                _ => break,
+            }
+            steps += 1;
+        }
+    }
+    steps > COMPRESSED_LABELS_MAX
+}
+
 /// Returns the type of each question and replaces it with A, because `simple-dns` refuses a whole
 /// packet for one question of a type that it does not know. Returns `None` if the packet is
 /// truncated.
 fn take_question_types(bytes: &mut [u8]) -> Option<Vec<u16>> {
-    const POINTER: u8 = 0xc0;
     let count = u16::from_be_bytes(*bytes.get(4..)?.first_chunk()?);
     let (mut types, mut at) = (Vec::new(), HEADER_BYTES);
     for _ in 0..count {

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{DAV, Malformed, malformed};
-use crate::xml::Element;
+use crate::xml::{Element, attribute_bytes};
 
 /// The bytes of a resource's stored properties, and of the names that a request lists.
 pub const PROPERTIES_BYTES_MAX: usize = 4 * 1_024;
@@ -60,7 +60,7 @@ pub fn fragment(element: &Element) -> String {
 /// A response repeats the names for each resource, so they are bounded.
 fn check_names<'a>(properties: impl Iterator<Item = &'a Element>) -> Result<(), Malformed> {
     let mut sums = properties.scan(0, |sum, it| {
-        *sum += it.namespace.len() + it.name.len() + 8;
+        *sum += attribute_bytes(&it.namespace) + it.name.len() + 8;
         Some(*sum)
     });
     match sums.any(|sum| sum > PROPERTIES_BYTES_MAX) {

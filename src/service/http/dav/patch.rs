@@ -14,6 +14,7 @@ use super::call::{DavCall, Outcome, xml};
 use super::lock::Write;
 use super::property::{COMPUTED, STORED};
 use crate::Backend;
+use crate::file::FileError;
 
 /// The properties with which clients set the date of a file.
 const DATES: [(&str, &str); 3] = [
@@ -73,7 +74,15 @@ fn apply(changes: &[(Element, bool)], metadata: &mut Metadata) -> Result<(), Obj
 impl<B: Backend> DavCall<B> {
     pub(super) async fn patch(&mut self) -> Outcome {
         let name = self.name(&self.place, Scope::Write)?;
-        let changes = request::patch(&self.document().await?)?;
+        let document = self.document().await?;
+        let changes = request::patch(&document)?;
+        // The changes wait for their turn without a permit.
+        let parsed_bytes: usize = changes.iter().map(|it| it.0.parsed_bytes()).sum();
+        let charged = self
+            .service
+            .charge_body(&self.request, document.len() + parsed_bytes);
+        charged.map_err(FileError::from)?;
+        drop(document);
         let resource = self.existing(&name).await?;
         self.check_locks(&[(&name, Write::Change)]).await?;
         let status = if changes.iter().any(is_refused) {

@@ -18,6 +18,8 @@ use roundel_base::limit;
 const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
 /// The namespace of the prefix `xmlns`. No element or other prefix may use it (same section).
 const XMLNS_NAMESPACE: &str = "http://www.w3.org/2000/xmlns/";
+/// The size of an [`Element`] on a 64-bit board. It is fixed, so that all have the same limit.
+const NODE_BYTES: usize = 144;
 
 /// An element: its attributes, and either text or children.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,11 +43,8 @@ pub struct Element {
 /// Why a received document is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum XmlError {
-    /// More than 64 KiB.
-    #[error(
-        "an XML document of {got} bytes is too long; the limit is {max}",
-        max = limit::XML_BYTES_MAX
-    )]
+    /// More than 64 KiB as text, or more than 1 MiB once parsed.
+    #[error("an XML document of {got} bytes {}", exceeded_limit(*got))]
     TooLong {
         /// The document's size in bytes.
         got: usize,
@@ -65,6 +64,13 @@ pub enum XmlError {
     /// Not well formed, or an entity or prefix is unknown.
     #[error("the document is not well formed")]
     Malformed,
+}
+
+fn exceeded_limit(document_bytes: usize) -> String {
+    match document_bytes > limit::XML_BYTES_MAX {
+        true => format!("is too long; the limit is {}", limit::XML_BYTES_MAX),
+        false => "takes over 1 MiB once parsed; use fewer elements or shorter namespaces".into(),
+    }
 }
 
 impl Element {
@@ -122,6 +128,14 @@ impl Element {
         found.map(|(_, _, value)| value.as_str())
     }
 
+    /// Returns about the memory of the element and its descendants, without their text.
+    pub fn parsed_bytes(&self) -> usize {
+        let namespaces = self.qualified.iter().map(|it| it.0.as_str());
+        let namespaces = namespaces.chain(self.attributes.iter().map(|_| ""));
+        let own: usize = namespaces.chain([&*self.namespace]).map(node_bytes).sum();
+        own + self.children.iter().map(Self::parsed_bytes).sum::<usize>()
+    }
+
     /// Parses a document.
     ///
     /// # Errors
@@ -150,9 +164,19 @@ impl Element {
         let text = checked_text(std::str::from_utf8(bytes).map_err(|_| XmlError::Encoding)?)?;
         let mut reader = NsReader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
         reader.config_mut().expand_empty_elements = true;
+        let mut parsed_bytes = 0;
+        let mut charge = |namespace: &str| {
+            parsed_bytes += node_bytes(namespace);
+            match parsed_bytes > limit::XML_PARSED_BYTES_MAX {
+                true => Err(XmlError::TooLong { got: bytes.len() }),
+                false => Ok(()),
+            }
+        };
         loop {
             match reader.read_event().map_err(|_| XmlError::Malformed)? {
-                Event::Start(start) => builder.open(parse_start_tag(reader.resolver(), &start)?)?,
+                Event::Start(start) => {
+                    builder.open(parse_start_tag(reader.resolver(), &start, &mut charge)?)?
+                }
                 Event::End(_) => builder.close()?,
                 Event::Text(text) => builder.text(&text.xml10_content())?,
                 Event::CData(data) => builder.text(&data.xml10_content())?,
@@ -311,9 +335,23 @@ fn checked_name(name: &str) -> Result<String, XmlError> {
     }
 }
 
+/// Returns the bytes that an element or attribute in `namespace` takes besides its own text. The
+/// namespace counts as escaped, so that the size of the encoded tree is bounded too.
+fn node_bytes(namespace: &str) -> usize {
+    NODE_BYTES + attribute_bytes(namespace)
+}
+
+/// Returns the most bytes that a value takes as an encoded attribute.
+pub(crate) fn attribute_bytes(value: &str) -> usize {
+    let is_escaped = |byte: &u8| b"<>&'\"\t\n\r".contains(byte);
+    value.len() + ("&quot;".len() - 1) * value.bytes().filter(is_escaped).count()
+}
+
+/// `charge` receives the namespace of the element and of each attribute, and may refuse it.
 fn parse_start_tag(
     resolver: &NamespaceResolver,
     start: &BytesStart<'_>,
+    charge: &mut dyn FnMut(&str) -> Result<(), XmlError>,
 ) -> Result<Element, XmlError> {
     let (namespace, local_name) = resolver.resolve_element(start.name());
     let namespace = match namespace {
@@ -321,6 +359,7 @@ fn parse_start_tag(
         ResolveResult::Unbound => String::new(),
         ResolveResult::Unknown(_) => return Err(XmlError::Malformed),
     };
+    charge(&namespace)?;
     let local_name = checked_name(local_name.into_inner())?;
     let (mut attributes, mut qualified) = (Vec::new(), Vec::new());
     for attribute in start.attributes() {
@@ -335,9 +374,13 @@ fn parse_start_tag(
         let (namespace, name) = resolver.resolve_attribute(attribute.key);
         let name = checked_name(name.into_inner())?;
         match namespace {
-            ResolveResult::Unbound => attributes.push((name, value)),
+            ResolveResult::Unbound => {
+                charge("")?;
+                attributes.push((name, value));
+            }
             ResolveResult::Bound(of) => {
                 let of = checked_namespace(attribute.key.prefix(), of.0)?;
+                charge(&of)?;
                 qualified.push((of, name, value));
             }
             ResolveResult::Unknown(_) => {}
@@ -377,6 +420,7 @@ impl Builder {
         let mut element = self.open.pop().ok_or(XmlError::Malformed)?;
         if !element.children.is_empty() {
             element.text.clear();
+            element.children.shrink_to_fit();
         } else if !self.verbatim {
             element.text = element.text.trim().to_owned();
         }
@@ -398,172 +442,4 @@ impl Builder {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn namespaces() -> impl Strategy<Value = String> {
-        prop_oneof![9 => "[a-z:/.]{0,9}", 1 => Just(XML_NAMESPACE.to_owned())]
-    }
-
-    fn leaves() -> impl Strategy<Value = Element> {
-        (
-            namespaces(),
-            "[A-Za-z][A-Za-z0-9_]{0,9}",
-            prop::collection::btree_map("[a-w][a-z]{0,5}", "[ -~\t\n\u{e4}]{0,9}", 0..3),
-            prop::collection::vec(("[a-z:/.]{1,9}", "[a-w][a-z]{0,5}", "[ -~\t]{0,9}"), 0..3),
-            prop::option::of("[a-w][a-z]{0,5}"),
-            "[ -~\r\n\t\u{6f22}]{0,20}",
-        )
-            .prop_map(|(namespace, name, attributes, others, xml, text)| Element {
-                namespace,
-                name,
-                attributes: attributes.into_iter().collect(),
-                qualified: xml
-                    .map(|name| (XML_NAMESPACE.to_owned(), name, "1".to_owned()))
-                    .into_iter()
-                    .chain(others)
-                    .collect(),
-                text: text.trim().to_owned(),
-                children: Vec::new(),
-            })
-    }
-
-    fn trees() -> impl Strategy<Value = Element> {
-        leaves().prop_recursive(4, 20, 4, |inner| {
-            (leaves(), prop::collection::vec(inner, 1..4)).prop_map(|(mut element, children)| {
-                element.text.clear();
-                element.children = children;
-                element
-            })
-        })
-    }
-
-    #[test]
-    fn names_that_cannot_be_encoded_are_refused() {
-        for text in [
-            "<a><\n/></a>",
-            "<a b=\"1\" !=\"2\"/>",
-            "<1/>",
-            "<a-\u{7f}/>",
-        ] {
-            assert_eq!(
-                Element::parse(text.as_bytes()),
-                Err(XmlError::Malformed),
-                "{text:?}"
-            );
-        }
-        let read = Element::parse("<_é-1.x ü=\"1\"/>".as_bytes()).unwrap();
-        assert_eq!(read.name, "_é-1.x");
-    }
-
-    #[test]
-    fn characters_that_xml_cannot_carry_are_refused() {
-        for (text, c) in [
-            ("<a>\u{8}</a>", '\u{8}'),
-            ("<a>&#8;</a>", '\u{8}'),
-            ("<a>&#xFFFE;</a>", '\u{fffe}'),
-            ("<a><![CDATA[\u{12}]]></a>", '\u{12}'),
-            ("<a b='\u{1b}'/>", '\u{1b}'),
-            ("<a b='&#x1b;'/>", '\u{1b}'),
-            ("<a xmlns='&#31;'/>", '\u{1f}'),
-            ("<a \0='1'/>", '\0'),
-            ("<a><!--\u{ffff}--></a>", '\u{ffff}'),
-        ] {
-            let refused = Err(XmlError::Character(c));
-            assert_eq!(Element::parse(text.as_bytes()), refused, "{text:?}");
-            assert_eq!(push_text(&mut String::new(), &c.to_string()), Err(c));
-        }
-        let every = "<a>b\t\u{7f}\u{85}\u{d7ff}\u{e000}\u{fffd}\u{10ffff}&#9;&#10;&#13;c</a>";
-        let read = Element::parse(every.as_bytes()).unwrap();
-        let text = "b\t\u{7f}\u{85}\u{d7ff}\u{e000}\u{fffd}\u{10ffff}\t\n\rc";
-        assert_eq!(read.text, text);
-        assert_eq!(Element::parse(&read.emit()), Ok(read));
-    }
-
-    #[test]
-    fn the_namespace_of_xml_is_written_with_its_own_prefix() {
-        let text = "<a xmlns='urn:x' xml:lang='en'><xml:b><c xml:lang='de'/></xml:b></a>";
-        let read = Element::parse(text.as_bytes()).unwrap();
-        assert_eq!(read.qualified_text(XML_NAMESPACE, "lang"), Some("en"));
-        assert_eq!(read.children[0].namespace, XML_NAMESPACE);
-        assert_eq!(read.children[0].children[0].namespace, "urn:x");
-        assert_eq!(Element::parse(&read.emit()), Ok(read));
-    }
-
-    #[test]
-    fn reserved_namespaces_are_refused_however_they_are_written() {
-        for text in [
-            "<a xmlns='http://www.w3.org/XML/1998/namespace'/>",
-            "<a xmlns:q='http://www.w3.org/XML/1998/namespace'/>",
-            "<q:a xmlns:q='http://www.w3.org/XML/1998/namespac&#101;'/>",
-            "<a xml:b='1' q:b='1' xmlns:q='http://www.w3.org/XML/1998/namespac&#101;'/>",
-            "<a xmlns='http://www.w3.org/2000/xmlns/'/>",
-            "<q:a xmlns:q='http://www.w3.org/2000/xmlns&#47;'/>",
-            "<xmlns:a/>",
-        ] {
-            let read = Element::parse(text.as_bytes());
-            assert_eq!(read, Err(XmlError::Malformed), "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn tree_round_trips(tree in trees()) {
-            let bytes = tree.emit();
-            prop_assert_eq!(Element::parse(&bytes), Ok(tree));
-        }
-
-        #[test]
-        fn parser_never_panics(bytes: Vec<u8>, text in "[<>/&;!a=\"' \\[\\]-]{0,60}") {
-            let _ = Element::parse(&bytes);
-            let _ = Element::parse(text.as_bytes());
-        }
-    }
-
-    #[test]
-    fn prefixes_do_not_matter() {
-        let plain = Element::parse(b"<a xmlns='urn:x'><b>1</b></a>").unwrap();
-        let prefixed = Element::parse(
-            b"\xef\xbb\xbf<?xml version='1.0'?><q:a xmlns:q='urn:x'><q:b>1</q:b></q:a>",
-        );
-        assert_eq!(prefixed, Ok(plain));
-    }
-
-    #[test]
-    fn verbatim_parse_preserves_white_space() {
-        let text = b"<a> <b> x&#13;\n</b> </a>";
-        let read = Element::parse_verbatim(text).unwrap();
-        assert_eq!(read.child_text("b"), Some(" x\r\n"));
-        assert_eq!(read.text, "");
-        let read = Element::parse(text).unwrap();
-        assert_eq!(read.child_text("b"), Some("x"));
-    }
-
-    #[test]
-    fn malformed_and_oversized_documents_are_refused() {
-        let deep = |depth: usize| "<a>".repeat(depth) + &"</a>".repeat(depth);
-        let bomb = "<!DOCTYPE a [<!ENTITY x 'y'>]><a>&x;</a>";
-        for (text, expected) in [
-            (bomb, XmlError::DocType),
-            ("<a>&x;</a>", XmlError::Malformed),
-            ("<a>&#xFFFFFFFF;</a>", XmlError::Malformed),
-            ("<a>", XmlError::Malformed),
-            ("<a></b>", XmlError::Malformed),
-            ("<a/><b/>", XmlError::Malformed),
-            ("<a/>text", XmlError::Malformed),
-            ("<q:a/>", XmlError::Malformed),
-            ("<a b='1' b='2'/>", XmlError::Malformed),
-            ("", XmlError::Malformed),
-        ] {
-            assert_eq!(Element::parse(text.as_bytes()), Err(expected), "{text}");
-        }
-        assert_eq!(Element::parse(b"<a>\xff</a>"), Err(XmlError::Encoding));
-        assert!(Element::parse(deep(limit::XML_DEPTH_MAX).as_bytes()).is_ok());
-        let too_deep = deep(limit::XML_DEPTH_MAX + 1);
-        assert_eq!(Element::parse(too_deep.as_bytes()), Err(XmlError::TooDeep));
-        let got = limit::XML_BYTES_MAX + 1;
-        let long = vec![b' '; got];
-        assert_eq!(Element::parse(&long), Err(XmlError::TooLong { got }));
-    }
-}
+mod tests;
