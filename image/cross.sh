@@ -65,7 +65,16 @@ fi
 packages=$("$venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 
 export PATH="/usr/bin:$venv/bin:/bin:/usr/sbin:/sbin"
-export RUSTC=/usr/bin/rustc RUSTC_BOOTSTRAP=1
+export RUSTC=/usr/bin/rustc
+# The settings that `cross` uses too. Those of the target come last, and take precedence.
+while read -r setting; do
+    export "$setting"
+done <<SETTINGS
+$(awk -F '"' -v own="[target.$triple.env]" '
+    /^\[/ { applies = $0 == "[build.env]" || $0 == own }
+    applies && /^ *"/ { print $2 }
+' Cross.toml)
+SETTINGS
 export CARGO_ZIGBUILD_ZIG_PATH="$packages/ziglang/zig"
 export LIBCLANG_PATH="$packages/clang/native"
 # The engine's bindings for 32-bit ARM are made here. zig names its headers relative to this directory,
@@ -76,13 +85,8 @@ for part in include libc/include/arm-linux-musl libc/include/generic-musl libc/i
 done
 export BINDGEN_EXTRA_CLANG_ARGS="$headers"
 # zig brings the start files of musl. Paths of this machine do not belong into what is flashed.
-export RUSTFLAGS="-C link-self-contained=no --remap-path-prefix=$PWD=roundel \
+export RUSTFLAGS="$RUSTFLAGS -C link-self-contained=no --remap-path-prefix=$PWD=roundel \
 --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo"
-# Selects a 64-bit time_t, also in the standard library. Otherwise reading the clock aborts the program
-# from January 2038 on.
-[ "${triple%%-*}" != armv7 ] || export RUST_LIBC_UNSTABLE_MUSL_V1_2_3=1
-# Thumb-2, which Debian uses too, makes smaller code than the 32-bit instructions.
-[ "${triple%%-*}" != armv7 ] || RUSTFLAGS="$RUSTFLAGS -C target-feature=+thumb-mode"
 export CARGO_TARGET_DIR="$PWD/target/cross"
 # A test run has programs unwind; what is flashed is as Cargo.toml says.
 unset RUSTUP_TOOLCHAIN CARGO CARGO_PROFILE_RELEASE_PANIC
@@ -96,23 +100,18 @@ export SOURCE_DATE_EPOCH=1
 if [ "${2:-}" = --check ]; then
     # Build scripts still compile their C sources.
     export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"
-    cargo-zigbuild check --locked --bin roundel -Z build-std=std,panic_abort --target "$triple" \
-        --profile board
+    cargo-zigbuild check --locked --bin roundel --target "$triple" --profile board
 elif [ -n "$tests" ]; then
     # Tests unwind; and they are not flashed, so what takes longest is left out.
     export CARGO_PROFILE_BOARD_LTO=off CARGO_PROFILE_BOARD_CODEGEN_UNITS=16
     export CARGO_PROFILE_BOARD_PANIC=unwind CARGO_TARGET_DIR="$PWD/target/cross/test"
+    export CARGO_UNSTABLE_BUILD_STD=std,panic_unwind,test RUSTFLAGS="$RUSTFLAGS -C force-unwind-tables=yes"
+    unset CARGO_UNSTABLE_BUILD_STD_FEATURES CFLAGS
     cargo-zigbuild test --locked --workspace --lib --test scenario --no-run \
-        -Z build-std=std,panic_unwind,test --target "$triple" --profile board \
+        --target "$triple" --profile board \
         --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
 else
-    # A panic ends the program and nothing has symbols: tables to unwind by are a tenth of it for
-    # naught, and so is what reads them (the standard library's feature `backtrace`). Its small
-    # ways to sort and to format numbers save another 230 kB.
-    export RUSTFLAGS="$RUSTFLAGS -C force-unwind-tables=no"
-    export CFLAGS="-fno-unwind-tables -fno-asynchronous-unwind-tables"
-    cargo zigbuild --locked --bin roundel -Z build-std=std,panic_abort \
-        -Z build-std-features=optimize_for_size --target "$triple" --profile board >&2
+    cargo zigbuild --locked --bin roundel --target "$triple" --profile board >&2
     echo "target/cross/$triple/board/roundel"
 fi
