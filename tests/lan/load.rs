@@ -140,7 +140,9 @@ fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
     let nodes = ring::form(&lab, 0..BOARDS);
     nodes[0].put("key", "value").expect("the ring is whole");
     let usage = || -> Vec<Usage> { nodes.iter().map(|node| node.usage()).collect() };
-    // Treat joining as finished once nothing has been written for a while.
+    // A board records its first comparison with each of the others, and a round of those takes
+    // 50 s. After that, joining is finished once nothing has been written for a while.
+    let round_end = Instant::now() + Duration::from_secs(60);
     let (mut last, mut since) = (usage(), Instant::now());
     wait::until(
         "the writing of the start is over",
@@ -151,7 +153,7 @@ fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
             if !present.iter().zip(&last).all(same) {
                 (last, since) = (present, Instant::now());
             }
-            match since.elapsed() > Duration::from_secs(10) {
+            match since.elapsed() > Duration::from_secs(10) && Instant::now() > round_end {
                 true => Ok(()),
                 false => Err("they still write".to_owned()),
             }
