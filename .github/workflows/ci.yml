@@ -1,4 +1,4 @@
-# Runs the checks that must pass before a merge. A release also runs those of the card image.
+# Runs the checks that must pass before a merge. The release and weekly workflows run more.
 name: CI
 
 on:
@@ -8,7 +8,7 @@ on:
   workflow_call:
     inputs:
       targets:
-        description: The targets of tests/ to run, instead of the default set
+        description: The arguments of ./tests/run
         type: string
 
 permissions:
@@ -17,11 +17,13 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: ${{ inputs.targets && 360 || 90 }}
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The long tests build the previous release from the history.
+          fetch-depth: 0
 
       - name: Make room for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /opt/hostedtoolcache
@@ -40,3 +42,18 @@ jobs:
               git config --global --add safe.directory /src
               .ci/run $TARGETS
             '
+
+  oldest-rust:
+    if: ${{ !inputs.targets }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Compile with the rust-version of Cargo.toml
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal
+          cargo "+$version" build --locked

@@ -19,8 +19,14 @@ jobs:
     with:
       targets: image
 
+  # Runs the demo, and tests of the daemon, disks and clients, against the static binary.
+  shipped:
+    uses: ./.github/workflows/ci.yml
+    with:
+      targets: shipped
+
   release:
-    needs: [test, image]
+    needs: [test, image, shipped]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:

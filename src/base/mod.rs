@@ -37,3 +37,7 @@ pub mod text;
 pub mod time;
 pub mod tree;
 pub mod version;
+
+/// Whether this build checks the invariants that are too costly for a release. Use it instead of
+/// `debug_assert!`, which the profile of `./tests/run` leaves out.
+pub const HAS_ASSERTIONS: bool = cfg!(any(debug_assertions, feature = "assertions"));

@@ -51,5 +51,5 @@ mod worker;
 mod zeromq;
 mod zone;
 
-/// The program that Cargo built for this target.
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+/// The program under test.
+const ROUNDEL: &str = roundel_test_support::program!();

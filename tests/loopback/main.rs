@@ -12,7 +12,7 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+const ROUNDEL: &str = roundel_test_support::program!();
 const DEADLINE: Duration = Duration::from_secs(60);
 const BOARDS: usize = 3;
 

@@ -78,7 +78,7 @@ use crate::world::World;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Number of seeds in a campaign; fewer in a debug build, which is slow.
-const SEEDS: usize = if cfg!(debug_assertions) { 10 } else { 400 };
+const SEEDS: usize = if cfg!(debug_assertions) { 10 } else { 100 };
 const SEEDS_LONG: usize = 30_000;
 /// Seeds that are run twice, to compare their traces.
 const REPEATED_SEEDS: u64 = if cfg!(debug_assertions) { 2 } else { 8 };

@@ -27,3 +27,15 @@ pub mod lab;
 pub mod namespace;
 pub mod process;
 pub mod wait;
+
+/// Expands to the path of the program under test: ROUNDEL_BINARY if that is set while the test is
+/// compiled, and otherwise the one that Cargo has built.
+#[macro_export]
+macro_rules! program {
+    () => {
+        match option_env!("ROUNDEL_BINARY") {
+            Some(path) => path,
+            None => env!("CARGO_BIN_EXE_roundel"),
+        }
+    };
+}

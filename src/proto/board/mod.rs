@@ -586,7 +586,7 @@ impl Board {
                 after: None,
             });
         }
-        if cfg!(debug_assertions) {
+        if roundel_base::HAS_ASSERTIONS {
             self.check_invariants();
         }
     }

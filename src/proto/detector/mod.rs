@@ -225,7 +225,9 @@ impl Detector {
         let members =
             NonZeroU32::new(self.foca.num_members() as u32 + 1).unwrap_or(NonZeroU32::MIN);
         let output = self.foca.set_config(config(members.get()));
-        debug_assert!(output.is_ok(), "only sizes change");
+        if roundel_base::HAS_ASSERTIONS {
+            assert!(output.is_ok(), "only sizes change");
+        }
     }
 
     /// Sends an announcement to a board that is considered down, so that both sides discover each

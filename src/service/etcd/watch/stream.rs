@@ -84,7 +84,9 @@ impl WatchStream {
 
     /// Takes a request, if [`WatchStream::accepts_requests`]. An empty one is ignored, as in etcd.
     pub(crate) fn handle(&mut self, request: WatchRequest) {
-        debug_assert!(self.accepts_requests());
+        if roundel_base::HAS_ASSERTIONS {
+            assert!(self.accepts_requests());
+        }
         self.request = request.request_union.map(|request| match request {
             RequestUnion::CreateRequest(create) => {
                 Request::Create(create.watch_id, Cursor::new(&create))

@@ -220,7 +220,9 @@ impl Subscriber {
         if !(outlet.has_room_for)(batch.bytes) {
             return Step::Pause;
         }
-        debug_assert_eq!(self.due.front(), Some(&id));
+        if roundel_base::HAS_ASSERTIONS {
+            assert_eq!(self.due.front(), Some(&id));
+        }
         self.due.pop_front();
         let Some(watch) = self.watches.get_mut(&id) else {
             return Step::Idle;
