@@ -65,6 +65,7 @@ mod file;
 mod host;
 pub mod http;
 pub mod journal;
+mod json_tree;
 pub mod machine;
 pub mod method;
 #[doc(hidden)]

@@ -2,12 +2,18 @@
 //! kind of message. Each target of `tests/fuzz/target.rs` has a directory here.
 
 use std::fs;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use roundel::base::rng::{Rng, RngExt, seeded};
 
+mod expansion;
 #[path = "../fuzz/target.rs"]
 mod target;
+
+/// Held by each test, because the heap of the whole process is measured.
+static MEASURING: Mutex<()> = Mutex::new(());
 
 /// Returns the files of a target's corpus, in order.
 fn corpus(name: &str) -> Vec<PathBuf> {
@@ -40,21 +46,23 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
 
 #[test]
 fn every_target_has_a_corpus_and_passes_it() {
-    for (name, run) in target::TARGETS {
+    let _turn = MEASURING.lock();
+    for (name, _) in target::TARGETS {
         for input in corpus(name) {
             println!("{}", input.display());
-            run(&fs::read(&input).expect("it can be read"));
+            target::run(name, &fs::read(&input).expect("it can be read"));
         }
     }
 }
 
 #[test]
 fn decoders_of_etcd_s3_and_deltas_survive_mutations_of_their_corpus() {
+    let _turn = MEASURING.lock();
     let is_long = std::env::var_os("ROUNDEL_LONG").is_some();
     let rounds = if is_long { 1_000_000 } else { 10_000 };
     let targets = target::TARGETS.iter();
     let prefixes = ["etcd_", "http2", "s3_", "conditional", "decube_", "merged_"];
-    for (name, run) in targets.filter(|(name, _)| prefixes.iter().any(|it| name.starts_with(it))) {
+    for (name, _) in targets.filter(|(name, _)| prefixes.iter().any(|it| name.starts_with(it))) {
         let seeds: Vec<_> = corpus(name)
             .iter()
             .map(|it| fs::read(it).unwrap())
@@ -69,7 +77,7 @@ fn decoders_of_etcd_s3_and_deltas_survive_mutations_of_their_corpus() {
                     &mut rng,
                 );
             }
-            let result = std::panic::catch_unwind(|| run(&input));
+            let result = catch_unwind(|| target::run(name, &input));
             assert!(result.is_ok(), "{name} fails on {}", input.escape_ascii());
         }
     }

@@ -1,9 +1,10 @@
 //! The fuzz targets: one function for each kind of input that an unauthenticated peer or a failing
 //! SD card controls.
 //!
-//! A target panics if a parser does, or if a parsed value does not survive a round trip. The fuzz
-//! package next to this file and the corpus replay (`tests/corpus`) both use this module. Service
-//! descriptions have no target, because roundel only writes them.
+//! A target panics if a parser does, if a parsed value does not survive a round trip, or if it
+//! takes more [`memory`] than its input justifies. The fuzz package next to this file and the
+//! corpus replay (`tests/corpus`) both use this module. Service descriptions have no target,
+//! because roundel only writes them.
 
 pub mod board;
 pub mod council;
@@ -13,6 +14,7 @@ pub mod device;
 pub mod etcd;
 pub mod http2;
 pub mod machine;
+pub mod memory;
 pub mod s3;
 pub mod secret;
 pub mod session;
@@ -97,6 +99,12 @@ pub const TARGETS: &[Target] = &[
     ("council_machine", council::machine),
     ("council_proof", council::proof),
 ];
+
+/// Runs the target with this name, within its limit on memory.
+pub fn run(name: &str, bytes: &[u8]) {
+    let (_, target) = TARGETS.iter().find(|it| it.0 == name).expect("a target");
+    memory::check(name, bytes.len(), || target(bytes));
+}
 
 /// Beacons, messages and whispers of ZRE peers.
 pub fn zre(bytes: &[u8]) {

@@ -100,7 +100,7 @@ pub fn resident_bytes(node: &Node) -> (u64, u64) {
     (field("VmRSS:"), field("VmHWM:"))
 }
 
-fn reset_peak(node: &Node) {
+pub fn reset_peak(node: &Node) {
     let path = format!("/proc/{}/clear_refs", node.pid());
     std::fs::write(path, "5").expect("the node runs");
 }

@@ -15,6 +15,7 @@ mod credential;
 mod decube;
 mod diskless;
 mod etcd_client;
+mod expansion;
 mod failover;
 mod fault;
 mod file_crash;

@@ -25,7 +25,7 @@ use super::path::CHORD;
 use crate::address::Address;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Post, Request, Transport};
-use crate::method::Outcome;
+use crate::method::{Outcome, PARSED_PARAMS_MAX};
 use crate::{Backend, Failure, Service};
 
 /// The method that requests a challenge, as a GET of `/rnd1` does.
@@ -267,8 +267,11 @@ fn parse_message(body: &[u8]) -> Result<Option<RingMessage<'_>>, Failure> {
 }
 
 impl<'a> RingMessage<'a> {
-    /// Adds a parameter under its snake_case name.
+    /// Adds a parameter under its snake_case name, up to [`PARSED_PARAMS_MAX`].
     fn push(&mut self, name: Cow<'a, str>, value: Json<'a>) -> Result<(), Failure> {
+        if self.params.len() == PARSED_PARAMS_MAX {
+            return Ok(());
+        }
         let name = match name.contains('-') {
             true => Cow::Owned(name.replace('-', "_")),
             false => name,

@@ -30,6 +30,24 @@ const NOT_SUPPORTED: [&str; 1] = ["expect"];
 /// The largest revision: the largest integer that every JSON parser represents exactly.
 const REVISION_MAX: u64 = (1 << 53) - 1;
 
+/// The parameters of a request that are kept in parsed form: more than any built-in method takes,
+/// so that binding still refuses a longer list. Scripts and other boards receive the whole text.
+pub(crate) const PARSED_PARAMS_MAX: usize = 64;
+
+/// Drops the parameters beyond [`PARSED_PARAMS_MAX`]. A long list of short ones takes eight times
+/// the memory of its text.
+pub(crate) fn trim_params(params: &mut Params<'_>) {
+    fn trim<T>(list: &mut Vec<T>) {
+        list.truncate(PARSED_PARAMS_MAX);
+        list.shrink_to(PARSED_PARAMS_MAX);
+    }
+    match params {
+        Params::Named(members) => trim(members),
+        Params::Positional(elements) => trim(elements),
+        Params::None | Params::Bare(_) => {}
+    }
+}
+
 /// The parameter that [`Args::key_required`] reads in the methods on one key.
 pub(super) const KEY: Param = Param::required("key", "text of 1 to 1,024 bytes");
 /// The parameter that [`Args::consistency`] reads.
@@ -67,11 +85,16 @@ impl<'a> Args<'a> {
             }
             Params::Positional(elements) if elements.len() > params.len() => {
                 return Err(Failure::params(format!(
-                    "too many parameters for {}: it takes at most {} and got {}; leave the rest \
-                     out",
+                    "too many parameters for {}: it takes at most {} and got {}{}; leave the \
+                     rest out",
                     method.name,
                     params.len(),
-                    elements.len()
+                    elements.len(),
+                    if elements.len() == PARSED_PARAMS_MAX {
+                        " or more"
+                    } else {
+                        ""
+                    }
                 )));
             }
             Params::Positional(elements) => {

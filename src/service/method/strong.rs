@@ -235,15 +235,13 @@ pub(super) fn remove(args: &Args<'_>, key: &Key) -> Result<Option<Call>, Failure
     })))
 }
 
-#[derive(Deserialize)]
-#[serde(untagged, deny_unknown_fields)]
-#[serde(
-    expecting = "a condition needs either 'key' and 'version' (from an earlier response, or \
-                 null), or 'lease'"
-)]
-enum ConditionText {
-    Version { key: Key, version: Option<Version> },
-    Held { lease: u64 },
+/// Not an untagged enum, because serde would first build a tree of whatever the client has sent.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ConditionText {
+    key: Option<Key>,
+    version: Option<Version>,
+    lease: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -333,15 +331,27 @@ fn read_step(step: StepText<'_>, name: &str) -> Result<Step, Failure> {
     Ok(step)
 }
 
-fn transaction(args: &Args<'_>) -> Result<Transaction, Failure> {
-    let conditions = list::<ConditionText>(args, "if")?;
-    let conditions = conditions.into_iter().map(|condition| match condition {
-        ConditionText::Held { lease } => Ok(Condition::Held(Revision(lease))),
-        ConditionText::Version { key, version } => {
+fn read_condition(json: &RawValue) -> Result<Condition, Failure> {
+    let object = Some(json.get()).filter(|text| text.starts_with('{'));
+    let text = object.and_then(|text| serde_json::from_str(text).ok());
+    let text: ConditionText = text.unwrap_or_default();
+    match (text.key, text.version, text.lease) {
+        (None, None, Some(lease)) => Ok(Condition::Held(Revision(lease))),
+        (Some(key), version, None) => {
             check_strong(&key, "if")?;
             Ok(Condition::Version(key, version.map(Into::into)))
         }
-    });
+        _ => Err(Failure::params(
+            "parameter 'if' cannot be read: a condition needs either 'key' and 'version' (from \
+             an earlier response, or null), or 'lease'",
+        )),
+    }
+}
+
+fn transaction(args: &Args<'_>) -> Result<Transaction, Failure> {
+    let conditions = list::<&RawValue>(args, "if")?
+        .into_iter()
+        .map(read_condition);
     let conditions = conditions.collect::<Result<_, Failure>>()?;
     let (then, otherwise) = (steps(args, "then")?, steps(args, "else")?);
     Ok(Transaction::new(conditions, then, otherwise)?)

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use serde_json::value::RawValue;
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value as JsonValue, json};
 
 use roundel_base::call::{Call, Consistency, Reply};
@@ -34,28 +35,26 @@ use crate::{Backend, Failure, Service};
 /// The time that scripts get to run when a board leaves.
 const LEAVING_TIME: Duration = Duration::from_millis(500);
 
-/// Converts a value for a script's event. Bytes become a base64 string.
-fn value_to_json(value: &Value) -> Option<JsonValue> {
-    use base64::Engine;
-    match value {
-        Value::Json(json) => serde_json::from_slice(json).ok(),
-        Value::Binary(bytes) => Some(
-            base64::engine::general_purpose::STANDARD
-                .encode(bytes)
-                .into(),
-        ),
-    }
+/// The object that tells a script why it runs.
+#[derive(Serialize)]
+struct Event {
+    #[serde(flatten)]
+    members: JsonValue,
+    /// Kept as text, because a tree can take over 100 times the memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Box<RawValue>>,
 }
 
-/// Adds a key's value to an event. For the record of a file, it adds the size and the entity tag.
-fn describe_value(event: &mut JsonValue, key: &Key, value: &Value, version: Version) {
-    event["version"] = version.to_string().into();
-    if !key.is_own() {
-        event["value"] = value_to_json(value).unwrap_or_default();
-    } else if let Some(object) = Object::from_value(value) {
-        event["size"] = object.size().into();
-        event["etag"] = object.etag().into();
-    }
+/// Converts a value for a script's event. Bytes become a base64 string.
+fn value_to_json(value: &Value) -> Box<RawValue> {
+    use base64::Engine;
+    let json = match value {
+        Value::Json(json) => serde_json::from_slice(json),
+        Value::Binary(bytes) => {
+            to_raw_value(&base64::engine::general_purpose::STANDARD.encode(bytes))
+        }
+    };
+    json.unwrap_or_default()
 }
 
 /// Returns whether a run waits until it can start. A timer's firing instead moves to the next
@@ -271,12 +270,11 @@ impl<B: Backend> Service<B> {
     async fn call_rule_method(
         &self,
         rule: &Rule,
-        event: &JsonValue,
+        event: &RawValue,
         context: &CallContext,
     ) -> Outcome {
         let Some(method) = &rule.method else {
-            let event = RawValue::from_string(event.to_string());
-            return Ok(event.unwrap_or_else(|_| RawValue::NULL.to_owned()));
+            return Ok(event.to_owned());
         };
         self.count_direct_write(method, context)?;
         let given = rule.params.as_ref().map(|params| Json::from_raw(params));
@@ -304,7 +302,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Builds the event object that tells a script why it runs.
-    async fn build_event(&self, rule: &Rule, firing: &Firing) -> JsonValue {
+    async fn build_event(&self, rule: &Rule, firing: &Firing) -> Box<RawValue> {
         let name = public_name(rule);
         let mut event = json!({"cause": RunCause::from(&firing.cause), "name": name});
         if let Some((key, version)) = firing.cause.key() {
@@ -315,16 +313,23 @@ impl<B: Backend> Service<B> {
             }
             event["version"] = version.to_string().into();
         }
+        let mut written = None;
         match &firing.cause {
             Cause::Timer { .. } | Cause::Delay { .. } => event["late_ms"] = firing.late_ms.into(),
             Cause::Changed {
                 change: Change::Written(value),
                 ..
-            } => event["value"] = value_to_json(value).unwrap_or_default(),
+            } => written = Some(value_to_json(value)),
             Cause::Removed { .. } | Cause::Expired { .. } | Cause::Changed { .. } => {}
             Cause::Written { key, version } | Cause::Sweep { key, version } => {
                 if let Some((value, version)) = self.read_at_least(key, *version).await {
-                    describe_value(&mut event, key, &value, version);
+                    event["version"] = version.to_string().into();
+                    if !key.is_own() {
+                        written = Some(value_to_json(&value));
+                    } else if let Some(object) = Object::from_value(&value) {
+                        event["size"] = object.size().into();
+                        event["etag"] = object.etag().into();
+                    }
                 }
             }
             Cause::Event { board, .. } => {
@@ -336,7 +341,11 @@ impl<B: Backend> Service<B> {
         if firing.again {
             event["again"] = true.into();
         }
-        event
+        let event = Event {
+            members: event,
+            value: written,
+        };
+        to_raw_value(&event).unwrap_or_default()
     }
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.

@@ -15,18 +15,16 @@ use super::catalog::Route;
 use super::define::RouteTarget;
 use crate::cause::{RunCause, RunEvent};
 use crate::context::CallContext;
-use crate::method::Outcome;
+use crate::method::{Outcome, PARSED_PARAMS_MAX, trim_params};
 use crate::{Backend, Service};
 
 /// Parses the parameters of a request from their text.
 pub(crate) fn params_of(text: Json<'_>) -> Params<'_> {
-    match text.members() {
-        Some(members) => Params::Named(members),
-        None => match serde_json::from_str::<Vec<&RawValue>>(text.text()) {
-            Ok(elements) => Params::Positional(elements.into_iter().map(Json::from_raw).collect()),
-            Err(_) => Params::Bare(text),
-        },
-    }
+    let elements = || text.elements(PARSED_PARAMS_MAX).map(Params::Positional);
+    let params = text.members().map(Params::Named).or_else(elements);
+    let mut params = params.unwrap_or(Params::Bare(text));
+    trim_params(&mut params);
+    params
 }
 
 impl<B: Backend> Service<B> {

@@ -150,7 +150,7 @@ impl<B: Backend> Service<B> {
         };
         let run = self.call_script(&script, Some(params), &context);
         let answer = race(run, self.sleep(STRATEGY_TIMEOUT)).await?.ok()?;
-        serde_json::from_str(answer.get()).ok()
+        crate::json_tree::parse(answer.get())
     }
 
     /// Runs code and logs the run.

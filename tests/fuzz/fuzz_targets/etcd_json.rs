@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::etcd::json(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::run("etcd_json", bytes));

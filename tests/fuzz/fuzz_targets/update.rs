@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::update(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::run("update", bytes));
