@@ -1,7 +1,10 @@
 //! Text for and from users: counts with their nouns, and files saved by editors, whose byte-order
 //! mark is ignored and whose other encodings are reported.
 
+use std::borrow::Cow;
 use std::fmt::Display;
+
+use crate::limit;
 
 /// The UTF-8 byte-order mark, which some editors write before the first character.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -58,6 +61,16 @@ pub fn is_utf16(bytes: &[u8]) -> bool {
         }
         _ => false,
     }
+}
+
+/// Cuts the middle out of a reason that quotes a long input. The cause and the remedy remain.
+pub fn shortened(reason: &str) -> Cow<'_, str> {
+    if reason.len() <= limit::REASON_BYTES_MAX {
+        return reason.into();
+    }
+    let (bytes, half) = (reason.as_bytes(), limit::REASON_BYTES_MAX / 2);
+    let [start, end] = [&bytes[..half], &bytes[bytes.len() - half..]].map(String::from_utf8_lossy);
+    format!("{start} … {end}").into()
 }
 
 #[cfg(test)]

@@ -11,9 +11,9 @@ use serde_json::value::{RawValue, to_raw_value};
 use roundel_base::call::{CallError, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::limit;
 use roundel_base::merge::{Kind, MergeError};
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
+use roundel_base::text::shortened;
 use roundel_base::version::Version;
 use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::HistoryError;
@@ -62,16 +62,6 @@ struct Mismatch<'a> {
     reason: &'a str,
     #[serde(rename = "type")]
     kind: &'static str,
-}
-
-/// Cuts the middle out of a reason that quotes a long input. The cause and the remedy remain.
-fn shortened(reason: &str) -> Cow<'_, str> {
-    if reason.len() <= limit::REASON_BYTES_MAX {
-        return reason.into();
-    }
-    let (bytes, half) = (reason.as_bytes(), limit::REASON_BYTES_MAX / 2);
-    let [start, end] = [&bytes[..half], &bytes[bytes.len() - half..]].map(String::from_utf8_lossy);
-    format!("{start} … {end}").into()
 }
 
 impl Failure {

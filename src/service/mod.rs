@@ -65,7 +65,6 @@ mod file;
 mod host;
 pub mod http;
 pub mod journal;
-mod json_tree;
 pub mod machine;
 pub mod method;
 #[doc(hidden)]

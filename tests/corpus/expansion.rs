@@ -9,21 +9,11 @@ use roundel::base::rng::{Rng, RngExt, seeded};
 use roundel::wire::mdns::Message;
 use roundel_test_support::wait::is_long;
 
+use crate::target::memory::SCRIPTED;
 use crate::{MEASURING, corpus, target};
 
 /// Two such stretches still fit an XML document.
 const STRETCH_BYTES: usize = 30_000;
-/// The inputs of these targets are lists of events or of damage, which they carry out one by one.
-const SCRIPTED: [&str; 8] = [
-    "board",
-    "council_machine",
-    "discovery",
-    "extract",
-    "messaging",
-    "session",
-    "site_link",
-    "store",
-];
 
 /// Repeats a few bytes many times. In a binary format, their count may replace the byte before.
 fn stretch(input: &mut Vec<u8>, at: usize, rng: &mut Rng) {

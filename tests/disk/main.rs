@@ -3,7 +3,7 @@
 //! acknowledged write must survive.
 //!
 //! Each test runs in its own network and mount namespace, which needs root. `./tests/run` installs
-//! strace and e2fsprogs, and runs these tests against the release binary. A card that fills up
+//! strace and e2fsprogs, and runs these tests. A card that fills up
 //! while the board runs is tested in `tests/daemon`. `log_writes` also needs user-mode-linux, and
 //! is started by `log_writes.sh`.
 

@@ -1,5 +1,5 @@
-//! Requests from another host whose parsed form or reply could be far larger than their text. The
-//! board has 128 MB of memory.
+//! Requests whose parsed form or reply could be far larger than their text. Those that need no
+//! credentials come from another host, to a board with 128 MB of memory.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ const GROWTH_BYTES_MAX: u64 = 32 << 20;
 const CPU_MAX: Duration = Duration::from_secs(5);
 const JSON: &str = "Content-Type: application/json";
 
-fn start(lab: &Lab) -> Node<'_> {
-    let node = Node::start_configured(lab, 0, "n1", "open = true");
+fn start<'a>(lab: &'a Lab, settings: &str) -> Node<'a> {
+    let node = Node::start_configured(lab, 0, "n1", settings);
     wait::until_true("it stores", DEADLINE, || node.put("strong/a", "b").is_ok());
     node
 }
@@ -45,7 +45,8 @@ fn bounded<T>(node: &Node, what: &str, work: impl FnOnce() -> T) -> T {
 fn send(lab: &Lab, node: &Node, from: usize, head: [&'static str; 2], body: String) -> Response {
     let (what, bytes) = (format!("{} {body:.100}", head[0]), body.len());
     let client = Client::new(node.endpoint(), DEADLINE);
-    let request = move || client.request(head[0], &head[1..], body.as_bytes());
+    let host = format!("Host: {}", node.endpoint());
+    let request = move || client.request(head[0], &[head[1], &host], body.as_bytes());
     let response = bounded(node, &what, || lab.board(from).agent().run(request)).expect(&what);
     assert!(
         response.body.len() < 2 * bytes,
@@ -84,7 +85,7 @@ fn call(method: &str, is_dry: bool, params: &str) -> String {
 #[test]
 fn long_namespace_of_many_elements_is_refused_by_soap_and_webdav() {
     let lab = Lab::new(ROUNDEL, "namespace", 2);
-    let node = start(&lab);
+    let node = start(&lab, "open = true");
     let _cgroup = MemoryCgroup::around(&node);
     let body = format!(
         "<a xmlns='{}'>{}</a>",
@@ -112,7 +113,7 @@ fn long_namespace_of_many_elements_is_refused_by_soap_and_webdav() {
 #[test]
 fn costly_json_takes_bounded_memory_time_and_reply() {
     let lab = Lab::new(ROUNDEL, "json", 2);
-    let node = start(&lab);
+    let node = start(&lab, "");
     let _cgroup = MemoryCgroup::around(&node);
     for value in costly_values(1_000_000) {
         let rpc = |from, body| send(&lab, &node, from, ["POST /rpc", JSON], body).body;
@@ -134,14 +135,15 @@ fn costly_json_takes_bounded_memory_time_and_reply() {
 
 #[test]
 fn trigger_receives_a_costly_value_in_bounded_memory() {
-    let lab = Lab::new(ROUNDEL, "event", 2);
-    let node = start(&lab);
+    let lab = Lab::new(ROUNDEL, "event", 1);
+    crate::keys::give_key(&lab, 0, 1);
+    let node = start(&lab, "");
     let trigger = json!({"name": "note", "prefix": "in", "method": "put",
         "params": {"key": "out", "value": "seen"}});
     node.call("set_trigger", trigger).unwrap();
     let [value, ..] = costly_values(500_000);
     bounded(&node, "a trigger", || {
-        send(&lab, &node, 1, ["PUT /kv/in", JSON], value);
+        send(&lab, &node, 0, ["PUT /kv/in", JSON], value);
         wait::until_true("it runs", DEADLINE, || node.get("out").is_ok());
     });
 }

@@ -1,7 +1,6 @@
 //! The LAN lab: real boards in network namespaces on one bridge. Needs root; no traffic leaves
-//! through the host's interfaces. `./tests/run` runs it against the release binary, three tests at
-//! a time, and reruns failed tests one by one. Measurements are printed, and asserted at five times
-//! the goal.
+//! through the host's interfaces. `./tests/run` runs three tests at a time. Measurements are
+//! printed, and asserted at five times the goal.
 
 mod access;
 mod audit;

@@ -21,7 +21,7 @@ use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::strong::is_strong;
 use roundel_base::strong::request::Revision;
-use roundel_wire::jsonrpc::{Code, Json, Params, Request, nearest};
+use roundel_wire::jsonrpc::{Code, Fault, Json, Message, Params, Request, nearest};
 
 use super::{Method, Param, Takes};
 
@@ -33,6 +33,19 @@ const REVISION_MAX: u64 = (1 << 53) - 1;
 /// The parameters of a request that are kept in parsed form: more than any built-in method takes,
 /// so that binding still refuses a longer list. Scripts and other boards receive the whole text.
 pub(crate) const PARSED_PARAMS_MAX: usize = 64;
+
+/// Parses a document into the form that is kept while it runs.
+pub(crate) fn parse_message(body: &[u8]) -> Result<Message<'_>, Fault> {
+    let mut message = Message::parse(body)?;
+    let requests = match &mut message {
+        Message::Single(request) => std::slice::from_mut(request),
+        Message::Batch(requests) => requests,
+    };
+    for request in requests.iter_mut().flatten() {
+        trim_params(&mut request.params);
+    }
+    Ok(message)
+}
 
 /// Drops the parameters beyond [`PARSED_PARAMS_MAX`]. A long list of short ones takes eight times
 /// the memory of its text.

@@ -140,7 +140,7 @@ impl Format {
     /// Checks that a response confirms the delivery.
     pub(super) fn check(self, response: &Response) -> Result<(), Undelivered> {
         let (status, headers) = (response.status, &response.headers);
-        let body = crate::json_tree::parse(&response.body).unwrap_or_default();
+        let body = roundel_wire::jsonrpc::tree::parse(&response.body).unwrap_or_default();
         let is_unknown = response.body.starts_with("OK (not found)") || body["ok"] == false;
         let is_page = headers
             .get("content-type")

@@ -124,7 +124,7 @@ impl<B: Backend> Service<B> {
             return device.await;
         }
         let text = encode_request(call);
-        let request = match crate::rpc::parse(text.as_bytes()) {
+        let request = match crate::method::parse_message(text.as_bytes()) {
             Ok(Message::Single(Ok(request))) => request,
             Ok(Message::Single(Err(invalid))) => {
                 return Err(Failure::new(invalid.code, invalid.reason));

@@ -150,7 +150,7 @@ impl<B: Backend> Service<B> {
         };
         let run = self.call_script(&script, Some(params), &context);
         let answer = race(run, self.sleep(STRATEGY_TIMEOUT)).await?.ok()?;
-        crate::json_tree::parse(answer.get())
+        roundel_wire::jsonrpc::tree::parse(answer.get())
     }
 
     /// Runs code and logs the run.

@@ -30,7 +30,7 @@ use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::rnd1::{Party, body_digest};
-use roundel_wire::jsonrpc::{Code, Dest, Fault, Invalid, Json, Message, Params, Request};
+use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
 
 pub(crate) use destination::join_all;
 use response::{Completed, emit};
@@ -39,7 +39,7 @@ pub(crate) use response::{Dialect, RpcResponse};
 use super::call::{CallOptions, Denial, check_secret};
 use super::context::CallContext;
 use super::method::{
-    ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, trim_params, watches_one_key,
+    ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, parse_message, watches_one_key,
 };
 use super::principal::Principal;
 use super::{Backend, Failure, Service};
@@ -54,7 +54,7 @@ impl<B: Backend> Service<B> {
         is_confidential: bool,
         dialect: Dialect,
     ) -> RpcResponse {
-        let message = match parse(body) {
+        let message = match parse_message(body) {
             Ok(message) => message,
             Err(fault) => {
                 let failure = Failure::new(fault.code(), fault.to_string());
@@ -226,7 +226,7 @@ impl<B: Backend> Service<B> {
             return Some(answer);
         }
         let service = self.charged_as_forwarded(request.len());
-        let done = match parse(&request) {
+        let done = match parse_message(&request) {
             Ok(Message::Single(request)) => service.0.run_forwarded_request(request).await,
             Ok(Message::Batch(_)) => {
                 let reason = "a batch cannot be relayed; send its requests one by one";
@@ -507,19 +507,6 @@ fn is_dry(method: &Method, args: &Args<'_>, context: &CallContext) -> bool {
 /// Returns whether a request has no condition, and is for this board alone.
 fn is_plain(request: &Request<'_>) -> bool {
     request.dest == Dest::Here && request.cond.is_none() && !request.is_for_several()
-}
-
-/// Parses a document into the form that is kept while it runs.
-pub(crate) fn parse(body: &[u8]) -> Result<Message<'_>, Fault> {
-    let mut message = Message::parse(body)?;
-    let requests = match &mut message {
-        Message::Single(request) => std::slice::from_mut(request),
-        Message::Batch(requests) => requests,
-    };
-    for request in requests.iter_mut().flatten() {
-        trim_params(&mut request.params);
-    }
-    Ok(message)
 }
 
 fn requests<'m, 'a>(message: &'m Message<'a>) -> &'m [Result<Request<'a>, Invalid<'a>>] {

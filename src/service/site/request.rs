@@ -236,7 +236,7 @@ impl<B: Backend> Sites<'_, B> {
             let reason = "its owner allows no calls; they can change that with `roundel site set`";
             return Err(Failure::new(Code::Unauthorized, reason));
         };
-        let request = match crate::rpc::parse(text) {
+        let request = match crate::method::parse_message(text) {
             Ok(Message::Single(Ok(request))) => request,
             Ok(_) => return Err(Failure::new(Code::InvalidRequest, "send one valid request")),
             Err(fault) => return Err(Failure::new(fault.code(), reason(&fault))),

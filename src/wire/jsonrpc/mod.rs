@@ -13,6 +13,7 @@ mod query;
 mod request;
 mod response;
 mod scan;
+pub mod tree;
 mod vts;
 
 pub use code::Code;

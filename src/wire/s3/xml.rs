@@ -10,6 +10,8 @@ use std::fmt::{Display, Write};
 use quick_xml::Reader;
 use quick_xml::events::Event;
 
+use roundel_base::text::shortened;
+
 use super::error::{Code, Error, quoted};
 use crate::xml::{is_xml_char, predefined_entity};
 
@@ -189,10 +191,10 @@ impl Error {
         // A message may repeat the client's text.
         xml.text(
             "Message",
-            &self.message.replace(|c| !is_xml_char(c), "\u{fffd}"),
+            &shortened(&self.message).replace(|c| !is_xml_char(c), "\u{fffd}"),
         );
         for (name, text) in &self.details {
-            xml.text_if_legal(name, text);
+            xml.text_if_legal(name, &shortened(text));
         }
         xml.text("RequestId", request_id);
         xml.finish()

@@ -101,7 +101,7 @@ pub(in crate::program) fn params(method: &str, params: &str) -> Option<String> {
     if !matches!(method, "set_device" | "set_program") {
         return None;
     }
-    let mut params = crate::json_tree::parse(params).unwrap_or_default();
+    let mut params = roundel_wire::jsonrpc::tree::parse(params).unwrap_or_default();
     match (method, &mut params) {
         ("set_device", device) => mask_device(device),
         (_, Value::Object(lists)) => {

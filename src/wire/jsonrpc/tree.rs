@@ -1,7 +1,7 @@
 //! Parses JSON from outside into a tree of bounded size.
 //!
 //! A [`Value`] can take over 100 times the memory of its text. Where no tree is needed, use
-//! [`Json`](roundel_wire::jsonrpc::Json), which keeps the text.
+//! [`Json`](super::Json), which keeps the text.
 
 use serde_json::Value;
 
@@ -12,8 +12,8 @@ const OBJECT_BYTES: usize = 640;
 /// The first allocation of an array, or one more member or element with its spare capacity.
 const ENTRY_BYTES: usize = 128;
 
-/// Returns `None` if the text is not JSON, or its tree would exceed [`TREE_BYTES_MAX`].
-pub(crate) fn parse(text: &str) -> Option<Value> {
+/// Returns `None` if the text is not JSON, or its tree would exceed 4 MiB.
+pub fn parse(text: &str) -> Option<Value> {
     let (mut tree_bytes, mut is_in_string) = (0, false);
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
