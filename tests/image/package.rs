@@ -15,6 +15,7 @@ fn build_package(architecture: &str, binary: &Path) -> PathBuf {
         .arg(architecture)
         .arg("--binary")
         .arg(binary)
+        .env("DPKG_DEB_COMPRESSOR_LEVEL", "0")
         .output()
         .expect("image/deb.sh runs");
     let text = String::from_utf8_lossy(&output.stderr);

@@ -88,7 +88,8 @@ const MUTANT_SEEDS: u64 = 2_000;
 const FORMING_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 20 };
 const FORMING_TIME_MAX: Duration = Duration::from_secs(10);
 /// Number of seeds under which each scenario is played.
-const SCENARIO_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 5 };
+const SCENARIO_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 2 };
+const SCENARIO_SEEDS_LONG: u64 = 5;
 /// Number of random seeds that may fail in a run. One in several thousand finds a bug, which is
 /// printed for investigation, and bad luck should not block an unrelated change. A long campaign
 /// allows no failure.
@@ -335,13 +336,17 @@ fn scenario_scripts_pass() {
     scripts.sort();
     assert!(scripts.len() >= 9, "scripts were found");
     let chosen = std::env::var("ROUNDEL_SCENARIO").ok();
+    let seeds = match std::env::var_os("ROUNDEL_LONG") {
+        Some(_) => SCENARIO_SEEDS_LONG,
+        None => SCENARIO_SEEDS,
+    };
     for path in scripts {
         let name = path.file_stem().unwrap().to_string_lossy().into_owned();
         if chosen.as_ref().is_some_and(|chosen| *chosen != name) {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        for seed in 0..SCENARIO_SEEDS {
+        for seed in 0..seeds {
             let verbose = env_number("ROUNDEL_SEED") == Some(seed);
             println!("{name}, seed {seed}");
             script::play(&text, seed, verbose);

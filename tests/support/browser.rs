@@ -18,7 +18,7 @@ use tempfile::TempDir;
 const DEADLINE: Duration = Duration::from_secs(20);
 const PORT: u16 = 9_515;
 /// Disables DNS lookups, downloads and reporting. The namespace has no route to the outside anyway.
-const ARGUMENTS: [&str; 9] = [
+const ARGUMENTS: [&str; 11] = [
     "--headless=new",
     // Required because the browser runs as root.
     "--no-sandbox",
@@ -29,6 +29,10 @@ const ARGUMENTS: [&str; 9] = [
     "--disable-component-update",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 10.*",
     "--hide-scrollbars",
+    // The browser's own pages would take two thirds of its start.
+    "--disable-extensions",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI,\
+     SpareRendererForSitePerProcess",
 ];
 
 /// A running browser with one tab.
@@ -77,11 +81,12 @@ impl Browser {
         );
         let directory = format!("--user-data-dir={}", browser._profile.path().display());
         let arguments: Vec<&str> = ARGUMENTS.into_iter().chain([directory.as_str()]).collect();
+        let blank = json!({"restore_on_startup": 4, "startup_urls": ["about:blank"]});
         let capabilities = json!({"capabilities": {"alwaysMatch": {
             // A board's certificate is self-signed, so a user has to accept it too.
             "acceptInsecureCerts": accepts_any_certificate,
             "goog:loggingPrefs": {"browser": "ALL"},
-            "goog:chromeOptions": {"args": arguments}}}});
+            "goog:chromeOptions": {"args": arguments, "prefs": {"session": blank}}}}});
         let session = request("POST", "/session", &capabilities);
         let session = session.unwrap_or_else(|error| panic!("no browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session").to_owned();

@@ -3,15 +3,26 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// Polls `check` until it returns a value. Its errors describe what is still missing.
 ///
 /// # Panics
 /// At the deadline, with the last error.
-pub fn until<T>(what: &str, deadline: Duration, check: impl FnMut() -> Result<T, String>) -> T {
-    let found = poll(deadline, POLL_INTERVAL, check);
-    found.unwrap_or_else(|missing| panic!("{what}: not within {deadline:?}: {missing}"))
+pub fn until<T>(what: &str, deadline: Duration, mut check: impl FnMut() -> Result<T, String>) -> T {
+    let start = Instant::now();
+    loop {
+        match check() {
+            Ok(found) => return found,
+            Err(missing) => assert!(
+                start.elapsed() < deadline,
+                "{what}: not within {deadline:?}: {missing}"
+            ),
+        }
+        // A long wait leaves the cores to other tests, and is at most a twentieth longer for it.
+        thread::sleep((start.elapsed() / 20).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
+    }
 }
 
 /// Like [`until`], and also returns how long the wait took.
