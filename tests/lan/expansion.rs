@@ -111,6 +111,30 @@ fn long_namespace_of_many_elements_is_refused_by_soap_and_webdav() {
 }
 
 #[test]
+fn folder_listing_has_each_property_once_and_comes_in_small_pieces() {
+    let lab = Lab::new(ROUNDEL, "listing", 1);
+    let node = start(&lab, "open = true");
+    let client = Client::new(node.endpoint(), DEADLINE);
+    let host = format!("Host: {}", node.endpoint());
+    let listing = lab.board(0).agent().run(move || {
+        let kind = format!("Content-Type: a/{}", "&".repeat(2_000));
+        let status = |line: &str| client.request(line, &[&host, &kind], b"").unwrap().status;
+        wait::until_true("a bucket", DEADLINE, || status("MKCOL /dav/album") == 201);
+        (0..150).for_each(|it| assert!(status(&format!("PUT /files/album/f{it}")) < 300));
+        let names = "<getcontenttype/>".repeat(20);
+        let body = format!("<propfind xmlns='DAV:'><prop>{names}</prop></propfind>");
+        let listed = client.request("PROPFIND /dav/album", &[&host], body.as_bytes());
+        listed.unwrap().body
+    });
+    assert_eq!(listing.matches(">a/&amp;").count(), 150);
+    assert!((0..150).all(|it| listing.contains(&format!("/f{it}<"))));
+    let pieces = listing
+        .lines()
+        .filter_map(|it| usize::from_str_radix(it, 16).ok());
+    assert!(pieces.max().expect("it is chunked") < 300_000);
+}
+
+#[test]
 fn costly_json_takes_bounded_memory_time_and_reply() {
     let lab = Lab::new(ROUNDEL, "json", 2);
     let node = start(&lab, "");

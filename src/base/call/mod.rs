@@ -406,10 +406,11 @@ pub enum CallError {
     /// The lease has expired or was revoked.
     #[error("lease {0} has expired or was released; take the lock again")]
     Over(u64),
-    /// The strong keys are full.
+    /// A transaction reads too much, or the strong keys are full. The log has one result for both.
     #[error(
-        "the strong keys are full: the limits are 16,384 keys, 8 MiB in total and 4,096 leases; \
-         remove some, or store large values under ordinary keys"
+        "the transaction reads more than 512 KiB, or the strong keys are full: the limits are \
+         16,384 keys, 8 MiB in total and 4,096 leases; read fewer keys at once, and see whether \
+         `roundel status` reports a limit"
     )]
     Full,
     /// No board of that id is in the roster.

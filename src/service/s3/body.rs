@@ -147,9 +147,8 @@ impl<B: Backend> S3Call<B> {
         &mut self,
         checksum: Option<Checksum>,
     ) -> Result<Bytes, Error> {
-        let too_large = || xml::malformed("exceeds 2 MiB");
         if self.payload.length > Some(xml::DOCUMENT_BYTES_MAX as u64) {
-            return Err(too_large());
+            return Err(xml::too_large());
         }
         let (mut content, mut document) = (self.content(), BytesMut::new());
         // A request without a body keeps its work permit.
@@ -158,7 +157,7 @@ impl<B: Backend> S3Call<B> {
         {
             let length = document.len() + bytes.len();
             if length > xml::DOCUMENT_BYTES_MAX {
-                return Err(too_large());
+                return Err(xml::too_large());
             }
             // The parsed form takes about as much again.
             let charged = self.service.charge_body(&self.request, 2 * length);

@@ -93,7 +93,7 @@ impl<B: Backend> Service<B> {
             Err(SoapError::Xml(error @ XmlError::TooLong { .. })) => {
                 return refuse(
                     413,
-                    format!("{error}; larger ones can be put over JSON-RPC"),
+                    format!("{error}; large values can be put over JSON-RPC"),
                 );
             }
             Err(error) => return self.refuse_envelope(error),

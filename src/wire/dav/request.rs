@@ -1,5 +1,7 @@
 //! The documents of PROPFIND, PROPPATCH and LOCK, and the properties that a client has stored.
 
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -18,7 +20,7 @@ pub enum Find {
     All,
     /// The names of all.
     Names,
-    /// These. The elements are empty.
+    /// These. The elements are empty and distinct.
     Listed(Vec<Element>),
 }
 
@@ -81,7 +83,11 @@ pub fn find(body: &[u8]) -> Result<Find, Malformed> {
     match ["prop", "propname", "allprop"].map(|name| root.child(name)) {
         [Some(listed), None, None] => {
             check_names(listed.children.iter())?;
-            Ok(Find::Listed(listed.children.iter().map(name_of).collect()))
+            // A repeated name would repeat its value for each resource.
+            let mut seen = BTreeSet::new();
+            let names =
+                (listed.children.iter()).filter(|it| seen.insert((&it.namespace, &it.name)));
+            Ok(Find::Listed(names.map(name_of).collect()))
         }
         [None, Some(_), None] => Ok(Find::Names),
         [None, None, Some(_)] => Ok(Find::All),

@@ -37,6 +37,12 @@ pub fn malformed(cause: &str) -> Error {
     Error::new(Code::MalformedXML, message)
 }
 
+/// Refuses a document above [`DOCUMENT_BYTES_MAX`].
+pub fn too_large() -> Error {
+    let message = "the XML exceeds 2 MiB; name fewer keys in one request";
+    Error::new(Code::MalformedXML, message)
+}
+
 /// Parses a document with this root, and passes each child of the root to `visit`.
 pub(super) fn read(
     bytes: &[u8],
@@ -44,7 +50,7 @@ pub(super) fn read(
     visit: &mut dyn FnMut(Child) -> Result<(), Error>,
 ) -> Result<(), Error> {
     if bytes.len() > DOCUMENT_BYTES_MAX {
-        return Err(malformed("exceeds 2 MiB"));
+        return Err(too_large());
     }
     let ill_formed = || malformed("is not well formed");
     let text = std::str::from_utf8(bytes).map_err(|_| malformed("is not UTF-8"))?;

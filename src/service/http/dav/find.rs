@@ -19,6 +19,8 @@ use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces};
 
 /// The entries in one piece of the response.
 const PAGE_ENTRIES: usize = 200;
+/// The bytes of a piece with several entries. One entry can take 50 kB.
+const PAGE_BYTES_MAX: usize = 256 * 1_024;
 
 /// The members of a folder that are still to be sent.
 struct Listing<B> {
@@ -28,6 +30,8 @@ struct Listing<B> {
     folder: String,
     /// `None` before the first page, and after the last.
     after: Option<String>,
+    /// The entries to ask for next, from 1 to [`PAGE_ENTRIES`].
+    entries: usize,
     /// The text that was not sent yet.
     text: String,
     /// Bounds the number of large listings.
@@ -36,25 +40,35 @@ struct Listing<B> {
 
 impl<B: Backend> Listing<B> {
     async fn read_page(&mut self) -> Result<(), ObjectError> {
-        let folder = (&self.bucket, self.folder.as_str());
-        let page = self
-            .objects
-            .members(folder, self.after.take(), PAGE_ENTRIES)
-            .await?;
+        loop {
+            let (folder, after) = ((&self.bucket, self.folder.as_str()), self.after.clone());
+            let page = self.objects.members(folder, after, self.entries).await?;
+            let Some(text) = self.encode(page.entries) else {
+                self.entries = self.entries.div_ceil(4);
+                continue;
+            };
+            self.entries = PAGE_ENTRIES.min(self.entries * 2);
+            self.text += &text;
+            self.after = page.next;
+            self.text
+                .extend(self.after.is_none().then_some(MULTISTATUS_END));
+            return Ok(());
+        }
+    }
+
+    /// Returns the responses for a page, or `None` if the page must have fewer entries.
+    fn encode(&self, entries: Vec<(String, Resource)>) -> Option<String> {
         let start = self.folder.len() + usize::from(!self.folder.is_empty());
-        for (key, resource) in page
-            .entries
-            .into_iter()
-            .filter(|it| is_segment(&it.0[start..]))
-        {
+        let mut text = String::new();
+        for (key, resource) in entries.into_iter().filter(|it| is_segment(&it.0[start..])) {
             let bucket = self.bucket.to_string();
             self.query
-                .push(&mut self.text, &Place { bucket, key }, &resource, false);
+                .push(&mut text, &Place { bucket, key }, &resource, false);
+            if text.len() > PAGE_BYTES_MAX && self.entries > 1 {
+                return None;
+            }
         }
-        self.after = page.next;
-        self.text
-            .extend(self.after.is_none().then_some(MULTISTATUS_END));
-        Ok(())
+        Some(text)
     }
 }
 
@@ -118,6 +132,7 @@ impl<B: Backend> DavCall<B> {
             objects: self.objects.clone(),
             folder: self.place.key.clone(),
             after: None,
+            entries: PAGE_ENTRIES,
             slot: None,
             query,
             bucket,

@@ -23,6 +23,9 @@ use super::{KEY_VALUE_OVERHEAD_BYTES, reply_bytes};
 const WORK_MAX: usize = 8 * ITEMS_MAX;
 /// Comparing or sorting this many bytes of values counts like visiting one key.
 const BYTES_PER_WORK: usize = BYTES_MAX / ITEMS_MAX;
+/// The keys in one reply. A short key takes far more memory than [`reply_bytes`] counts. A write
+/// reaches its limit of bytes first, so voters of all releases agree on its result.
+const REPLY_KEYS_MAX: usize = 2 * ITEMS_MAX;
 
 /// Keys that differ from the state; `None` for one that does not exist.
 type Overlay = BTreeMap<Key, Option<Arc<Item>>>;
@@ -38,6 +41,7 @@ pub(super) struct Plan<'a> {
     pub(super) steps: Vec<Step>,
     pub(super) results: Vec<OpResult>,
     work: usize,
+    reply_keys: usize,
     reply_bytes: usize,
     reply_bytes_max: usize,
 }
@@ -55,6 +59,7 @@ impl<'a> Plan<'a> {
             steps: Vec::new(),
             results: Vec::new(),
             work: 0,
+            reply_keys: 0,
             reply_bytes: 0,
             reply_bytes_max,
         };
@@ -253,6 +258,10 @@ impl<'a> Plan<'a> {
 
     /// Counts a key towards the limit of the reply, which always has room for one.
     fn add_to_reply(&mut self, kv: KeyValue) -> Result<KeyValue, EtcdError> {
+        self.reply_keys += 1;
+        if self.reply_keys > REPLY_KEYS_MAX {
+            return Err(EtcdError::TooManyKeys);
+        }
         self.reply_bytes += reply_bytes(&kv);
         let slack = limit::KEY_BYTES_MAX + KEY_VALUE_OVERHEAD_BYTES;
         match self.reply_bytes > self.reply_bytes_max + slack {

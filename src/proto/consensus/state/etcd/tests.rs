@@ -211,6 +211,9 @@ fn work_of_a_transaction_is_bounded() {
     assert!(state.read_txn(&txn(vec![count.clone(); 60])).is_ok());
     let many = state.read_txn(&txn(vec![count; 128]));
     assert_eq!(many, Err(EtcdError::TooManyKeys));
+    let read = |times| state.read_txn(&txn(vec![range(KeyRange::all(), Revision(0)); times]));
+    assert!(read(16).is_ok());
+    assert_eq!(read(17), Err(EtcdError::TooManyKeys));
 }
 
 #[test]
