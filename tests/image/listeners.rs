@@ -84,7 +84,7 @@ fn cards_with_every_listener_stay_up_and_keep_an_update() {
     wait_for_ring(&mut guests);
     wait_for_ports(&mut guests[0]);
 
-    guests[1].shell("yes | head -c 3000000 >>/run/log/roundel");
+    guests[1].shell("dd if=/dev/zero bs=1M count=3 >>/run/log/roundel");
     let line = "echo starts: $(wc -l </run/roundel/runs).";
     wait::holds("no daemon restarts", STEADY_TIME, STEADY_TIME / 20, || {
         let mut printed = guests.iter_mut().map(|guest| guest.shell(line));
