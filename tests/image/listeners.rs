@@ -101,5 +101,7 @@ fn cards_with_every_listener_stay_up_and_keep_an_update() {
         let line = "echo $(($(wc -c </run/log/roundel) >> 20)) MiB";
         wait_output(guest, line, "\n0 MiB");
     }
+    guests[1].shell("/lib/roundel/led fault");
+    wait_output(&mut guests[1], "echo LED: $(cat /run/led)", "LED: ring");
     assert_restarts_beside_a_client(&mut guests[2]);
 }
