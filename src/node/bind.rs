@@ -12,8 +12,8 @@ use super::RunError;
 use roundel_base::problem::Problem;
 use roundel_config::Config;
 use roundel_config::valid::PORT_DEFAULT;
-use roundel_runtime::door;
 use roundel_runtime::udp::Sockets;
+use roundel_runtime::{door, interface};
 
 /// The timeout of the probe that checks whether a port is held by a board.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -53,6 +53,38 @@ pub(super) fn address(config: &Config) -> IpAddr {
         Some(address) => address,
         None if loopback => IpAddr::V4(Ipv4Addr::LOCALHOST),
         None => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    }
+}
+
+/// Replaces an address or a port that no later start could bind either, and reports that.
+///
+/// Only an address in the same subnet stands in, as after a new DHCP lease. Another network may
+/// just not be up yet, and any other address would expose the board where its owner has hidden it.
+pub(super) fn replace_unusable(config: &mut Config) {
+    let error = |ip, port| listen(SocketAddr::new(ip, port)).err().map(|it| it.kind());
+    let mut reasons = Vec::new();
+    if let Some(wanted @ IpAddr::V4(_)) = config.bind_addr
+        && error(wanted, 0) == Some(io::ErrorKind::AddrNotAvailable)
+    {
+        let interfaces = interface::list().unwrap_or_default();
+        let mut own = interfaces.iter().flat_map(|it| &it.addresses);
+        if let Some(near) = own.find(|it| it.contains(wanted)).map(|it| it.address) {
+            config.bind_addr = Some(near);
+            reasons.push(format!(
+                "bind_addr is {wanted}, but this board has {near} and uses that"
+            ));
+        }
+    }
+    let ip = address(config);
+    let is_forbidden = |port: &mut u16| error(ip, *port) == Some(io::ErrorKind::PermissionDenied);
+    if let Some(port) = config.port.take_if(is_forbidden) {
+        reasons.push(format!(
+            "port {port} is only for root, so this board uses the default"
+        ));
+    }
+    for reason in reasons {
+        let line = format!("{reason}; correct or remove the setting, and restart the board");
+        config.problems.extend(Problem::from_line(&line));
     }
 }
 

@@ -76,8 +76,11 @@ pub fn run(config: Config) -> Result<(), RunError> {
 ///
 /// # Errors
 /// [`RunError`].
-pub fn run_supervised(config: Config, address_file: Option<PathBuf>) -> Result<(), RunError> {
+pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Result<(), RunError> {
     allocator::give_back_large_blocks();
+    if config.tolerant {
+        bind::replace_unusable(&mut config);
+    }
     // No signal handler is installed yet, so a signal ends this wait at once.
     bind::wait_for_port(&config);
     let mut process = Process {

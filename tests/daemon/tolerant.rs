@@ -97,6 +97,30 @@ fn malformed_setting_is_reported_and_others_apply() {
 }
 
 #[test]
+fn lost_address_is_replaced_only_within_its_subnet_and_forbidden_port_by_the_default() {
+    isolated(|| {
+        run("ip", &["link", "add", "lan", "up", "type", "veth"]);
+        run("ip", &["address", "add", "192.0.2.5/24", "dev", "lan"]);
+        let card = SdCard::new();
+        let config = card.write("roundel.toml", "bind_addr = '198.51.100.9'");
+        card.assert_start_fails(&["--config", &config, "--tolerant"]);
+        card.write("roundel.toml", "bind_addr = '192.0.2.9'\nport = 79");
+        let board = command(&card.data(), &["--config", &config, "--tolerant"]);
+        let mut limited = process::command("setpriv");
+        limited.arg("--bounding-set=-net_bind_service");
+        limited.arg(board.get_program()).args(board.get_args());
+        let mut daemon = Daemon::new(process::Process::spawn(&mut limited), DEADLINE);
+        daemon.wait_ready();
+        assert_eq!(daemon.address.to_string(), "192.0.2.5:38400");
+        assert_reported(
+            &daemon,
+            "bind_addr is 192.0.2.9, but this board has 192.0.2.5",
+        );
+        assert_reported(&daemon, "port 79 is only for root");
+    });
+}
+
+#[test]
 fn configuration_with_errors_does_not_open_ring() {
     isolated(|| {
         let card = SdCard::new();
