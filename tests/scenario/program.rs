@@ -209,3 +209,33 @@ fn board_starts_despite_a_damaged_stored_program() {
     world.run_for(SECOND * 2);
     assert!(all_have(&world, &all(2), &[("wake", "1")]));
 }
+
+#[test]
+fn stuck_ring_frees_its_names_once_all_are_updated_and_an_old_store_revives_nothing() {
+    let mut world = World::new(3);
+    world.nodes[1].lacks_reports = true;
+    (0..3).for_each(|board| world.start(board));
+    world.converge(&all(3), SECOND * 10);
+    define(&mut world, 0, "kept", Some("1")).unwrap();
+    define(&mut world, 0, "0", Some("revoked")).unwrap();
+    world.run_for(SECOND);
+    let image = world.nodes[2].storage.clone();
+    for (first, text) in (0..11).flat_map(|it| [(it * 93, Some("1")), (it * 93, None)]) {
+        let changes = (first..first + 93).map(|it| change(&world, &format!("{it}"), text));
+        let call = Call::Define(changes.collect());
+        world.request(0, call).unwrap();
+    }
+    define(&mut world, 0, "new", Some("1")).expect_err("an older board needs the tombstones");
+    world.kill(1);
+    world.nodes[1].lacks_reports = false;
+    world.start(1);
+    world.run_for(SECOND * 30);
+    assert!(world.nodes.iter().all(|it| it.program.entries.len() < 200));
+    define(&mut world, 0, "new", Some("1")).unwrap();
+
+    (0..3).for_each(|board| world.kill(board));
+    world.nodes[2].storage = image;
+    (0..3).for_each(|board| world.start(board));
+    world.run_for(SECOND * 60);
+    assert!(all_have(&world, &all(3), &[("kept", "1"), ("new", "1")]));
+}

@@ -40,6 +40,8 @@ pub struct Slot {
 /// token with a name that no token can have, so every release keeps it secret and replicates it.
 #[doc(hidden)]
 pub const CERTIFICATE: &str = "token//certificate";
+/// The name of the setting that ends all earlier share links. It is stored in the same way.
+pub const SHARE_SALT: &str = "token//shares";
 
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -2,7 +2,8 @@
 //!
 //! In each slot the newest version wins, and a removed name leaves a tombstone with the version of
 //! its removal. Two boards that exchange their entries therefore converge, whichever starts, and a
-//! board that was offline cannot bring back a removed definition.
+//! board that was offline cannot bring back a removed definition. Old tombstones are collected
+//! into a `floor`, which has the same effect.
 //!
 //! A definition is opaque bytes here. One that a later release wrote is stored, included in the
 //! digest and replicated like any other, and [`Definitions::program`] counts it as unreadable.
@@ -12,6 +13,7 @@
 //! every board.
 
 mod compatibility;
+mod floor;
 
 use std::collections::BTreeMap;
 
@@ -21,11 +23,12 @@ use sha2::{Digest, Sha256};
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{Definition, Namespace, Program, Slot};
+use roundel_base::program::{Definition, Namespace, Program, SHARE_SALT, Slot};
 use roundel_base::version::Version;
 use roundel_wire::peer::program::{Entry, WireSlot};
 
 pub use compatibility::{is_plain_rule, new_feature};
+use floor::Floor;
 
 /// The format version: the first stored byte.
 const LAYOUT: u8 = 1;
@@ -33,6 +36,10 @@ const LAYOUT: u8 = 1;
 const MERGE_FACTOR: usize = 2;
 /// The size limit in bytes of one message with definitions. Two of the longest definitions fit.
 const PAGE_BYTES_MAX: usize = 2 * limit::DEFINITION_BYTES_MAX + 4 * 1_024;
+/// Tombstones are collected from this number of entries on, which is before the owner is warned.
+const COLLECT_FROM: usize = limit::DEFINED_NAMES_MAX * 3 / 4;
+/// The newest tombstones stay, so that a floor is well below the changes that are under way.
+const TOMBSTONES_KEPT: usize = 128;
 
 /// The content of a slot: its version, and the definition's bytes unless it was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +85,7 @@ impl Definitions {
         version: Version,
     ) -> Result<Vec<Entry>, CallError> {
         let mut changed: BTreeMap<WireSlot, StoredEntry> = BTreeMap::new();
+        let floors = self.floors();
         for (slot, definition) in changes {
             let wire_slot = encode_slot(slot);
             check_name(&wire_slot.name)?;
@@ -90,14 +98,62 @@ impl Definitions {
             }
             let above = current.map(|it| it.version.stamp.next());
             let stamp = above.unwrap_or_default().max(version.stamp);
+            let covering = floors.iter().filter(|it| it.covers(&wire_slot, stamp));
+            let stamp = covering.map(|it| it.stamp.next()).max().unwrap_or(stamp);
             let version = Version { stamp, ..version };
             changed.insert(wire_slot, StoredEntry { version, body });
         }
         let mut next = self.clone();
         next.entries.extend(changed.clone());
-        next.check_growth(self)?;
+        // These may take rights away, which no limit must prevent.
+        let is_exempt = |(slot, _): &(Slot, _)| {
+            slot.shelf == Namespace::Setting
+                && (slot.name == SHARE_SALT || self.version(slot).is_some())
+        };
+        if !changes.iter().all(is_exempt) {
+            next.check_growth(self)?;
+        }
         *self = next;
         Ok(changed.into_iter().map(entry_of).collect())
+    }
+
+    /// Returns whether so many names are in use that [`Definitions::collect`] is due.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let tombstones = self.entries.values().filter(|it| it.body.is_none());
+        self.entries.len() >= COLLECT_FROM && tombstones.count() > TOMBSTONES_KEPT
+    }
+
+    /// Replaces the older tombstones with the floor of the board `node`, and returns that.
+    pub(crate) fn collect(&mut self, node: Id) -> Entry {
+        let (shelf, name) = (floor::SHELF, node.to_string());
+        let place = WireSlot { shelf, name };
+        let earlier = self.entries.get(&place);
+        let above = earlier
+            .map(|it| it.version.stamp.next())
+            .unwrap_or_default();
+        let mut floor = earlier
+            .and_then(|it| Floor::decode(it.body.as_ref()?))
+            .unwrap_or_default();
+        let removed = self.entries.iter().filter(|it| it.1.body.is_none());
+        let mut removed = Vec::from_iter(removed.map(|it| (it.1.version.stamp, it.0.clone())));
+        removed.sort_unstable();
+        for (stamp, wire_slot) in removed.iter().rev().skip(TOMBSTONES_KEPT) {
+            // The floor covers every version that this tombstone has replaced.
+            floor.add(wire_slot, *stamp);
+            self.entries.remove(wire_slot);
+        }
+        floor.keep(self.entries.iter().map(|it| (it.0, it.1.version.stamp)));
+        // Not the clock's time, with which an old clone of this board would replace a higher floor.
+        let stamp = floor.stamp.max(above);
+        let (version, body) = (Version { stamp, node }, Some(floor.encode()));
+        let stored = StoredEntry { version, body };
+        self.entries.insert(place.clone(), stored.clone());
+        entry_of((place, stored))
+    }
+
+    fn floors(&self) -> Vec<Floor> {
+        let stored = self.entries.iter().filter(|it| it.0.shelf == floor::SHELF);
+        (stored.filter_map(|it| Floor::decode(it.1.body.as_ref()?))).collect()
     }
 
     /// Checks the limits. A program that already exceeds one may still shrink or be edited.
@@ -115,7 +171,7 @@ impl Definitions {
         if grows(|it| it.entries.len(), limit::DEFINED_NAMES_MAX).is_some() {
             return Err(CallError::Invalid(
                 "the program has reached the limit of 1,024 names, which includes the names of \
-                 removed definitions; reuse one of those names"
+                 removed definitions; those are freed once every board is online and updated"
                     .into(),
             ));
         }
@@ -153,7 +209,12 @@ impl Definitions {
                 newer.push(entry);
             }
         }
-        if !newer.is_empty() && self.trim() {
+        if !newer.is_empty() {
+            for floor in self.floors() {
+                // A covered entry is a collected tombstone, or a version that one had replaced.
+                (self.entries).retain(|wire_slot, it| !floor.covers(wire_slot, it.version.stamp));
+            }
+            self.trim();
             newer.retain(|entry| self.entries.contains_key(&entry.place));
         }
         newer
@@ -161,29 +222,30 @@ impl Definitions {
 
     /// Drops the oldest entries beyond the limits for merged rings. Whether an entry is dropped
     /// depends only on newer ones, so boards that receive the same entries in any order converge.
-    fn trim(&mut self) -> bool {
+    fn trim(&mut self) {
         let names_max = MERGE_FACTOR * limit::DEFINED_NAMES_MAX;
         let bytes_max = MERGE_FACTOR * limit::PROGRAM_BYTES_MAX;
         if self.entries.len() <= names_max && self.bytes() <= bytes_max {
-            return false;
+            return;
         }
+        // Floors are dropped last.
+        let rank = |slot: &WireSlot, it: &StoredEntry| (slot.shelf == floor::SHELF, it.version);
         let entries = self.entries.iter();
-        let mut newest: Vec<(Version, &WireSlot, usize)> = entries
-            .map(|(wire_slot, it)| (it.version, wire_slot, it.bytes()))
+        let mut newest: Vec<(_, &WireSlot, usize)> = entries
+            .map(|(wire_slot, it)| (rank(wire_slot, it), wire_slot, it.bytes()))
             .collect();
         newest.sort_unstable_by(|one, other| other.cmp(one));
         let mut bytes = 0;
-        let fits = |(_, _, more): &&(Version, &WireSlot, usize)| {
+        let fits = |(_, _, more): &&(_, &WireSlot, usize)| {
             bytes += more;
             bytes <= bytes_max
         };
         let stored = newest.iter().take(names_max).take_while(fits).last();
-        let oldest = stored.map(|(version, wire_slot, _)| (*version, (*wire_slot).clone()));
+        let oldest = stored.map(|(least, wire_slot, _)| (*least, (*wire_slot).clone()));
         self.entries.retain(|wire_slot, it| {
             let oldest = oldest.as_ref();
-            oldest.is_some_and(|(version, last)| (it.version, wire_slot) >= (*version, last))
+            oldest.is_some_and(|(least, last)| (rank(wire_slot, it), wire_slot) >= (*least, last))
         });
-        true
     }
 
     /// Returns the version of a slot's definition, or `None` if it has none.
@@ -224,12 +286,24 @@ impl Definitions {
             there.is_none_or(|there| *there < it.version)
         });
         let newer = newer.map(|(wire_slot, it)| entry_of((wire_slot.clone(), it.clone())));
-        let newer = newer.collect();
-        let lacks = theirs.into_iter().filter(|(wire_slot, version)| {
-            let here = self.entries.get(wire_slot);
-            here.is_none_or(|here| here.version < *version)
-        });
-        (newer, lacks.map(|(wire_slot, _)| wire_slot).collect())
+        let (mut newer, mut lacks, floors) = (Vec::from_iter(newer), Vec::new(), self.floors());
+        let node = Id::from_bytes([u8::MAX; Id::BYTES]);
+        for (wire_slot, version) in theirs {
+            if self
+                .entries
+                .get(&wire_slot)
+                .is_some_and(|it| it.version >= version)
+            {
+                continue;
+            } else if !floors.iter().any(|it| it.covers(&wire_slot, version.stamp)) {
+                lacks.push(wire_slot);
+            } else if version.node != node {
+                // An older release ignores floors. It gets a tombstone just above its version.
+                let (version, body) = (Version { node, ..version }, None);
+                newer.push(entry_of((wire_slot, StoredEntry { version, body })));
+            }
+        }
+        (newer, lacks)
     }
 
     /// Returns the entries in these slots.
@@ -274,7 +348,7 @@ impl Definitions {
             older,
             ..Program::default()
         };
-        for (wire_slot, it) in &self.entries {
+        for (wire_slot, it) in self.entries.iter().filter(|it| it.0.shelf != floor::SHELF) {
             let definition = match &it.body {
                 Some(body) => decode_body(body).map(Some),
                 None => Some(None),
@@ -295,8 +369,8 @@ impl Definitions {
     }
 
     fn count(&self) -> usize {
-        let entries = self.entries.values();
-        entries.filter(|it| it.body.is_some()).count()
+        let entries = self.entries.iter().filter(|it| it.0.shelf != floor::SHELF);
+        entries.filter(|it| it.1.body.is_some()).count()
     }
 
     fn bytes(&self) -> usize {

@@ -201,3 +201,72 @@ fn a_definition_with_a_new_member_is_unreadable_to_older_boards() {
         assert_eq!(decode_body(&body), Some(definition));
     }
 }
+
+/// Defines and removes each name, and collects when that is due. Returns the definitions.
+fn churn(local: &mut Definitions, numbers: std::ops::Range<u64>, board: &[u8]) -> Vec<Entry> {
+    let mut defined = Vec::new();
+    for first in numbers.step_by(100) {
+        let at = version(10 + first);
+        if local.is_crowded() {
+            local.collect(Id::of(board));
+        }
+        let mut changes = Vec::from_iter((first..first + 100).map(|it| set(&it.to_string(), "1")));
+        defined.extend(local.define(&changes, at).unwrap());
+        changes.iter_mut().for_each(|it| it.1 = None);
+        local.define(&changes, at).unwrap();
+    }
+    defined
+}
+
+#[test]
+fn collected_names_never_return_and_other_definitions_stay() {
+    let (mut local, mut clone) = (Definitions::default(), Definitions::default());
+    let old = Vec::from_iter((0..100).map(|it| set(&format!("old{it}"), "1")));
+    local.define(&old, version(1)).unwrap();
+    let mut removed = churn(&mut local, 0..1_000, b"a");
+    clone.merge(removed[..50].to_vec());
+    clone.define(&[set("unseen", "1")], version(2)).unwrap();
+    let (sent, wanted) = local.compare(clone.versions());
+    // An older release uses the tombstones, and this one needs only the floor.
+    for is_older in [true, false] {
+        let mut clone = clone.clone();
+        let is_used = |it: &Entry| match is_older {
+            true => it.place.shelf != floor::SHELF,
+            false => it.body.is_some(),
+        };
+        clone.merge(sent.iter().filter(|it| is_used(it)).cloned());
+        assert_eq!(clone.count(), 101);
+    }
+    assert_eq!(local.merge(clone.entries(wanted)).len(), 1);
+
+    // By now the filter of `a` also matches some of the definitions that stay.
+    removed.extend(churn(&mut local, 1_000..8_000, b"a"));
+    removed.extend(churn(&mut local, 8_000..9_000, b"b"));
+    let mut restarted = Definitions::from_bytes(&local.to_bytes()).unwrap();
+    assert_eq!(restarted.merge(removed), []);
+    assert_eq!(
+        (restarted.count(), restarted.program(vec![]).unreadable),
+        (101, 0)
+    );
+    let again = local.define(&[set("7", "2")], version(0)).unwrap();
+    assert_eq!(
+        restarted.merge(again.clone()),
+        again,
+        "despite a clock in 1970"
+    );
+}
+
+#[test]
+fn share_links_can_be_ended_in_a_full_program() {
+    let mut local = Definitions::default();
+    let all = (0..limit::DEFINITIONS_MAX).map(|it| set(&it.to_string(), "1"));
+    local.define(&Vec::from_iter(all), version(1)).unwrap();
+    for (name, is_allowed) in [("token/a", false), (SHARE_SALT, true)] {
+        let slot = Slot {
+            shelf: Namespace::Setting,
+            name: name.into(),
+        };
+        let defined = local.define(&[(slot, Some(definition("1")))], version(2));
+        assert_eq!(defined.is_ok(), is_allowed);
+    }
+}

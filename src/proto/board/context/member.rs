@@ -11,7 +11,8 @@ use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
 use crate::session::{
-    VERSION_ENCRYPTED, VERSION_HEADS, VERSION_HISTORY, VERSION_INTEGRITY, VERSION_RAISED,
+    VERSION_ENCRYPTED, VERSION_FLOORS, VERSION_HEADS, VERSION_HISTORY, VERSION_INTEGRITY,
+    VERSION_RAISED,
 };
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
@@ -212,7 +213,7 @@ impl Context {
             let mark = Contact::PROTOCOLS_MARK;
             version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
             if self.protocols.contains(&VERSION_INTEGRITY) {
-                version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}");
+                version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}.{VERSION_FLOORS}");
             }
         }
         Contact {

@@ -67,6 +67,7 @@ impl ProgramReplica {
         let older = self.older.len();
         self.older.retain(|id| cx.is_member(id));
         self.supporting.retain(|id| cx.is_member(id));
+        self.digests.retain(|id, _| cx.is_member(id));
         self.has_changed |= self.older.len() != older;
         if self.definitions.is_empty() || cx.phase != Phase::Joined {
             return;
@@ -77,6 +78,7 @@ impl ProgramReplica {
         for new in members.difference(&before) {
             self.compare_with(cx, new);
         }
+        self.store_pending(cx);
     }
 }
 
@@ -85,6 +87,7 @@ impl ProgramReplica {
     fn handle_body(&mut self, cx: &mut Context, from: Id, body: Body) {
         match body {
             Body::Compare(theirs) => {
+                self.digests.insert(from, theirs);
                 let since = self.comparing.filter(|(with, _)| *with != from);
                 let is_busy = since.is_some_and(|(_, at)| cx.now.time.since(at) < COMPARE_TIMEOUT);
                 let reply = match theirs == self.definitions.digest() || is_busy {
@@ -129,16 +132,22 @@ impl ProgramReplica {
 
     /// Sends a local change to all online members.
     pub(super) fn broadcast_change(&mut self, cx: &mut Context, changed: &[Entry]) {
-        self.note_change(cx);
         for member in cx.online_peers() {
             if !self.older.contains(&member) {
                 self.send_entries(cx, &member, changed.to_vec(), true);
             }
         }
+        self.note_change(cx);
     }
 
-    fn note_change(&mut self, cx: &Context) {
+    fn note_change(&mut self, cx: &mut Context) {
         self.has_changed = true;
+        if let Some(collector) = self
+            .collector(cx)
+            .filter(|id| *id != cx.me && cx.is_online(id))
+        {
+            self.send_body(cx, &collector, Body::Compare(self.definitions.digest()));
+        }
         if self.members.is_empty() {
             self.members = cx.member_ids().into_iter().collect();
         }

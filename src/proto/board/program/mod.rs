@@ -23,7 +23,7 @@ use bytes::Bytes;
 
 use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
-use crate::session::VERSION_HISTORY;
+use crate::session::{VERSION_FLOORS, VERSION_HISTORY};
 use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -76,6 +76,8 @@ pub(super) struct ProgramReplica {
     /// Boards that support programs. `older` lists those that do not.
     supporting: BTreeSet<Id>,
     older: BTreeSet<Id>,
+    /// The digest that each member has sent last.
+    digests: BTreeMap<Id, [u8; 16]>,
     /// The members at the last check. Empty while nothing is defined.
     members: BTreeSet<Id>,
     /// The board with which a comparison is in progress, and its start time.
@@ -213,7 +215,8 @@ impl ProgramReplica {
     /// Stores pending changes, one batch at a time.
     fn store_pending(&mut self, cx: &mut Context) {
         let is_due = self.is_dirty && self.retry_at.is_none_or(|retry_at| retry_at <= cx.now.time);
-        let is_wanted = !self.pending.is_empty() && !self.is_waiting(cx);
+        let collects = self.retry_at.is_none() && self.may_collect(cx);
+        let is_wanted = collects || (!self.pending.is_empty() && !self.is_waiting(cx));
         if self.storing.is_some() || !(is_due || is_wanted) {
             return;
         }
@@ -249,6 +252,10 @@ impl ProgramReplica {
         let refusal = self.refusal(cx);
         let mut new_entries = BTreeMap::new();
         let mut calls = Vec::new();
+        if self.may_collect(cx) {
+            let floor = next.collect(cx.me);
+            new_entries.insert(floor.place.clone(), floor);
+        }
         for change in std::mem::take(&mut self.pending) {
             let version = cx.next_version();
             let (call, defined) = match change {
@@ -274,6 +281,26 @@ impl ProgramReplica {
             }
         }
         (new_entries.into_values().collect(), calls)
+    }
+
+    /// Returns the member that collects tombstones, if that is due.
+    fn collector(&self, cx: &Context) -> Option<Id> {
+        let is_due = cx.phase == Phase::Joined && self.definitions.is_crowded();
+        is_due.then(|| cx.member_ids().into_iter().min())?
+    }
+
+    /// Returns whether this board is that member, and every other one has the same entries and
+    /// applies floors.
+    fn may_collect(&self, cx: &Context) -> bool {
+        if self.collector(cx) != Some(cx.me) {
+            return false;
+        }
+        let own = self.definitions.digest();
+        let is_ready =
+            |id: &Id| self.digests.get(id) == Some(&own) && cx.lists_protocol(id, VERSION_FLOORS);
+        cx.member_ids()
+            .iter()
+            .all(|id| *id == cx.me || is_ready(id))
     }
 
     /// Returns the reason why nothing can be defined now, if any.
