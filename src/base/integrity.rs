@@ -87,7 +87,7 @@ pub enum Finding {
     FilesDamaged(u64),
     /// No scrub has ended within 45 days of running time.
     Unverified,
-    /// The board of this name was removed automatically, which left fewer replicas than before.
+    /// The board of this name was removed without a handoff, which left fewer replicas than before.
     BoardRemoved(String),
     /// The disk refuses blocks of files, and the owner accepts that they have two replicas. This is
     /// no problem.
@@ -143,6 +143,22 @@ pub enum Action {
     Restore(String),
     /// Stores whether the owner accepts two replicas for files while one disk is full.
     AcceptTwoReplicas(bool),
+    /// Stops reporting one kind of past event, and deletes nothing. Needs protocol 8.
+    Dismiss(Dismissal),
+}
+
+/// A past event that is reported until the owner has dismissed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Dismissal {
+    /// [`Finding::BoardRemoved`]: the owner accepts the smaller ring.
+    Board,
+    /// [`Finding::RecordsLost`] and [`Finding::Restored`].
+    Records,
+    /// [`Finding::FilesDamaged`].
+    Files,
+    /// A failed update of the board that receives the call. Its service keeps track of that.
+    Update,
 }
 
 /// A call about the integrity of the data. Unless noted, it is answered by `Reply::Done`.

@@ -31,8 +31,6 @@ pub(in crate::board) enum DataEvent {
     Entry(Entry),
     /// The roster or this board's place in it has changed.
     MembersChanged,
-    /// This board has removed an offline one automatically, which had this name.
-    Removed(Id, String),
     /// The store was found damaged or rolled back.
     Damaged,
     /// The damaged store is served as it is, without a verdict on its records.

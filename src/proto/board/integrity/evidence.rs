@@ -4,7 +4,7 @@
 //! horizon for the other. A board requests whichever of that is missing.
 
 use super::horizon::IN_SYNC;
-use super::{Backoff, Integrity, has_reports, is_fully_replicated, replica_count};
+use super::{Backoff, Integrity, has_reports, is_fully_replicated};
 use crate::board::context::{Context, Notice, Phase};
 use roundel_base::call::{HealthProblem, Risk};
 use roundel_base::id::Id;
@@ -26,9 +26,6 @@ impl Integrity {
         let is_repairing = ledger.unrepaired.is_some() || self.audit.lacks_blocks;
         let unverified_hours = ledger.hours.saturating_sub(ledger.scrub.verified_hours);
         let damaged = self.audit.lost.unaccepted();
-        let removed = ledger.removed.as_ref().filter(|(id, _)| {
-            !cx.is_member(id) && cx.storage_member_ids().len() < replica_count(cx)
-        });
         let findings = [
             reports.fault.clone().map(Finding::DiskFailed),
             is_full.then_some(Finding::DiskFull),
@@ -36,10 +33,13 @@ impl Integrity {
             is_repairing.then_some(Finding::Repairing),
             self.lacks_witness(cx).then_some(Finding::Undecided),
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
-            ledger.has_lost.then_some(Finding::RecordsLost),
+            (ledger.has_lost && !ledger.is_loss_dismissed).then_some(Finding::RecordsLost),
             (damaged > 0).then_some(Finding::FilesDamaged(damaged)),
             (unverified_hours > UNVERIFIED_HOURS_MAX).then_some(Finding::Unverified),
-            removed.map(|(_, name)| Finding::BoardRemoved(name.clone())),
+            ledger
+                .removed
+                .as_ref()
+                .map(|(_, name)| Finding::BoardRemoved(name.clone())),
         ];
         findings.into_iter().flatten().collect()
     }
@@ -88,12 +88,8 @@ impl Integrity {
         let reported = self.reports.received.values().map(|(_, it)| it.state.items);
         cx.data.items_max = reported.fold(self.reports.disk.items, u64::max);
         cx.data.holds_blocks = self.holds_blocks();
-        let ledger = &mut self.ledger;
-        cx.data.awaits_ring = ledger.newest_aside.is_some();
-        cx.data.former_ring = ledger.former_ring;
-        ledger
-            .removed
-            .take_if(|_| cx.storage_member_ids().len() >= replica_count(cx));
+        cx.data.awaits_ring = self.ledger.newest_aside.is_some();
+        cx.data.former_ring = self.ledger.former_ring;
     }
 
     /// Returns the problems of all members. One that concerns the whole ring appears once.

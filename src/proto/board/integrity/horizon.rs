@@ -75,8 +75,9 @@ impl Integrity {
     }
 
     pub(super) fn on_entry_changed(&mut self, cx: &mut Context, entry: &Entry) {
+        let is_known = self.ledger.horizons.contains_key(&entry.id);
+        self.note_departure(cx, entry, is_known);
         let (own, ledger) = (cx.standing_of(&cx.me), &mut self.ledger);
-        let is_known = ledger.horizons.contains_key(&entry.id);
         match entry.standing {
             _ if entry.id == cx.me || cx.is_partial() => return,
             // A board that was never in a ring brings no records.

@@ -50,9 +50,13 @@ pub(super) struct Ledger {
     pub(super) damage_kept_until: Option<u32>,
     /// How often damage was found.
     pub(super) damage_count: u64,
-    /// The board that this one last removed automatically, with its name.
+    /// The last board whose removal left fewer than `expected_replicas`, with its name.
     pub(super) removed: Option<(Id, String)>,
     pub(super) scrub: Position,
+    /// The most replicas that the ring has had since the owner last accepted fewer; 0 if unknown.
+    pub(super) expected_replicas: usize,
+    /// The owner has dismissed the report of `has_lost`.
+    pub(super) is_loss_dismissed: bool,
 }
 
 /// A ring at some earlier time.
@@ -76,7 +80,9 @@ impl Integrity {
     pub(super) fn restore_ledger(&mut self, stored: Option<&Bytes>, known: &[Id]) {
         match stored {
             Some(bytes) => {
-                self.ledger = postcard::from_bytes(bytes).unwrap_or_default();
+                // The last two fields are zero if an older release has written it.
+                let whole = [&bytes[..], &[0; 2]].concat();
+                self.ledger = postcard::from_bytes(&whole).unwrap_or_default();
                 self.saved.bytes = bytes.clone();
             }
             // An older release kept this store in sync without recording it.

@@ -12,7 +12,7 @@ use super::horizon::Testimony;
 use super::{Backoff, Integrity, KEEP_HOURS};
 use crate::board::context::{Context, Notice, Rule};
 use roundel_base::id::Id;
-use roundel_base::integrity::{DiskEvent, ScrubStep};
+use roundel_base::integrity::{DiskEvent, Dismissal, ScrubStep};
 
 impl Integrity {
     /// Handles a store that was found damaged or rolled back.
@@ -75,6 +75,7 @@ impl Integrity {
         }
         self.ledger.unrepaired = None;
         self.ledger.has_lost |= !is_repaired;
+        self.ledger.is_loss_dismissed &= is_repaired;
         self.reminder = Backoff::default();
         self.audit.request(cx);
         self.save(cx);
@@ -89,10 +90,23 @@ impl Integrity {
         is_open || (has_lost && Rule::LossHoldsBlocks.is_enforced())
     }
 
+    /// Stops reporting a past event. Whatever is kept for a recovery stays for its full time.
+    pub(super) fn dismiss(&mut self, cx: &mut Context, event: Dismissal) {
+        let ledger = &mut self.ledger;
+        match event {
+            Dismissal::Board => self.accept_ring_size(cx),
+            Dismissal::Records => (ledger.is_loss_dismissed, ledger.restored_count) = (true, 0),
+            Dismissal::Files => self.audit.accept(cx),
+            Dismissal::Update => {}
+        }
+        self.save(cx);
+    }
+
     /// Accepts past losses on the owner's behalf. Undecided records stay.
     pub(super) fn accept(&mut self, cx: &mut Context) {
+        self.accept_ring_size(cx);
         let ledger = &mut self.ledger;
-        (ledger.has_lost, ledger.restored_count, ledger.removed) = (false, 0, None);
+        (ledger.has_lost, ledger.restored_count) = (false, 0);
         for until in [&mut ledger.kept_until, &mut ledger.damage_kept_until] {
             if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
                 *until = until.map(|_| ledger.hours);

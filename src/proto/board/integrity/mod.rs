@@ -9,6 +9,7 @@
 //! | `report`, `survey` | disk probes, and the reports that boards exchange |
 //! | `evidence` | the problems and risks that follow from those reports |
 //! | `room` | which boards have no room for files, and whether the owner accepts that |
+//! | `size` | whether the ring has lost a board |
 //! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
 //! | `lookup` | reads the versions of keys from chosen boards |
 //! | `leave` | checks the receivers before this board leaves |
@@ -27,6 +28,7 @@ mod loss;
 mod report;
 mod room;
 mod scrub;
+mod size;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -145,7 +147,7 @@ impl Integrity {
             DataEvent::Entry(entry) => return self.on_entry_changed(cx, &entry),
             DataEvent::Damaged => self.on_damage(cx),
             DataEvent::DamageKept => {
-                self.ledger.has_lost = true;
+                (self.ledger.has_lost, self.ledger.is_loss_dismissed) = (true, false);
                 self.save(cx);
             }
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
@@ -164,10 +166,6 @@ impl Integrity {
                 self.audit.repeat_if_unsettled(cx)
             }
             DataEvent::ReceivedAll(id) => self.on_synced(cx, id, Vec::new()),
-            DataEvent::Removed(id, name) => {
-                self.ledger.removed = Some((id, name));
-                self.save_soon(cx);
-            }
         }
         self.advance(cx);
     }
@@ -244,6 +242,7 @@ impl Integrity {
                 self.ledger.hours += 1;
                 self.expire(cx);
             }
+            self.note_ring_size(cx);
             self.advance_review(cx);
             self.judge_loss(cx);
             self.advance_scrub(cx);

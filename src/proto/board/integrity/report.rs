@@ -111,6 +111,7 @@ impl Integrity {
             Action::ProbeWrite => return self.probe_for(cx, Probe::Write, request),
             Action::Scrub => self.scrub_now(cx),
             Action::Accept => self.accept(cx),
+            Action::Dismiss(event) => self.dismiss(cx, event),
             Action::Restore(prefix) if prefix.len() <= limit::OWN_KEY_BYTES_MAX => {
                 self.review.requested = Some(Goal::Restore(prefix));
                 self.review.retry = Default::default();

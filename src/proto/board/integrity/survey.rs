@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Integrity, has_reports};
 use crate::board::context::{Context, Phase};
+use crate::session::VERSION_FLOORS;
 use roundel_base::call::{CallError, CallId, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, BoardData, CheckReply};
@@ -44,6 +45,12 @@ fn surveyed(cx: &Context) -> Vec<Id> {
     }
 }
 
+/// Returns whether another board can decode an action.
+fn supports(cx: &Context, id: &Id, action: &Action) -> bool {
+    let is_new = matches!(action, Action::Dismiss(_));
+    has_reports(cx, id) && (!is_new || cx.lists_protocol(id, VERSION_FLOORS))
+}
+
 impl Integrity {
     /// Starts a survey for a client, or adds the client to a running one with the same action.
     pub(super) fn survey_for_client(
@@ -69,7 +76,7 @@ impl Integrity {
         let mut boards = surveyed(cx);
         boards.retain(|id| match *id == cx.me {
             true => matches!(purpose, Purpose::Clients(_)),
-            false => cx.is_online(id) && has_reports(cx, id),
+            false => cx.is_online(id) && supports(cx, id, &action),
         });
         let survey = Survey {
             purpose,
@@ -131,7 +138,8 @@ impl Integrity {
                 Purpose::Review(pass) => self.load_aside(cx, pass),
                 Purpose::Leave => self.on_receivers_surveyed(cx, &survey.answers),
                 Purpose::Clients(calls) => {
-                    let reply = Reply::Check(CheckReply::Boards(rows(cx, survey.answers)));
+                    let rows = rows(cx, &survey.action, survey.answers);
+                    let reply = Reply::Check(CheckReply::Boards(rows));
                     for call in calls {
                         cx.out.answer(call, Ok(reply.clone()));
                     }
@@ -141,12 +149,12 @@ impl Integrity {
     }
 }
 
-fn rows(cx: &Context, mut answers: BTreeMap<Id, Report>) -> Vec<BoardData> {
+fn rows(cx: &Context, action: &Action, mut answers: BTreeMap<Id, Report>) -> Vec<BoardData> {
     let row = |id: Id| {
         let (state, files) = match answers.remove(&id) {
             Some(report) => (Ok(report.state), report.files),
             None if id != cx.me && !cx.is_online(&id) => (Err("it is offline"), Vec::new()),
-            None if !has_reports(cx, &id) => (Err("it runs an older release"), Vec::new()),
+            None if !supports(cx, &id, action) => (Err("it runs an older release"), Vec::new()),
             None => (Err("its disk did not answer in time"), Vec::new()),
         };
         let name = cx.name_of(&id);

@@ -98,12 +98,6 @@ impl Member {
     /// Removes the board from the roster.
     pub(in crate::board) fn remove_offline(&mut self, cx: &mut Context, entry: Entry) {
         cx.counters.count("boards_given_up");
-        if entry.standing == Standing::Member {
-            cx.notify(Notice::Data(DataEvent::Removed(
-                entry.id,
-                cx.name_of(&entry.id),
-            )));
-        }
         self.change_entry(
             cx,
             Entry {

@@ -2,6 +2,7 @@
 
 use super::*;
 use roundel_base::call::{LeaveMode, Risk};
+use roundel_base::integrity::Dismissal;
 use roundel_base::store::{META_DAMAGE, META_ROSTER};
 
 /// A ring with the keys `k0` to `k9` and the files 0 to 2.
@@ -219,6 +220,46 @@ fn blocks_of_a_lost_record_stay_for_thirty_days() {
     world.run_for(day * 2);
     assert!(!has_block(&world));
     assert_eq!(findings(&mut world, 0), [Finding::RecordsLost]);
+}
+
+#[test]
+fn dismissed_loss_keeps_its_blocks_and_hides_no_later_one() {
+    let mut world = filled(1);
+    for key in [file_key(0), named("k0")] {
+        lose_record(&mut world, 0, &key);
+        world.start(0);
+        world.run_for(SECOND * 90);
+        survey(&mut world, 0, Action::Dismiss(Dismissal::Board));
+        assert_eq!(findings(&mut world, 0), [Finding::RecordsLost]);
+        survey(&mut world, 0, Action::Dismiss(Dismissal::Records));
+        world.run_for(SECOND * 2 * 86_400);
+        assert_eq!(findings(&mut world, 0), []);
+        assert!(world.nodes[0].storage.items.contains_key(&block_key(0)));
+    }
+}
+
+#[test]
+fn ring_of_two_reports_a_removed_board_until_it_is_replaced_but_not_one_that_leaves() {
+    let mut world = filled(2);
+    let id = world.nodes[1].id;
+    world.kill(1);
+    world.run_for(SECOND * 20);
+    world.request(0, Call::Forget { id }).unwrap();
+    world.run_for(SECOND * 5);
+    world.kill(0);
+    world.start(0);
+    world.run_for(SECOND * 20);
+    assert!(matches!(
+        findings(&mut world, 0)[..],
+        [Finding::BoardRemoved(_)]
+    ));
+    world.change_identity(1, identity(9));
+    world.start(1);
+    world.run_for(SECOND * 30);
+    assert_eq!(findings(&mut world, 0), []);
+    world.request(1, Call::Leave(LeaveMode::Orderly)).unwrap();
+    world.run_for(SECOND * 20);
+    assert_eq!(findings(&mut world, 0), []);
 }
 
 #[test]
