@@ -73,9 +73,24 @@ pub(super) async fn connect(
 
 async fn open(to: impl ToSocketAddrs, time_max: Duration) -> io::Result<TcpStream> {
     timeout(time_max, async {
-        open_first(lookup_host(to).await?.collect()).await
+        // Home Assistant silently drops a local webhook that arrives from a global address.
+        let all = Vec::from_iter(lookup_host(to).await?);
+        let local = Vec::from_iter(all.iter().copied().filter(is_local));
+        if local.len() < all.len()
+            && let Ok(Ok(stream)) = timeout(time_max / 4, open_first(local)).await
+        {
+            return Ok(stream);
+        }
+        open_first(all).await
     })
     .await?
+}
+
+fn is_local(address: &SocketAddr) -> bool {
+    match address.ip().to_canonical() {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_link_local() || ip.is_loopback(),
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local() || ip.is_loopback(),
+    }
 }
 
 /// Starts overlapping attempts that alternate between IPv6 and IPv4, so that addresses which
@@ -253,6 +268,16 @@ mod tests {
     use roundel_wire::mdns::Record;
 
     use super::*;
+
+    #[tokio::test]
+    async fn local_address_is_tried_before_any_other() {
+        let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let mut both = listeners.each_ref().map(|it| it.local_addr().unwrap());
+        // This reaches loopback too, but does not count as local.
+        both[0].set_ip(Ipv4Addr::UNSPECIFIED.into());
+        let stream = open(&both[..], Duration::from_secs(20)).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), both[1]);
+    }
 
     #[tokio::test]
     async fn address_that_drops_packets_does_not_use_up_the_time() {

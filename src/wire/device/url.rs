@@ -75,15 +75,16 @@ impl Url {
     /// # Errors
     /// [`UrlError`].
     pub fn parse_strict(text: &str) -> Result<Self, UrlError> {
+        // First, because a '#' in a password cuts the URL off before its host.
+        if text.contains('#') {
+            return Err(UrlError::Fragment);
+        }
         let url = Url::parse(text)?;
         let is_numeric = url.host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
         if is_numeric && url.host.parse::<Ipv4Addr>().is_err() {
             return Err(UrlError::Host);
         }
-        match text.contains('#') {
-            true => Err(UrlError::Fragment),
-            false => Ok(url),
-        }
+        Ok(url)
     }
 
     /// Resolves a reference: a whole URL, or a path that is absolute or relative to this one.
@@ -240,6 +241,7 @@ mod tests {
             ("http://lamp/a b", UrlError::Character),
             ("http://lamp/\n", UrlError::Character),
             ("http://lamp/?key=a#b", UrlError::Fragment),
+            ("http://me:a#b@lamp/", UrlError::Fragment),
         ] {
             assert_eq!(Url::parse_strict(text), Err(error), "{text}");
         }
