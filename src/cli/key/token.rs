@@ -11,7 +11,7 @@ use crate::client::args::ClientArgs;
 use crate::client::credential::key;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, escaped, table};
+use crate::output::out::{Out, escaped, note, table};
 use crate::path::default_data_dir;
 use crate::span;
 use roundel_base::access::Scope;
@@ -92,6 +92,7 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
             .await?
             .call_as("_create_token", &params)
             .await?;
+        note_expiry(args, result["token"].as_str().unwrap_or_default());
         (
             escaped(result["token"].as_str().unwrap_or_default()),
             result,
@@ -101,6 +102,15 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         true => writeln!(out, "{result}"),
         false => writeln!(out, "{}", text.trim_end()),
     }?)
+}
+
+fn note_expiry(args: &Args, token: &str) {
+    if let Some(seconds) = Token::lifetime(token).1.filter(|_| !args.client.json) {
+        let time = WallTime(seconds.saturating_mul(1_000));
+        note(&format!(
+            "this token expires at {time} UTC; for one that lasts, add --expires never"
+        ));
+    }
 }
 
 fn row_of(token: &Value) -> Vec<String> {
@@ -161,6 +171,7 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         ))
     })?;
     let token = Token::new(&key, id, scope, expires).to_text();
+    note_expiry(args, &token);
     match args.client.json {
         true => {
             let all = json!({"token": token, "scope": scope.as_str(), "expires": expires});
