@@ -109,6 +109,7 @@
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
+//! | the list of problems, and the verdict | `service/health/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
 //! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |

@@ -1,6 +1,6 @@
 //! `roundel check`: the scrub, damaged files, and the records that are set aside.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write, stderr, stdin};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ const REPAIR_TIME_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, clap::Args)]
 #[command(
     group = clap::ArgGroup::new("action")
-        .args(["now", "aside", "restore", "accept", "resume", "file_replicas"]),
+        .args(["now", "aside", "restore", "accept", "dismiss", "resume", "file_replicas"]),
     after_help = "\
 Every board reads all its data once a month, and repairs what is damaged. This command shows the \
 progress, and the files that no board has whole. Requires admin access: run it on a board, or add \
@@ -37,7 +37,8 @@ Examples:
 pub(crate) struct Args {
     /// List only the damaged files in this bucket or folder.
     #[arg(value_name = "ring:BUCKET/PREFIX")]
-    #[arg(conflicts_with_all = ["aside", "restore", "accept", "resume", "file_replicas"])]
+    #[arg(conflicts_with_all = ["aside", "restore", "accept", "dismiss", "resume"])]
+    #[arg(conflicts_with = "file_replicas")]
     location: Option<String>,
     /// Verify everything now, at full speed, and wait for the result.
     #[arg(long)]
@@ -51,6 +52,12 @@ pub(crate) struct Args {
     /// Stop reporting past losses, and delete what was kept for their recovery.
     #[arg(long)]
     accept: bool,
+    /// Do not ask before --accept deletes.
+    #[arg(long, requires = "accept")]
+    yes: bool,
+    /// End the report of a lost board, lost records, damaged files or a failed update.
+    #[arg(long, value_name = "REPORT", value_parser = ["board", "records", "files", "update"])]
+    dismiss: Option<String>,
     /// Make a board that waits for its ring continue with its own data.
     #[arg(long)]
     resume: bool,
@@ -134,20 +141,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.aside {
         return list_aside(&mut client, args.client.json, out).await;
     }
-    let action = match (&args.restore, args.file_replicas) {
-        (Some(prefix), _) => Some(json!({"action": "restore", "prefix": prefix})),
-        (_, Some(count)) => Some(json!({"action": "file_replicas", "replicas": count})),
-        (None, None) => [
-            (args.now, "scrub"),
-            (args.accept, "accept"),
-            (args.resume, "resume"),
-        ]
-        .into_iter()
-        .find_map(|(is_set, action)| is_set.then(|| json!({"action": action}))),
-    };
+    if args.accept && !args.yes && stdin().is_terminal() && stderr().is_terminal() {
+        confirm_deletion(&mut client).await?;
+    }
+    let (action, mut started) = (action_of(&args), DataState::default());
     if let Some(action) = &action {
-        let started = call(&mut client, action).await?;
-        wait(&mut client, &parse(started)?).await?;
+        started = parse(call(&mut client, action).await?)?;
+        if args.dismiss.is_none() {
+            wait(&mut client, &started).await?;
+        }
     }
     let mut result = call(&mut client, &json!({})).await?;
     if let (Some(files), Some(prefix)) = (
@@ -165,12 +167,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         true => writeln!(out, "{result}")?,
         false => print(&state, out)?,
     }
-    if let Some(board) = state
-        .unknown()
-        .next()
-        .filter(|_| args.file_replicas.is_some())
-    {
-        let next = "repeat the command while all boards are online";
+    let is_for_all = args.file_replicas.is_some() || args.dismiss.is_some_and(|it| it != "update");
+    if let Some(board) = started.unknown().next().filter(|_| is_for_all) {
+        let next = "repeat the command while all boards are online and updated";
         Err(Failure::new(
             Kind::Unavailable,
             format!("no answer from {board}"),
@@ -195,6 +194,39 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     } else {
         Ok(())
     }
+}
+
+/// Returns the parameters of `check_data`, unless the command only reports.
+fn action_of(args: &Args) -> Option<Value> {
+    match (&args.restore, args.file_replicas, &args.dismiss) {
+        (Some(prefix), ..) => Some(json!({"action": "restore", "prefix": prefix})),
+        (_, Some(count), _) => Some(json!({"action": "file_replicas", "replicas": count})),
+        (.., Some(report)) => Some(json!({"action": "dismiss", "report": report})),
+        _ => [
+            (args.now, "scrub"),
+            (args.accept, "accept"),
+            (args.resume, "resume"),
+        ]
+        .into_iter()
+        .find_map(|(is_set, action)| is_set.then(|| json!({"action": action}))),
+    }
+}
+
+/// Shows what `--accept` would delete on each board, and asks.
+async fn confirm_deletion(client: &mut Client) -> Result<(), Failure> {
+    for board in parse(call(client, &json!({})).await?)?.boards {
+        let records = counted(board.set_aside, "record");
+        let kept = match (board.reason, board.damage_found) {
+            (Some(reason), _) => format!("unknown, because {reason}"),
+            (None, 0) => format!("{records} set aside"),
+            (None, _) => format!(
+                "{records} set aside, its damaged databases, and content that has lost its name"
+            ),
+        };
+        note(&escaped(&format!("kept on {}: {kept}", board.name)));
+    }
+    note("--aside lists the records; --dismiss ends a report and deletes nothing");
+    crate::remove::ask("Delete what is kept for a recovery? This cannot be undone.")
 }
 
 fn prefix_of(location: &str) -> Result<String, Failure> {

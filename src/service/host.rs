@@ -15,8 +15,10 @@ use roundel_wire::jsonrpc::Request;
 use crate::call::Denial;
 use crate::context::CallContext;
 use crate::file::{FileError, Histories, ServiceRing};
+use crate::health::Health;
 use crate::method::Outcome;
 use crate::quota::Source;
+use crate::setting::Settings;
 use crate::{Backend, Environment, Failure, Service};
 
 /// Defines methods that each call the method of the same name on `self.$part()`.
@@ -62,6 +64,8 @@ impl<'a, B: Backend> Host<'a, B> {
         fn env() -> &Environment;
         async fn overview() -> Result<Box<Overview>, CallError>;
         fn objects() -> Objects<ServiceRing<B>>;
+        fn health() -> Health<'_, B>;
+        fn settings() -> Settings<'_, B>;
         fn histories() -> Histories<'_, B>;
         fn is_bucket_marked(bucket: &BucketName) -> bool;
         async fn mark_bucket(bucket: &BucketName, is_public: bool, context: &CallContext)
@@ -87,28 +91,6 @@ impl<'a, B: Backend> Host<'a, B> {
         fn refuse_secret(method: &str) -> Result<(), Failure>;
         async fn run_waiting(wait: impl Future<Output = Result<(), Failure>>)
             -> Result<(), Failure>;
-    }
-
-    /// Returns the problems of sites. The key of each begins with `site NAME`.
-    pub(crate) fn site_problems(&self) -> Vec<(String, String)> {
-        let problems = self.0.sites().problems().into_iter();
-        problems
-            .map(|(key, text)| (format!("site {key}"), text))
-            .collect()
-    }
-
-    /// Returns the problem of the imported certificate, with its key.
-    pub(crate) fn certificate_problem(&self) -> Option<(String, String)> {
-        crate::certificate::problem(self.0)
-    }
-
-    /// Returns `site NAME` for each site without a link.
-    pub(crate) fn unlinked_sites(&self) -> Vec<String> {
-        self.0
-            .sites()
-            .unlinked()
-            .map(|name| format!("site {name}"))
-            .collect()
     }
 
     pub(crate) async fn without_permit<T>(&self, run: impl Future<Output = T>) -> T {

@@ -43,7 +43,8 @@
 //! | `principal` | the authenticated sender of a request |
 //! | `context` | the context of a call: its caller, and the script runs that led to it |
 //! | `failure` | errors as JSON-RPC codes |
-//! | `words` | user-facing descriptions of a board's problems |
+//! | `health` | the one list of the ring's problems, and its verdict |
+//! | `setting` | the ring's settings as types |
 //! | [`journal`] | the ring's recent events |
 //! | [`relay`] | the interface to the message log |
 //! | [`zre`] | the interface to the ZRE peers |
@@ -62,6 +63,7 @@ mod etcd;
 pub mod exchange;
 mod failure;
 mod file;
+mod health;
 mod host;
 pub mod http;
 pub mod journal;
@@ -77,12 +79,12 @@ mod registry;
 pub mod relay;
 mod rpc;
 mod s3;
+mod setting;
 pub mod site;
 pub mod stream;
 pub mod update;
 pub mod upnp;
 pub mod web;
-mod words;
 pub mod zre;
 
 use std::future::{Future, poll_fn};
@@ -100,7 +102,7 @@ pub use failure::Failure;
 #[doc(hidden)]
 pub use file::keep_histories;
 
-use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
+use roundel_base::call::{Call, CallError, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::mount::Mount;
@@ -239,6 +241,7 @@ struct Shared {
     council: council::CouncilState,
     syncs: delta::SyncState,
     notify: notify::NotifyState,
+    health: Mutex<health::HealthState>,
     media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
@@ -268,6 +271,7 @@ impl<B: Backend> Service<B> {
                 council: Default::default(),
                 syncs: Default::default(),
                 notify: Default::default(),
+                health: Mutex::default(),
                 media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
@@ -307,25 +311,10 @@ impl<B: Backend> Service<B> {
         self.board.sleep(duration)
     }
 
+    /// Returns the state of the board. For its problems, use [`Service::health`].
     async fn overview(&self) -> Result<Box<Overview>, CallError> {
         match self.board.call(Call::Overview).await? {
-            Reply::Overview(mut overview) => {
-                overview.health.troubles.extend(self.names_unknown());
-                let unreadable = self.definitions_unreadable(&overview.outdated);
-                overview.health.troubles.extend(unreadable);
-                let of_sites = self.sites().problems().into_iter().map(|it| it.1);
-                let of_sites = of_sites.chain(self.council().problems());
-                self.histories().refresh().await;
-                let keyed = self
-                    .notifier()
-                    .problems()
-                    .into_iter()
-                    .chain(self.histories().problems())
-                    .chain(certificate::problem(self));
-                let texts = of_sites.chain(keyed.map(|it| it.1));
-                (overview.health.troubles).extend(texts.map(HealthProblem::Site));
-                Ok(overview)
-            }
+            Reply::Overview(overview) => Ok(overview),
             _ => Err(CallError::Internal("the board returned no overview".into())),
         }
     }
@@ -343,6 +332,14 @@ impl<B: Backend> Service<B> {
     /// Advances the vector clock for a local event and returns its value, if it is enabled.
     fn tick_vector(&self) -> Option<Stamps> {
         self.vector().map(|mut vector| vector.tick().clone())
+    }
+
+    fn health(&self) -> health::Health<'_, B> {
+        health::Health::new(self, &self.shared.health)
+    }
+
+    fn settings(&self) -> setting::Settings<'_, B> {
+        setting::Settings(self)
     }
 
     fn notifier(&self) -> notify::Notifier<'_, B> {

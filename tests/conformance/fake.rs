@@ -226,7 +226,9 @@ impl State {
             Call::Relay { dest, .. } | Call::RelayToSite { dest, .. } => {
                 return Err(CallError::UnknownNode(*dest));
             }
-            Call::File(_) => return Err(CallError::unavailable("this board has no files")),
+            Call::File(_) | Call::Check(_) => {
+                return Err(CallError::unavailable("this board has no files"));
+            }
             Call::Confirm { .. } => return Err(CallError::Invalid("compare again".into())),
             other => panic!("{other:?} concerns items"),
         })

@@ -126,10 +126,32 @@ fn full_disk_and_damaged_file_are_reported_once_across_a_restart() {
 }
 
 #[test]
+fn ring_that_uploads_have_filled_is_reported_by_every_board() {
+    in_rings(&[2], |home, card, inbox| {
+        let filler = card.path().join("filler");
+        let room = home.call(1, "get_file_state", json!({}))["room_bytes"]
+            .as_u64()
+            .unwrap();
+        let length = (room - 45_000_000).to_string();
+        namespace::run("fallocate", &["-l", &length, filler.to_str().unwrap()]);
+        home.upload(1, "first", 25_000_000);
+        inbox.expect("problem", "The ring is nearly full");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(25_000_000).unwrap();
+        let (_, text) = home.cli(1, &["cp", file.path().to_str().unwrap(), "ring:album/b"]);
+        assert!(text.contains("no room"), "{text}");
+        inbox.expect("problem", "/presentation#/overview/ring_full");
+        home.wait_for_status(0, "refuses uploads");
+        fs::remove_file(filler).unwrap();
+        inbox.expect("resolved", "The ring is full");
+    });
+}
+
+#[test]
 fn stopped_backup_is_reported_until_more_than_a_lock_is_written() {
     in_rings(&[2, 3], |home, _, inbox| {
         notify(home, 0, &["expect", "ring:album", "20s"]);
-        home.wait_for_status(1, "Nothing has been written to the bucket album");
+        home.wait_for_status(1, "No backup has finished in the bucket album");
         home.upload(0, "locks/1", 10);
         inbox.expect("problem", "the bucket album since");
         home.upload(1, "snapshots/1", 10);

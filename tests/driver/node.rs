@@ -40,6 +40,8 @@ pub struct Node {
     pub full: bool,
     /// The number of blocks of files for which the disk has room.
     pub blocks_max: usize,
+    /// The space for files that surveys of the usage report. `None` is plenty.
+    pub capacity_bytes: Option<u64>,
     /// The number of items that probes report.
     pub reported_items: u64,
     /// The disk fails every write and every probe. Reads are still served, as if from memory.
@@ -103,6 +105,7 @@ impl Node {
             election: Election::default(),
             is_outdated: false,
             is_first_release: false,
+            capacity_bytes: None,
             lacks_reports: false,
             generation: 0,
             store_delay: Duration::from_millis(1),
@@ -147,7 +150,7 @@ impl Node {
             self.first_scan.get_or_insert_with(|| after.clone());
         }
         let has_dropped = self.storage.drop_bad_block(&load);
-        let loaded = match load {
+        let mut loaded = match load {
             Load::Probe(_) if self.is_disk_dead => Loaded::Disk(Err("EIO".into())),
             Load::Probe(_) => Loaded::Disk(Ok(DiskState {
                 is_full: self.full,
@@ -164,6 +167,9 @@ impl Node {
             },
             load => self.storage.load(load),
         };
+        if let (Loaded::Usage(usage), Some(bytes)) = (&mut loaded, self.capacity_bytes) {
+            usage.room_bytes = bytes.saturating_sub(usage.bytes);
+        }
         self.values_read += MemoryStore::value_bytes(&loaded);
         (Ok(loaded), has_dropped)
     }

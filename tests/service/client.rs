@@ -39,7 +39,7 @@ impl Carrier for Loopback {
 }
 
 /// Builds a request from a line such as `GET /files/a/b`.
-fn request(line: &str, body: Bytes) -> Request {
+pub fn request(line: &str, body: Bytes) -> Request {
     let (method, target) = line.split_once(' ').unwrap();
     Request {
         method: method.into(),

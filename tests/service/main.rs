@@ -6,6 +6,7 @@
 //! | `world` | the rings of `tests/driver`, with a service on each board |
 //! | `line` | the connections between sites, in place of `runtime/site` |
 //! | `client` | HTTP and JSON-RPC requests |
+//! | `health` | a table of all problems, and the readers that must agree on them |
 //! | `council`, `watch`, `copy`, `restore`, `notify` | the workloads, their faults and checks |
 
 #[path = "../driver/mod.rs"]
@@ -18,6 +19,7 @@ mod client;
 mod copy;
 mod council;
 mod executor;
+mod health;
 mod line;
 mod notify;
 mod restore;

@@ -62,7 +62,10 @@ impl DeviceClient for Board {
             ..Response::default()
         };
         outside(|it| match serde_json::from_str::<Value>(body) {
-            _ if it.unrouted == Some(*self) => response.status = 504,
+            _ if it.unrouted == Some(*self) || post.url.host == "broken" => response.status = 504,
+            Err(_) if post.url.port == 2586 && post.url.path == "/v1/health" => {
+                response.body = r#"{"healthy":true}"#.into()
+            }
             Err(_) => it.pings += 1,
             Ok(_) if std::mem::take(&mut it.is_busy) => {
                 it.retry_at = Some(now() + MINUTE * 4);
@@ -83,11 +86,15 @@ impl DeviceClient for Board {
     }
 }
 
+pub fn take_messages() -> Vec<String> {
+    outside(|it| std::mem::take(&mut it.messages))
+}
+
 /// Waits, and asserts that one message for each text has arrived. Returns the number of pings.
 async fn expect(minutes: u32, texts: &[&str]) -> usize {
     outside(|it| it.pings = 0);
     sleep(MINUTE * minutes).await;
-    let messages = outside(|it| std::mem::take(&mut it.messages));
+    let messages = take_messages();
     let fits =
         |(message, text): (&String, &&str)| message.contains(text) && !message.contains('\n');
     assert!(

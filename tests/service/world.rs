@@ -248,7 +248,7 @@ impl Board {
         });
         env.entrance.now = Arc::new(move || self.with_ring(|it| it.clock_of(self.index)));
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
-        env.devices = Arc::new(self);
+        (env.devices, env.installer) = (Arc::new(self), Arc::new(self));
         let process = Process {
             service: Service::new(self, env),
             program,

@@ -88,10 +88,9 @@ impl Inbox {
 
 fn read(stream: &TcpStream) -> Option<Value> {
     let mut reader = BufReader::new(stream);
-    (&mut reader)
-        .lines()
-        .map_while(Result::ok)
-        .find(String::is_empty)?;
+    let mut head = (&mut reader).lines().map_while(Result::ok);
+    head.next().filter(|it| it.starts_with("POST"))?;
+    head.find(String::is_empty)?;
     serde_json::Deserializer::from_reader(reader)
         .into_iter()
         .next()?

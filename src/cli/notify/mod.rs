@@ -128,6 +128,11 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
                 params,
             )
             .await?;
+            if service.is_none() && added["service"] == "webhook" && !options.json {
+                crate::output::out::note(
+                    "this URL gets JSON; if it is ntfy or a heartbeat, repeat this with --service",
+                );
+            }
             let (name, service) = (text_of(&added["name"]), text_of(&added["service"]));
             (
                 format!("added {name} ({service}); try it with `roundel notify test {name}`\n"),

@@ -58,6 +58,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
     let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
     let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
+    let health = client.call_as("_get_health", &serde_json::json!({})).await;
+    evidence.has_alerts = health.is_ok_and(|it: serde_json::Value| it["alerts"].is_array());
     evidence.verified = data.as_ref().map(DataState::verified);
     for line in status_lines(&node, &cluster, &stats, &files, &evidence, out.paint) {
         let width = if out.is_terminal {
@@ -110,6 +112,9 @@ struct Evidence {
     replicated: Option<String>,
     #[serde(skip)]
     verified: Option<String>,
+    /// The board lists the problems of files itself, so their figures are shown without a verdict.
+    #[serde(skip)]
+    has_alerts: bool,
 }
 
 fn status_lines(
@@ -138,6 +143,9 @@ fn status_lines(
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
     let mut about_files = files.describe();
+    for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
+        *severity = Severity::Normal;
+    }
     if files.has_files() && state.cluster.access.as_deref() == Some("provisional") {
         let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
         about_files.push((Severity::Warning, text.to_owned()));

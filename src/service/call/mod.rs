@@ -205,8 +205,8 @@ impl<B: Backend> Service<B> {
         if let Some(reach) = self.reach(context.caller) {
             Box::pin(reach.check(&*self.board, method, &call)).await?;
         }
-        if matches!(call, Call::Overview) {
-            return Ok(Reply::Overview(Box::pin(self.overview()).await?));
+        if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_)) {
+            return Ok(Box::pin(self.health().call(call, context.caller)).await?);
         }
         let has_triggers = method.scope == Scope::Write && self.has_triggers();
         if has_triggers

@@ -11,11 +11,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use roundel_base::limit;
-use roundel_base::program::{CERTIFICATE, Namespace, Program};
+use roundel_base::program::Program;
 use roundel_base::sync::lock;
 use roundel_base::time::WallTime;
 use roundel_base::version::Version;
 
+use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::setting::{Setting, Table};
 use crate::{Backend, Service};
 
 pub use chain::{Chain, ChainError};
@@ -29,6 +31,10 @@ const WARNING_MS: u64 = 14 * 86_400_000;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) certificate_pem: String,
+}
+
+impl Setting for Stored {
+    const TABLE: Table = Table::CERTIFICATE;
 }
 
 /// The imported certificate of the current program.
@@ -54,33 +60,40 @@ impl Imported {
     pub(crate) fn current(&self) -> Option<Arc<Chain>> {
         let program = self.program.borrow().clone();
         let mut parsed = lock(&self.parsed);
-        let Some((definition, version)) = program.get(Namespace::Setting, CERTIFICATE) else {
+        let Some(version) = Stored::version(&program, "") else {
             *parsed = None;
             return None;
         };
         if parsed.as_ref().is_none_or(|it| it.0 != version) {
-            let stored = serde_json::from_str::<Stored>(&definition.text).ok();
+            let stored = Stored::get(&program, "");
             let chain = stored.and_then(|it| Chain::parse(&it.certificate_pem).ok());
             *parsed = Some((version, chain.map(Arc::new)));
         }
         parsed.as_ref()?.1.clone()
     }
-}
 
-/// Returns the problem of a certificate that expires soon or has expired, with its key.
-pub(crate) fn problem(service: &Service<impl Backend>) -> Option<(String, String)> {
-    let chain = service.shared.certificate.current()?;
-    let verb = match remaining_ms(service, &chain)? {
-        0 => "expired",
-        1..=WARNING_MS => "expires",
-        _ => return None,
-    };
-    let text = format!(
-        "The imported certificate {verb} on {}. Programs that check it cannot connect after \
+    /// Adds the alert of a certificate that expires soon or has expired.
+    pub(crate) fn add_alerts(&self, service: &Service<impl Backend>, report: &mut Report) {
+        let Some(chain) = self.current() else { return };
+        let key = "certificate".to_owned();
+        let verb = match remaining_ms(service, &chain) {
+            None => return report.undecided.push(key),
+            Some(0) => "expired",
+            Some(1..=WARNING_MS) => "expires",
+            Some(_) => return,
+        };
+        let text = format!(
+            "The imported certificate {verb} on {}. Programs that check it cannot connect after \
              that. Renew it, and run `roundel certificate import` again.",
-        date(&chain)
-    );
-    Some(("certificate".to_owned(), text))
+            date(&chain)
+        );
+        report.alerts.push(Alert::new(
+            AlertKind::CertificateExpires,
+            Subject::Ring,
+            key,
+            text,
+        ));
+    }
 }
 
 /// Returns the time until a chain expires, or `None` if the board does not know the time.

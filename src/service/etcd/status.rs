@@ -11,7 +11,7 @@ use roundel_wire::etcd::{
 use super::error::{NO_LEADER, RpcError};
 use super::response::{member_id, ring_header};
 use super::session::Session;
-use crate::{Backend, words};
+use crate::{Backend, health};
 
 /// The release of etcd that a board reports. Clients choose their features by it, and Kubernetes
 /// trusts the progress notifications of watches from this one on.
@@ -36,15 +36,19 @@ impl<B: Backend> Session<B> {
         })
     }
 
-    /// Implements Status. Without a quorum it answers at once, with no leader and the reason.
+    /// Implements Status. If no quorum can write, it answers at once with the reasons.
     pub(crate) async fn status(&self, _: StatusRequest) -> Result<StatusResponse, RpcError> {
         let overview = self.overview().await?;
         let mut status = StatusResponse {
             version: ETCD_VERSION.into(),
+            errors: health::unwritable_voters(&overview),
             ..Default::default()
         };
         let header = if let Some(problem) = overview.strong.trouble(Id::short) {
-            status.errors = vec![NO_LEADER.into(), words::describe_problem(&problem)];
+            status.errors = vec![NO_LEADER.into(), health::describe_problem(&problem)];
+            ring_header(&overview)
+        } else if !status.errors.is_empty() {
+            status.leader = overview.strong.leader.map_or(0, member_id);
             ring_header(&overview)
         } else {
             let header = self.current_header().await?;

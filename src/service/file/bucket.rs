@@ -51,7 +51,9 @@ impl<B: Backend> Service<B> {
             self.check_empty(bucket).await?;
             self.unmark_bucket(bucket).await?;
         }
-        self.objects().delete_bucket(bucket).await
+        self.objects().delete_bucket(bucket).await?;
+        self.notifier().note_write(bucket.as_str());
+        Ok(())
     }
 
     /// Implements `remove_bucket`.
@@ -162,8 +164,9 @@ impl<B: Backend> Service<B> {
         Ok(json!({"dropped": dropped}))
     }
 
-    /// Adds the bytes that no listing shows to the message of a full ring.
+    /// Records a refusal for lack of room, and adds the bytes that no listing shows to its message.
     pub(crate) async fn explain_full(&self, message: &str) -> String {
+        self.health().note_refused_upload().await;
         let mb = self.objects().unfinished_bytes().await.div_ceil(1_000_000);
         let unfinished =
             format!("Unfinished uploads take {mb} MB; `roundel rm --unfinished` drops them");

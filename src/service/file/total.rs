@@ -14,7 +14,7 @@ const SKEW_MS_MAX: u64 = 3_600_000;
 pub(crate) struct Total {
     pub(super) files: u64,
     pub(super) bytes: u64,
-    /// The time at which the newest file was stored.
+    /// The time at which the newest file was stored. Parts of backups do not count.
     pub(crate) written_ms: Option<u64>,
     /// The key after which the next page begins.
     pub(super) next: Option<String>,
@@ -35,9 +35,8 @@ impl Total {
             ..ListRequest::first(limit::PAGE_ITEMS_MAX)
         };
         let entry = |key: &str, object: Object| {
-            // restic writes a lock even for a backup that fails.
-            let is_lock = key.rsplit('/').nth(1) == Some("locks");
-            let counts = !is_lock && object.time_ms <= now_ms.saturating_add(SKEW_MS_MAX);
+            let counts =
+                !is_intermediate(key) && object.time_ms <= now_ms.saturating_add(SKEW_MS_MAX);
             (object.size(), counts.then_some(object.time_ms))
         };
         let page = objects.list_with(bucket, &request, entry).await?;
@@ -48,5 +47,44 @@ impl Total {
         }
         self.next = page.next;
         Ok(self.next.is_some())
+    }
+}
+
+/// Returns whether a backup program writes this file even if the backup then fails. It ends with a
+/// file of another kind, such as restic's in `snapshots`.
+fn is_intermediate(key: &str) -> bool {
+    let mut parts = key.rsplit('/');
+    let [name, folder, parent] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    let is_hash = |text: &str| text.len() >= 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_content = matches!(folder, "index" | "keys") || matches!(parent, "data" | "chunks");
+    let restic = folder == "locks" || name == "config" || (is_content && is_hash(name));
+    let duplicati = name.contains(".dblock.") || name.contains(".dindex.");
+    restic || duplicati || name.ends_with(".partial")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_file_of_a_backup_counts() {
+        let is = |key: &str| is_intermediate(&key.replace('#', &"0a".repeat(32)));
+        let parts = [
+            "data/0a/#",
+            "pc/index/#",
+            "keys/#",
+            "locks/#",
+            "chunks/0a/#",
+            "b.dblock.zip",
+        ];
+        assert!(parts.into_iter().all(is));
+        let ends = [
+            "pc/snapshots/#",
+            "snapshots/pc/7",
+            "d.dlist.zip",
+            "data/26/a.jpg",
+            "index/a",
+        ];
+        assert!(!ends.into_iter().any(is));
     }
 }

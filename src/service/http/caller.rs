@@ -22,7 +22,7 @@ use roundel_proto::admission::{Admission, RequestFields};
 use roundel_security::hkdf;
 use roundel_security::key::{Keyring, Kid};
 use roundel_security::rnd1::{Carriage, Credentials, SCHEME, body_digest, body_digest_without};
-use roundel_security::token::Token;
+use roundel_security::token::{Token, TokenError};
 use roundel_wire::jsonrpc::Code;
 
 use super::guard::check_head;
@@ -324,11 +324,14 @@ impl<B: Backend> Service<B> {
         };
         let policy = &self.env().entrance;
         let wall = (policy.now)().wall;
-        let listed = Token::lifetime(token)
-            .0
-            .and_then(|id| Some((id, self.listed_token(id)?)));
+        let (id, expires) = Token::lifetime(token);
+        let listed = id.and_then(|id| Some((id, self.listed_token(id)?)));
         let is_listed = |_: &str| listed.is_some();
-        match Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed) {
+        let checked = Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed);
+        if let (Some(id), Some(_), Ok(_) | Err(TokenError::Expired)) = (id, expires, &checked) {
+            self.health().note_token_use(id, checked.is_err());
+        }
+        match checked {
             Ok(scope) => Ok(match listed {
                 Some((id, Some(_))) => Caller::Limited(scope, id),
                 _ => Caller::Token(scope),

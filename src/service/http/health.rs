@@ -5,11 +5,10 @@
 
 use serde::Serialize;
 
-use roundel_base::call::{HealthProblem, NodeState, Overview};
-use roundel_base::limit;
+use roundel_base::call::NodeState;
 
 use crate::exchange::Answer;
-use crate::race;
+use crate::health::{GUEST, Report};
 use crate::{Backend, Service};
 
 #[derive(Serialize)]
@@ -17,7 +16,7 @@ struct Health<'a> {
     live: bool,
     ready: bool,
     state: &'a str,
-    /// The number of problems found at startup, and of current ones of the disks and the store.
+    /// The number of alerts that need the owner.
     problems: usize,
     store: &'a str,
     /// The number of online boards in the ring, including this one.
@@ -27,7 +26,8 @@ struct Health<'a> {
 impl<B: Backend> Service<B> {
     /// Responds with 200 when the board is in a ring and its store is usable, and 503 until then.
     pub(super) async fn handle_health(&self) -> Answer {
-        let overview = self.try_overview().await;
+        let report = self.health().try_report(GUEST).await;
+        let overview = report.as_ref().map(|it| &it.overview);
         let state = overview
             .as_ref()
             .map_or(NodeState::Activating, |overview| overview.state);
@@ -39,24 +39,18 @@ impl<B: Backend> Service<B> {
         });
         let ready =
             state == NodeState::Active && matches!(store, "open" | "read-only" | "diskless");
-        let troubles = overview.iter().flat_map(|it| &it.health.troubles);
-        let of_store = troubles
-            .filter(|it| matches!(it, HealthProblem::Store { .. } | HealthProblem::Diskless(_)));
+        let at_startup = || self.env().system_problems().len();
         let health = Health {
             live: true,
             ready,
             state: state.as_str(),
-            problems: self.env().system_problems().len() + of_store.count(),
+            problems: report
+                .as_ref()
+                .map_or_else(at_startup, Report::urgent_count),
             store,
             boards: boards.max(1),
         };
         let text = serde_json::to_string(&health).expect("plain fields can be written as JSON");
         Answer::json(if ready { 200 } else { 503 }, text)
-    }
-
-    /// Returns the overview, or `None` if the board fails or takes too long.
-    pub(crate) async fn try_overview(&self) -> Option<Box<Overview>> {
-        let timeout = self.sleep(limit::PROBE_TIME_MAX);
-        race(self.overview(), timeout).await?.ok()
     }
 }

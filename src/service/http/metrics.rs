@@ -5,11 +5,10 @@
 
 use std::fmt::Write;
 
-use roundel_base::call::{HealthProblem, Overview};
-use roundel_base::integrity::Finding;
 use roundel_telemetry as telemetry;
 
 use crate::exchange::Answer;
+use crate::health::{GUEST, Report};
 use crate::{Backend, Service};
 
 /// Gauges of the board's state, exported as `roundel_NAME`.
@@ -281,17 +280,17 @@ impl<B: Backend> Service<B> {
             let help = "Memory used by this process.";
             write_metric(&mut page, "gauge", "resident_memory_bytes", help, bytes);
         }
-        if let Some(overview) = self.try_overview().await {
-            write_board_metrics(&mut page, &overview, self.env().system_problems().len());
+        if let Some(report) = self.health().try_report(GUEST).await {
+            write_board_metrics(&mut page, &report);
         }
         Answer::new(200, "text/plain; version=0.0.4; charset=utf-8", page)
     }
 }
 
-fn write_board_metrics(page: &mut String, overview: &Overview, startup_problems: usize) {
+fn write_board_metrics(page: &mut String, report: &Report) {
+    let overview = &report.overview;
     let health = &overview.health;
     let alive = overview.members.iter().filter(|member| member.alive);
-    let problems = startup_problems + health.troubles.len();
     let counted = |name: &str| {
         let mut counters = overview.counters.iter();
         counters.find(|(it, _)| *it == name).map_or(0, |it| it.1)
@@ -309,30 +308,19 @@ fn write_board_metrics(page: &mut String, overview: &Overview, startup_problems:
             "under_replicated" => health.under_replicated,
             "diskless" => (health.store == "diskless").into(),
             "safe_to_unplug" => health.risk.is_none().into(),
-            "problems" => problems as u64,
+            "problems" => report.alerts.len() as u64,
             other => counted(other),
         };
         write_metric(page, "gauge", name, help, value);
     }
     let help = "1 for each board of the ring whose disk has failed.";
     telemetry::head(page, "gauge", "roundel_disk_failed", help);
-    for problem in &health.troubles {
-        if let HealthProblem::Data {
-            board,
-            finding: Finding::DiskFailed(_),
-        } = problem
-        {
-            let own = format!("{} ({})", overview.name, overview.id.short());
-            let name = board
-                .as_ref()
-                .unwrap_or(&own)
-                .replace('\\', "\\\\")
-                .replace('"', "\\\"");
-            write_line(
-                page,
-                format_args!("roundel_disk_failed{{board=\"{name}\"}} 1"),
-            );
-        }
+    for name in report.failed_disks() {
+        let name = name.replace('\\', "\\\\").replace('"', "\\\"");
+        write_line(
+            page,
+            format_args!("roundel_disk_failed{{board=\"{name}\"}} 1"),
+        );
     }
     for (name, help) in COUNTERS {
         write_metric(

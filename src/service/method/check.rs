@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::argument::Args;
 use super::shape::{json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
-use crate::words::data::describe_finding;
+use crate::health::describe_finding;
 use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply};
 use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding, shown_name};
@@ -43,7 +43,7 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional(
                 "action",
                 "\"list\" (the default), \"scrub\", \"accept\", \"aside\", \"restore\", \
-                 \"resume\" or \"file_replicas\"",
+                 \"resume\", \"file_replicas\" or \"dismiss\"",
             ),
             Param::optional(
                 "prefix",
@@ -51,6 +51,7 @@ pub(super) const METHODS: &[Method] = &[
             ),
             Param::optional("after", "for aside: the next of the previous page"),
             Param::optional("replicas", "for file_replicas: 2 or 3"),
+            Param::optional("report", "for dismiss: board, records, files or update"),
         ]),
         result: "as get_data_state, with files?: [{name, lost}]; for aside {records, next}",
         doc: "Lists damaged files, starts a scrub, decides about records that are set aside, or \
@@ -80,6 +81,13 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
                     .transpose()?,
             )
         }
+        "dismiss" => match serde_json::from_value(json!(args.text_of("report")?)) {
+            Ok(event) => CheckCall::Survey(Action::Dismiss(event)),
+            Err(_) => {
+                let reason = "dismiss needs a 'report': board, records, files or update";
+                return Err(Failure::params(reason));
+            }
+        },
         "resume" => CheckCall::Resume,
         "file_replicas" => match args.number("replicas", 2_u8, 3)? {
             Some(count) => CheckCall::Survey(Action::AcceptTwoReplicas(count == 2)),
@@ -87,8 +95,8 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
         },
         _ => {
             return Err(Failure::params(
-                "parameter 'action' must be list, scrub, accept, aside, restore, resume or \
-                 file_replicas",
+                "parameter 'action' must be list, scrub, dismiss, accept, aside, restore, resume \
+                 or file_replicas",
             ));
         }
     }))

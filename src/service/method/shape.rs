@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::update::Image;
-use crate::{Environment, Failure, words};
+use crate::{Environment, Failure, health};
 use roundel_base::access::Access;
 use roundel_base::call::{Coverage, Finger, MemberView, NodeRef, Overview};
 use roundel_base::endpoint::{Name, SocketAddr};
@@ -444,15 +444,11 @@ impl<'a> StatsRow<'a> {
             handover_pending: health.handover_pending,
             under_replicated: health.under_replicated,
             filling: &health.filling,
-            replicated: words::data::replicated(health),
+            replicated: health::replicated(health),
             safe_to_unplug: health.risk.is_none(),
-            unplug_reason: words::unplug_reason(health.risk.as_ref()),
-            unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),
-            problems: env
-                .problem_texts()
-                .into_iter()
-                .chain(health.troubles.iter().map(words::describe_problem))
-                .collect(),
+            unplug_reason: health::unplug_reason(health.risk.as_ref()),
+            unplug_caveat: health::unplug_caveat(&overview.id, &overview.strong),
+            problems: health::problems(overview),
             store: &health.store,
             counters: overview.counters.iter().copied().collect(),
             memory_bytes: (env.memory_bytes)(),

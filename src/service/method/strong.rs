@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::words;
+use crate::health;
 use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
@@ -508,6 +508,6 @@ fn state_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
         reason: voters
             .trouble(Id::short)
             .as_ref()
-            .map(words::describe_problem),
+            .map(health::describe_problem),
     })
 }

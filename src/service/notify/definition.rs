@@ -1,34 +1,32 @@
 //! Targets and expected writes, as they are stored in the program.
-//!
-//! They have the kind of webhooks. Older releases replicate them, and skip them as unreadable.
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use roundel_base::program::{Namespace, Program, Slot};
-
 use super::format::Format;
+use crate::setting::{Setting, Table};
 
-/// The prefixes of the slots.
-pub(super) const TARGET: &str = "notify/";
-pub(super) const EXPECTATION: &str = "expect/";
+pub(super) const TARGETS_MAX: usize = 8;
 /// The longest time between two rounds.
 const PERIOD_S_MAX: u64 = 10;
 
-/// A URL that receives notifications.
+/// A URL that receives notifications. The fields are in their stored order.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Target {
-    pub(super) name: String,
-    /// Names the outbox, so that a new target inherits nothing from one with the same name.
-    pub(super) id: String,
-    pub(super) url: String,
-    pub(super) service: Format,
     /// A problem is sent once it has lasted this long.
     pub(super) after_s: u64,
     /// The fingerprint of a certificate that no authority has signed.
     pub(super) certificate: Option<String>,
+    /// Names the outbox, so that a new target inherits nothing from one with the same name.
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) service: Format,
+    pub(super) url: String,
+}
+
+impl Setting for Target {
+    const TABLE: Table = Table::TARGETS;
 }
 
 /// A bucket that should be written regularly.
@@ -40,6 +38,10 @@ pub(super) struct Expectation {
     pub(super) time_ms: u64,
 }
 
+impl Setting for Expectation {
+    const TABLE: Table = Table::EXPECTATIONS;
+}
+
 /// All definitions for notifications.
 pub(super) struct Definitions {
     pub(super) targets: Vec<Target>,
@@ -47,13 +49,6 @@ pub(super) struct Definitions {
 }
 
 impl Definitions {
-    pub(super) fn read(program: &Program) -> Self {
-        Definitions {
-            targets: read_all(program, TARGET),
-            expectations: read_all(program, EXPECTATION),
-        }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.targets.is_empty() && self.expectations.is_empty()
     }
@@ -64,18 +59,4 @@ impl Definitions {
         let delays = delays.chain(self.expectations.iter().map(|it| it.every_s));
         Duration::from_secs((delays.min().unwrap_or(u64::MAX) / 8).clamp(1, PERIOD_S_MAX))
     }
-}
-
-pub(super) fn slot(prefix: &str, name: &str) -> Slot {
-    Slot {
-        shelf: Namespace::Setting,
-        name: format!("{prefix}{name}"),
-    }
-}
-
-fn read_all<T: DeserializeOwned>(program: &Program, prefix: &str) -> Vec<T> {
-    let is_own = |slot: &Slot| slot.shelf == Namespace::Setting && slot.name.starts_with(prefix);
-    let own = program.definitions().filter(|it| is_own(it.0));
-    own.filter_map(|it| serde_json::from_str(&it.1.text).ok())
-        .collect()
 }

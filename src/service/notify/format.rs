@@ -48,6 +48,17 @@ pub(super) enum Event {
     Test,
 }
 
+impl Event {
+    /// Returns the title, and ntfy's priority and tag.
+    fn heading(self) -> (&'static str, u8, &'static str) {
+        match self {
+            Event::Problem => ("roundel needs you", 4, "warning"),
+            Event::Resolved => ("roundel: resolved", 3, "white_check_mark"),
+            Event::Test => ("roundel: test", 3, "bell"),
+        }
+    }
+}
+
 /// The reason why a message has not arrived. It never quotes the response, which may have the URL.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Undelivered {
@@ -70,7 +81,19 @@ impl Format {
         let sign = SIGNS
             .iter()
             .find(|it| host.contains(it.0) && url.path.contains(it.1));
-        sign.map_or(Format::Webhook, |it| it.2)
+        // A server of Healthchecks has /ping/UUID and /ping/KEY/SLUG.
+        let ping = url
+            .path
+            .split('?')
+            .next()
+            .and_then(|it| it.split_once("/ping/"));
+        let parts = ping
+            .into_iter()
+            .flat_map(|it| it.1.trim_end_matches('/').split('/'));
+        match Vec::from_iter(parts.map(str::len))[..] {
+            [36] | [22, _] => Format::Heartbeat,
+            _ => sign.map_or(Format::Webhook, |it| it.2),
+        }
     }
 
     /// Returns the request for a message, or the reason why the URL cannot work.
@@ -79,13 +102,13 @@ impl Format {
         url: &str,
         event: Event,
         text: &str,
+        link: Option<&str>,
     ) -> Result<(Url, Request), String> {
         let parsed = Url::parse_strict(url).map_err(|error| error.to_string())?;
-        let (title, priority, tag) = match event {
-            Event::Problem => ("roundel needs you", 4, "warning"),
-            Event::Resolved => ("roundel: resolved", 3, "white_check_mark"),
-            Event::Test => ("roundel: test", 3, "bell"),
-        };
+        let (title, priority, tag) = event.heading();
+        let open = link
+            .map(|it| format!(" To resolve this, open {it}"))
+            .unwrap_or_default();
         let mut target = parsed.path.clone();
         let (path, query) = parsed.path.split_once('?').unwrap_or((&parsed.path, ""));
         let mut headers = vec![(
@@ -95,12 +118,14 @@ impl Format {
         headers.extend(authorization(url).map(|it| ("Authorization", it)));
         // A word joiner keeps a name from becoming a mention.
         let chat = format!("{title}\n{text}").replace('@', "@\u{2060}");
+        let text = [text, &open].concat();
         let body = match self {
             Format::Heartbeat => Value::Null,
             Format::Ntfy if path == "/" => return Err("it names no topic; add /TOPIC".into()),
             Format::Ntfy => {
                 headers.push(("Priority", priority.to_string()));
                 headers.extend([("Title", title.into()), ("Tags", tag.into())]);
+                headers.extend(link.map(|it| ("Click", it.into())));
                 text.into()
             }
             Format::Gotify => json!({"title": title, "message": text, "priority": 2 * priority}),
@@ -111,11 +136,11 @@ impl Format {
                     .filter(|it| !it.is_empty() && !it.starts_with("wait="));
                 target = others.fold(format!("{path}?wait=true"), |all, it| all + "&" + it);
                 // Markdown is not interpreted in a code block.
-                let content = format!("```\n{}\n```", chat.replace('`', "'"));
+                let content = format!("```\n{}\n```{open}", chat.replace('`', "'"));
                 json!({"content": content, "allowed_mentions": {"parse": []}})
             }
             Format::Slack => {
-                let text = chat
+                let text = (chat + &open)
                     .replace('&', "&amp;")
                     .replace('<', "&lt;")
                     .replace('>', "&gt;");
@@ -127,7 +152,7 @@ impl Format {
                     return Err("it must end with /botTOKEN/sendMessage?chat_id=ID".into());
                 }
                 body.as_object_mut().map(|it| it.remove("parse_mode"));
-                (target, body["text"]) = (path.to_owned(), chat.into());
+                (target, body["text"]) = (path.to_owned(), (chat + &open).into());
                 body
             }
             Format::HomeAssistant | Format::Webhook => {
@@ -205,7 +230,12 @@ mod tests {
 
     fn sent(url: &str) -> Result<String, String> {
         let format = Format::recognise(&Url::parse(url).unwrap());
-        let (_, request) = format.request(url, Event::Problem, "@everyone <!here> `\r\nX: y")?;
+        let (_, request) = format.request(
+            url,
+            Event::Problem,
+            "@everyone <!here> `\r\nX: y",
+            Some("http://b/"),
+        )?;
         Ok(String::from_utf8(request.emit("host", None))
             .unwrap()
             .replace('\u{2060}', "_"))
@@ -252,6 +282,12 @@ mod tests {
             (
                 "http://a/api/push/t?status=up&ping=",
                 "GET /api/push/t?status=up&ping= ",
+                "",
+            ),
+            ("https://ntfy.sh/a", "Click: http://b/", "open http://b/"),
+            (
+                "http://a/ping/0a1b2c3d-0000-4000-8000-0123456789ab",
+                "GET /ping/",
                 "",
             ),
             ("https://hc-ping.com/t", "GET /t ", ""),

@@ -4,33 +4,26 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use roundel_base::call::{CallError, HealthProblem, Overview};
-use roundel_base::program::{Definition, Kind, Slot};
-use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 use roundel_security::hex;
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Code;
 
 use super::Notifier;
-use super::definition::{EXPECTATION, Expectation, TARGET, Target, slot};
+use super::definition::{Expectation, TARGETS_MAX, Target};
 use super::format::{Event, Format};
 use crate::context::CallContext;
 use crate::method::{Args, NotifyMethod, Outcome};
-use crate::program::device::canonical_fingerprint;
+use crate::program::device::{Post, canonical_fingerprint};
 use crate::program::{definition_name, to_json};
-use crate::words::health;
-use crate::{Backend, Failure, race};
+use crate::{Backend, Failure};
 
-const TARGETS_MAX: usize = 8;
 const URL_BYTES_MAX: usize = 2_048;
 const AFTER_S_DEFAULT: u64 = 120;
 const DAY_S: u64 = 86_400;
 /// Ends before the clients' own timeouts.
 const TEST_TIME_MAX: Duration = Duration::from_secs(12);
-/// Every board is asked for its room, so the result is reused, and a dead board is not awaited.
-const ROOM_AGE_MAX: Duration = Duration::from_secs(10);
-const ROOM_TIME_MAX: Duration = Duration::from_millis(500);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl<'a, B: Backend> Notifier<'a, B> {
     pub(crate) fn run_method(
@@ -46,44 +39,58 @@ impl<'a, B: Backend> Notifier<'a, B> {
                 NotifyMethod::Test => self.test(&self.find(args)?, context).await?,
                 NotifyMethod::Remove => {
                     let name = self.find(args)?.name;
-                    self.store(slot(TARGET, &name), None, context).await?;
+                    self.host
+                        .settings()
+                        .remove::<Target>(&name, context.dry.is_some())
+                        .await?;
                     json!({"name": name})
                 }
                 NotifyMethod::ExpectWrites => self.expect_writes(args, context).await?,
-                NotifyMethod::Health => {
-                    let overview = self.health().await?;
-                    json!({"verdict": health::verdict(&overview),
-                        "problems": health::problems(&overview),
-                        "room_mib": health::room_mib(&overview)})
-                }
+                NotifyMethod::Health => self.host.health().report(context.caller).await?.to_json(),
             })
         })
     }
 
-    pub(super) async fn health(&self) -> Result<Box<Overview>, CallError> {
-        let (now, (mut room, asked)) = (self.host.now().time, *lock(&self.state.room));
-        if asked.is_none_or(|it| now.since(it) >= ROOM_AGE_MAX) {
-            let (objects, timeout) = (self.host.objects(), self.host.sleep(ROOM_TIME_MAX));
-            if let Some(Ok(usage)) = race(objects.usage(), timeout).await {
-                room = usage.is_raised.then_some(usage.room_bytes);
-            }
-            *lock(&self.state.room) = (room, Some(now));
-        }
-        let mut overview = self.host.overview().await?;
-        let texts = self.host.env().problem_texts().into_iter();
-        overview
-            .health
-            .troubles
-            .extend(texts.map(HealthProblem::Site));
-        overview
-            .counters
-            .extend(room.map(|it| (health::ROOM_COUNTER, it)));
-        Ok(overview)
+    /// Returns whether a URL looks like a topic, and its server answers ntfy's health check.
+    async fn is_ntfy(&self, url: &str, certificate: Option<String>) -> Option<bool> {
+        let (server, topic) = url
+            .split('?')
+            .next()?
+            .trim_end_matches('/')
+            .rsplit_once('/')?;
+        (!topic.is_empty() && Url::parse(server).ok()?.path == "/").then_some(())?;
+        let check = format!("{server}/v1/health");
+        let (url, request) = Format::Heartbeat
+            .request(&check, Event::Test, "", None)
+            .ok()?;
+        let post = Post {
+            url,
+            request,
+            certificate,
+            time_max: PROBE_TIME_MAX,
+        };
+        let response = self
+            .host
+            .without_permit(self.host.env().devices.post(post))
+            .await
+            .ok()?;
+        Some(response.body.replace(char::is_whitespace, "") == r#"{"healthy":true}"#)
     }
 
     async fn add(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
         self.host.check_confirmed()?;
-        let (url, service) = parse_url(args)?;
+        let (url, mut service) = parse_url(args)?;
+        let certificate = args
+            .text_of("certificate")?
+            .map(|it| canonical_fingerprint(&it));
+        let certificate = certificate.transpose()?;
+        let is_unknown = service == Format::Webhook && args.text_of("service")?.is_none();
+        if is_unknown
+            && context.dry.is_none()
+            && self.is_ntfy(&url, certificate.clone()).await == Some(true)
+        {
+            service = Format::Ntfy;
+        }
         let targets = self.definitions().targets;
         let is_free = |name: &String| targets.iter().all(|it| it.name != *name);
         let word = json!(service).as_str().unwrap_or_default().to_owned();
@@ -98,9 +105,6 @@ impl<'a, B: Backend> Notifier<'a, B> {
             let reason = format!("a ring has at most {TARGETS_MAX} targets; remove one first");
             return Err(Failure::params(reason));
         }
-        let certificate = args
-            .text_of("certificate")?
-            .map(|it| canonical_fingerprint(&it));
         let target = Target {
             name,
             id: hex::encode(&self.host.random_secret()[..8]),
@@ -109,9 +113,11 @@ impl<'a, B: Backend> Notifier<'a, B> {
             after_s: args
                 .number("after_s", 1, 7 * DAY_S)?
                 .unwrap_or(AFTER_S_DEFAULT),
-            certificate: certificate.transpose()?,
+            certificate,
         };
-        self.store(slot(TARGET, &target.name), Some(json!(target)), context)
+        self.host
+            .settings()
+            .set(&target.name, &target, context)
             .await?;
         Ok(json!({"name": target.name, "service": service}))
     }
@@ -135,7 +141,7 @@ impl<'a, B: Backend> Notifier<'a, B> {
         let board = &self.host.env().name;
         let text = format!("This is a test from {board}. Problems of your ring will appear here.");
         if context.dry.is_none() {
-            let sent = self.send(target, Event::Test, &text, TEST_TIME_MAX);
+            let sent = self.send(target, Event::Test, (&text, None), TEST_TIME_MAX);
             let sent = self.host.without_permit(sent).await;
             let error = sent.err().map(|it| it.reason);
             self.ledger()
@@ -160,20 +166,27 @@ impl<'a, B: Backend> Notifier<'a, B> {
     ) -> Result<Value, Failure> {
         let bucket = args.bucket_required("bucket")?;
         let every_s = args.number("every_s", 0, 400 * DAY_S)?.unwrap_or(0);
-        if every_s > 0 {
+        let (settings, name) = (self.host.settings(), bucket.as_str());
+        if every_s == 0 {
+            settings
+                .remove::<Expectation>(name, context.dry.is_some())
+                .await?;
+        } else {
             self.host.objects().check_bucket(&bucket).await?;
+            let (bucket, time_ms) = (name.to_owned(), self.host.write_time_ms().await);
+            settings
+                .set(
+                    name,
+                    &Expectation {
+                        bucket,
+                        every_s,
+                        time_ms,
+                    },
+                    context,
+                )
+                .await?;
         }
-        let (bucket, time_ms) = (bucket.to_string(), self.host.write_time_ms().await);
-        let (slot, result) = (slot(EXPECTATION, &bucket), json!({"bucket": bucket}));
-        let members = (every_s > 0).then(|| {
-            json!(Expectation {
-                bucket,
-                every_s,
-                time_ms
-            })
-        });
-        self.store(slot, members, context).await?;
-        Ok(result)
+        Ok(json!({"bucket": name}))
     }
 
     fn find(&self, args: &Args<'_>) -> Result<Target, Failure> {
@@ -186,23 +199,6 @@ impl<'a, B: Backend> Notifier<'a, B> {
         // The argument is not repeated, because it may be the URL.
         let reason = "no target has this name; list them with `roundel notify list`";
         target.ok_or_else(|| Failure::new(Code::NotFound, reason))
-    }
-
-    async fn store(
-        &self,
-        slot: Slot,
-        members: Option<Value>,
-        context: &CallContext,
-    ) -> Result<(), Failure> {
-        self.host.check_confirmed()?;
-        let (kind, author) = (Kind::Hook, self.host.author(context)?);
-        let definition = members.map(|it| Definition {
-            kind,
-            author,
-            text: it.to_string(),
-            duty: None,
-        });
-        self.host.define(vec![(slot, definition)], context).await
     }
 }
 
@@ -226,6 +222,12 @@ fn parse_url(args: &Args<'_>) -> Result<(String, Format), Failure> {
         })?,
         None => Url::parse(&url).map_or(Format::Webhook, |it| Format::recognise(&it)),
     };
-    service.request(&url, Event::Test, "").map_err(invalid)?;
+    if url.contains('@') && Url::parse(&url).is_err() {
+        let why = "check its host and port; in a password, write # as %23, / as %2F and ? as %3F";
+        return Err(invalid(why.into()));
+    }
+    service
+        .request(&url, Event::Test, "", None)
+        .map_err(invalid)?;
     Ok((url, service))
 }

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `definition` | targets and expected writes, as they are stored in the program |
 //! | `format` | the request for each service, and the meaning of its response |
-//! | `problem` | names and describes the problems of one board |
+//! | `problem` | words the alerts of one board for a phone |
 //! | `outbox` | decides what one target is told, and when |
 //! | `ledger` | the outboxes, as boards store, exchange and merge them |
 //! | `round` | chooses the sender, collects the problems and delivers |
@@ -28,7 +28,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use roundel_base::call::Overview;
 use roundel_base::sync::lock;
-use roundel_base::time::Time;
 use roundel_script::BoxFuture;
 
 use crate::host::Host;
@@ -57,8 +56,6 @@ pub(crate) struct NotifyState {
     /// Whether this board takes part in rounds.
     is_active: AtomicBool,
     is_sender: AtomicBool,
-    /// The last known room for files in bytes, and the time of the last query.
-    room: Mutex<(Option<u64>, Option<Time>)>,
     /// Signals that the ledger may need saving.
     changed: tokio::sync::Notify,
 }
@@ -79,7 +76,11 @@ impl<'a, B: Backend> Notifier<'a, B> {
     }
 
     fn definitions(&self) -> Definitions {
-        Definitions::read(&self.host.env().program.borrow())
+        let settings = self.host.settings();
+        Definitions {
+            targets: settings.list(),
+            expectations: settings.list(),
+        }
     }
 
     /// Runs beside the rounds, so that a disk that hangs delays no alarm.
@@ -124,7 +125,7 @@ pub async fn run<B: Backend>(
 
 /// Returns the overview with every problem of `status`, and with the room for files.
 pub async fn health<B: Backend>(service: &Service<B>) -> Option<Box<Overview>> {
-    service.notifier().health().await.ok()
+    service.health().evented().await
 }
 
 /// The entry of the fuzz target: reads the texts as a URL, a response and a ledger.
@@ -143,7 +144,7 @@ pub fn parse_all(line: &str, body: &str) {
     let mut ledger = Ledger::default();
     ledger.merge(serde_json::from_str(body).unwrap_or_default());
     for format in [Format::Ntfy, Format::Discord, Format::Telegram] {
-        let _ = format.request(line, Event::Problem, body);
+        let _ = format.request(line, Event::Problem, body, Some(line));
         let _ = format
             .check(&response)
             .map_err(|it| ledger.outbox(line).note_failed(0, 1, it));

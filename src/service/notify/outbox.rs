@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::format::{Event, Undelivered};
-use super::problem::{OUTAGE, Problems};
+use super::problem::Problems;
+use crate::health::OUTAGE;
 
 const REPEAT_S: u64 = 7 * 86_400;
 const QUIET_S: u64 = 3_600;
@@ -77,6 +78,13 @@ pub(super) struct Message {
     pub(super) text: String,
     /// The keys, and whether each is described as open.
     covered: Vec<(String, bool)>,
+}
+
+impl Message {
+    /// Returns the keys of the problems that it describes as open.
+    pub(super) fn open_keys(&self) -> impl Iterator<Item = &String> {
+        self.covered.iter().filter(|it| it.1).map(|it| &it.0)
+    }
 }
 
 /// The state of one target.
@@ -231,7 +239,7 @@ mod tests {
             .map(|it| (it.clone(), format!("{it} fails. Fix it.")));
         Problems {
             texts: texts.collect(),
-            undecided: Vec::new(),
+            ..Problems::default()
         }
     }
 

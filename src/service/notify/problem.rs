@@ -1,26 +1,23 @@
-//! Gives each problem of `status` a key that stays the same while it lasts, and a text that names
-//! its board. A kind of problem that is not listed here is sent as `status` describes it.
+//! Words the alerts of one board for a phone, and supplies those of notifications themselves.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{HealthProblem, MemberView, Overview};
-use roundel_base::integrity::Finding;
+use roundel_base::call::{MemberView, Overview};
+use roundel_base::id::Id;
 use roundel_base::text::counted;
 use roundel_base::time::WallTime;
 use roundel_proto::schedule::zone;
 
 use super::Notifier;
+use super::definition::TARGETS_MAX;
 use super::format::Format;
 use crate::Backend;
+use crate::health::{Alert, AlertKind, OUTAGE, Report, Subject, name_of, outage_remedy};
 use crate::method::labels;
 use crate::program::ring_zone;
-use crate::words::data::{describe_finding, outage_remedy};
-use crate::words::describe_problem;
 
-/// The prefix of the keys of offline boards.
-pub(super) const OUTAGE: &str = "offline ";
 /// The prefix of the keys of targets that fail.
 pub(super) const UNDELIVERED: &str = "target ";
 /// A target is a problem after this many failures in a row.
@@ -32,17 +29,24 @@ const TEXT_BYTES_MAX: usize = 700;
 pub(super) struct Problems {
     /// The descriptions, by key.
     pub(super) texts: BTreeMap<String, String>,
-    /// Prefixes of the keys whose absence proves nothing.
+    /// The address of each on the web page of a board that sees it. Older releases send none.
+    #[serde(default)]
+    pub(super) links: BTreeMap<String, String>,
+    /// As [`Report::undecided`].
     pub(super) undecided: Vec<String>,
 }
 
 impl Problems {
     pub(super) fn is_known(&self, key: &str) -> bool {
-        self.texts.contains_key(key) || !self.undecided.iter().any(|it| key.starts_with(it))
+        let whole = format!("{key}$");
+        self.texts.contains_key(key) || !self.undecided.iter().any(|it| whole.starts_with(it))
     }
 
     /// Adds a problem, unless it is described already.
-    pub(super) fn add(&mut self, key: String, text: &str) {
+    pub(super) fn add(&mut self, key: String, text: &str, link: Option<String>) {
+        if let Some(link) = link {
+            self.links.entry(key.clone()).or_insert(link);
+        }
         let kept = text.char_indices().take_while(|it| it.0 < TEXT_BYTES_MAX);
         let line = kept.map(|(_, it)| {
             if it.is_control() || it.is_whitespace() {
@@ -55,95 +59,69 @@ impl Problems {
     }
 }
 
-/// Returns a board's name as problems have it.
-pub(super) fn name_of(member: &MemberView) -> String {
-    let id = member.id.short();
-    member
-        .name
-        .as_ref()
-        .map_or(id.clone(), |name| format!("{name} ({id})"))
-}
-
-/// Returns the prefix of the keys of one board's own problems.
-pub(super) fn prefix_of(board: &str) -> String {
-    format!("board {board}/")
-}
-
 impl<B: Backend> Notifier<'_, B> {
-    /// Returns the stale buckets and the failing targets, with their keys, for `status`.
-    pub(crate) fn problems(&self) -> Vec<(String, String)> {
-        let ledger = self.ledger();
-        let mut all = Vec::from_iter(ledger.stale.iter().map(|(bucket, written_ms)| {
+    /// Adds the overdue backups and the failing targets.
+    pub(crate) fn add_alerts(&self, report: &mut Report) {
+        let (definitions, ledger, alerts) = (self.definitions(), self.ledger(), &mut report.alerts);
+        for bucket in definitions.expectations.into_iter().map(|it| it.bucket) {
+            let Some(written_ms) = ledger.stale.get(&bucket) else {
+                continue;
+            };
             let text = format!(
-                "Nothing has been written to the bucket {bucket} since {}. Newer data is not \
-                 backed up. Check the computer and the program that write to it.",
+                "No backup has finished in the bucket {bucket} since {}. Newer data is not backed \
+                 up. Check the computer and the program that write to it.",
                 self.local_time(*written_ms)
             );
-            (format!("bucket {bucket}"), text)
-        }));
-        for (id, outbox) in ledger
-            .outboxes
-            .iter()
-            .filter(|it| it.1.failures >= FAILURES_MAX)
-        {
-            let mut targets = self.definitions().targets.into_iter();
+            let key = format!("bucket {bucket}");
+            alerts.push(Alert::new(
+                AlertKind::BackupOverdue,
+                Subject::Bucket(bucket),
+                key,
+                text,
+            ));
+        }
+        let usage = (definitions.targets.len(), TARGETS_MAX);
+        alerts.extend(Alert::near_limit(
+            "targets",
+            usage,
+            "Remove unused ones under Settings.",
+        ));
+        for target in definitions.targets {
+            let failures = ledger.outboxes.get(&target.id).map_or(0, |it| it.failures);
             // The receiver of a heartbeat raises that alarm itself.
-            if let Some(target) = targets.find(|it| it.id == *id && it.service != Format::Heartbeat)
-            {
+            if failures >= FAILURES_MAX && target.service != Format::Heartbeat {
                 let text = format!(
-                    "Notifications to {} have failed {} times. See the reason under Settings, or \
-                     with `roundel notify list`.",
-                    target.name, outbox.failures
+                    "Notifications to {} have failed {failures} times. See the reason under \
+                     Settings, or with `roundel notify list`.",
+                    target.name
                 );
-                all.push((format!("{UNDELIVERED}{id}"), text));
+                let key = format!("{UNDELIVERED}{}", target.id);
+                alerts.push(Alert::new(
+                    AlertKind::TargetFails,
+                    Subject::Setting(target.name),
+                    key,
+                    text,
+                ));
             }
         }
-        all
     }
 
-    /// Returns all problems that this board sees.
-    pub(super) fn collect(&self, overview: &Overview) -> Problems {
-        let mut problems = Problems::default();
-        let me = &format!("{} ({})", overview.name, overview.id.short());
-        let mut named = self.host.site_problems();
-        named.extend(self.problems());
-        named.extend(self.host.histories().problems());
-        named.extend(self.host.certificate_problem());
-        // A board without a disk has a temporary identity, which ends when it is repaired.
-        for member in overview
-            .members
-            .iter()
-            .filter(|it| !it.alive && it.standing.is_storage_member())
-        {
-            let text = self.describe_outage(overview, member);
-            problems.add(format!("{OUTAGE}{}", name_of(member)), &text);
-        }
-        let has_outage = !problems.texts.is_empty();
-        let own = |text: &str| format!("{}: {text}", self.label(overview, me));
-        for problem in &overview.health.troubles {
-            let text = match problem {
-                HealthProblem::Site(text) if named.iter().any(|it| it.1 == *text) => continue,
-                HealthProblem::Absent { .. } | HealthProblem::NoRingToFound => continue,
-                _ if has_outage && follows_from_outage(problem) => continue,
-                HealthProblem::Data { board, finding } => {
-                    let board = self.label(overview, board.as_deref().unwrap_or(me));
-                    describe_finding(Some(&board), finding)
+    /// Returns the problems that this board would send.
+    pub(super) fn collect(&self, report: &Report) -> Problems {
+        let (overview, mut problems) = (&report.overview, Problems::default());
+        for alert in report.alerts.iter().filter(|it| it.is_sent) {
+            let mut members = overview.members.iter();
+            let text = match members.find(|it| alert.subject == Subject::Board(name_of(it))) {
+                Some(member) if alert.kind == AlertKind::BoardOffline => {
+                    self.describe_outage(overview, member)
                 }
-                HealthProblem::DisklessMember(_) | HealthProblem::Replaced { .. } => {
-                    describe_problem(problem)
-                }
-                other => own(&describe_problem(other)),
+                _ => alert.text_from(overview, |name| self.label(overview, name)),
             };
-            problems.add(key_of(problem, me), &text);
+            let kind = serde_json::json!(alert.kind);
+            let link = |kind| format!("http://{}/presentation#/overview/{kind}", overview.endpoint);
+            problems.add(alert.key.clone(), &text, kind.as_str().map(link));
         }
-        for text in self.host.env().problem_texts() {
-            problems.add(prefix_of(me) + &letters(&text), &own(&text));
-        }
-        named
-            .into_iter()
-            .for_each(|(key, text)| problems.add(key, &text));
-        // The state of a site's copies is known only while it has a link.
-        problems.undecided = self.host.unlinked_sites();
+        problems.undecided.clone_from(&report.undecided);
         problems
     }
 
@@ -181,27 +159,24 @@ impl<B: Backend> Notifier<'_, B> {
             counted(left, "replica")
         );
         text += &format!(" {}", outage_remedy(&name_of(member)));
-        use HealthProblem::{LogsAbsent, VotersAbsent};
-        if overview
-            .health
-            .troubles
-            .iter()
-            .any(|it| matches!(it, VotersAbsent { .. } | LogsAbsent(_)))
-        {
+        if overview.strong.trouble(Id::short).is_some() {
             text += " Strong keys and locks are unavailable until it is back.";
         }
         text
     }
 
     /// Describes the end of the problem with this key, if it is an outage.
-    pub(super) fn ending(&self, overview: &Overview, key: &str) -> Option<String> {
-        let name = key.strip_prefix(OUTAGE)?;
-        Some(
-            match overview.members.iter().any(|it| name_of(it) == name) {
-                true => format!("{} is back online.", self.label(overview, name)),
-                false => format!("{name} is no longer part of the ring."),
-            },
-        )
+    pub(super) fn ending(&self, report: &Report, key: &str) -> Option<String> {
+        let (name, overview) = (key.strip_prefix(OUTAGE)?, &report.overview);
+        let fact = match overview.members.iter().any(|it| name_of(it) == name) {
+            true => format!("{} is back online.", self.label(overview, name)),
+            false => format!("{name} is no longer part of the ring."),
+        };
+        let replicas = counted(report.replicas(), "replica");
+        let note = report.note().map(|it| format!(" {it}")).unwrap_or_default();
+        Some(format!(
+            "{fact} The ring keeps {replicas} of your data.{note}"
+        ))
     }
 
     /// Returns the owner's label for a board, followed by the name that commands take.
@@ -220,55 +195,4 @@ impl<B: Backend> Notifier<'_, B> {
             None => format!("{:.16} UTC", WallTime(ms).to_string()),
         }
     }
-}
-
-fn follows_from_outage(problem: &HealthProblem) -> bool {
-    use HealthProblem::{Lacking, LogsAbsent, VotersAbsent};
-    matches!(problem, Lacking(_) | VotersAbsent { .. } | LogsAbsent(_))
-}
-
-/// Returns the key of a problem that the board `me` sees. Boards agree on it.
-fn key_of(problem: &HealthProblem, me: &str) -> String {
-    use HealthProblem as P;
-    let (board, subject) = match problem {
-        P::Data { board, finding } => {
-            let subject = match finding {
-                Finding::BoardRemoved(name) => return format!("{OUTAGE}{name}"),
-                Finding::FilesDamaged(_) => return variant(finding),
-                Finding::DiskFailed(_) => "disk".into(),
-                Finding::DiskFull | Finding::DiskFullForFiles => "full".into(),
-                other => variant(other),
-            };
-            (board.as_deref().unwrap_or(me), subject)
-        }
-        P::Diskless(_) | P::Store { .. } | P::StoreUnusable(_) => (me, "disk".into()),
-        P::DisklessMember(name) => (name.as_str(), "disk".into()),
-        P::MediumFull { .. } => (me, "full".into()),
-        P::Site(text) => return letters(text),
-        P::ScriptFails { name, .. }
-        | P::TriggerOverflowed(name)
-        | P::Replaced { old: name, .. } => {
-            return format!("{} {name}", variant(problem));
-        }
-        P::NamesUnknown(_) | P::StrongKeysNearLimit { .. } | P::Unreached { .. } => {
-            return variant(problem);
-        }
-        other => (me, variant(other)),
-    };
-    prefix_of(board) + &subject
-}
-
-fn variant(value: &dyn std::fmt::Debug) -> String {
-    format!("{value:?}")
-        .chars()
-        .take_while(char::is_ascii_alphabetic)
-        .collect()
-}
-
-/// Returns a key for a text whose figures may change.
-fn letters(text: &str) -> String {
-    text.chars()
-        .filter(char::is_ascii_alphabetic)
-        .take(48)
-        .collect()
 }

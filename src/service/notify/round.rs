@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use roundel_base::access::Caller;
 use roundel_base::call::{Call, MemberView, Overview, Reply};
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -19,8 +20,9 @@ use roundel_base::sync::lock;
 use super::definition::{Definitions, Target};
 use super::format::{Event, Format, Undelivered};
 use super::ledger::Ledger;
-use super::problem::{OUTAGE, Problems, UNDELIVERED, name_of, prefix_of};
+use super::problem::{Problems, UNDELIVERED};
 use super::{FallbackTargets, Notifier};
+use crate::health::{OUTAGE, Report, name_of, prefix_of};
 use crate::program::device::Post;
 use crate::rpc::join_all;
 use crate::{Backend, race};
@@ -38,7 +40,7 @@ const BOARDS_MAX: usize = 64;
 
 /// A board's answer to a request, which is a ledger and whether it comes from the sender.
 #[derive(Serialize, Deserialize)]
-struct Report {
+struct Answer {
     ledger: Ledger,
     problems: Problems,
     written: BTreeSet<String>,
@@ -53,10 +55,11 @@ impl<B: Backend> Notifier<'_, B> {
             self.host.sleep(pause).await;
             let mut definitions = self.definitions();
             pause = definitions.period();
-            let Ok(overview) = self.host.overview().await else {
+            let Ok(report) = self.host.health().report(Caller::Owner).await else {
                 continue;
             };
-            use_fallback(&mut lock(&fallback.0), &mut definitions, &overview);
+            let overview = &report.overview;
+            use_fallback(&mut lock(&fallback.0), &mut definitions, overview);
             if definitions.is_empty() {
                 return;
             }
@@ -65,7 +68,7 @@ impl<B: Backend> Notifier<'_, B> {
             if overview.uptime < 3 * pause {
                 continue;
             }
-            let surveyed = self.survey(&overview).await;
+            let surveyed = self.survey(&report).await;
             let was_sender = self
                 .state
                 .is_sender
@@ -78,7 +81,7 @@ impl<B: Backend> Notifier<'_, B> {
                 self.observe(&definitions, &problems, elapsed, peers.len());
                 // If this board dies while it sends, the next must know that there was an alarm.
                 let before = self.share(&peers, before).await;
-                let deliver = |target| self.deliver(target, &overview, pause);
+                let deliver = |target| self.deliver(target, &report, &problems, pause);
                 let failures = join_all(definitions.targets.iter().map(deliver)).await;
                 if failures.contains(&true) {
                     let mut ledger = self.ledger();
@@ -101,8 +104,8 @@ impl<B: Backend> Notifier<'_, B> {
     }
 
     /// Returns the ring's problems and the boards that have answered, if this board is the sender.
-    async fn survey(&self, overview: &Overview) -> Option<(Problems, Vec<Id>)> {
-        let turn = self.ledger().turn;
+    async fn survey(&self, report: &Report) -> Option<(Problems, Vec<Id>)> {
+        let (overview, turn) = (&report.overview, self.ledger().turn);
         let mut order = Vec::from_iter(
             overview
                 .members
@@ -121,12 +124,12 @@ impl<B: Backend> Notifier<'_, B> {
         let later = order.into_iter().skip(position + 1).take(BOARDS_MAX);
         let ask = |id| async move { Some((id, self.ask(id, true).await?)) };
         let reports = join_all(later.map(ask)).await;
-        let (mut problems, mut peers) = (self.collect(overview), Vec::new());
+        let (mut problems, mut peers) = (self.collect(report), Vec::new());
         for (id, theirs) in reports.into_iter().flatten() {
-            theirs
-                .texts
-                .into_iter()
-                .for_each(|(key, text)| problems.add(key, &text));
+            for (key, text) in theirs.texts {
+                let link = theirs.links.get(&key).cloned();
+                problems.add(key, &text, link);
+            }
             peers.push(id);
         }
         let is_silent = |it: &&MemberView| {
@@ -161,7 +164,7 @@ impl<B: Backend> Notifier<'_, B> {
         let Ok(Reply::Relayed(Some(answer))) = reply else {
             return None;
         };
-        let report: Report = serde_json::from_slice(&answer).ok()?;
+        let report: Answer = serde_json::from_slice(&answer).ok()?;
         self.merge(report.ledger);
         report
             .written
@@ -178,12 +181,16 @@ impl<B: Backend> Notifier<'_, B> {
         self.merge(ledger);
         let (mut problems, mut written) = Default::default();
         if wants_problems {
-            problems = self.collect(&*Box::pin(self.host.overview()).await.ok()?);
+            problems = self.collect(
+                &Box::pin(self.host.health().report(Caller::Owner))
+                    .await
+                    .ok()?,
+            );
             written = std::mem::take(&mut *lock(&self.state.written));
         }
         let ledger = self.ledger().clone();
         Some(
-            serde_json::to_vec(&Report {
+            serde_json::to_vec(&Answer {
                 ledger,
                 problems,
                 written,
@@ -226,10 +233,16 @@ impl<B: Backend> Notifier<'_, B> {
     }
 
     /// Sends what is due for a target. Returns whether an attempt has failed.
-    async fn deliver(&self, target: &Target, overview: &Overview, period: Duration) -> bool {
+    async fn deliver(
+        &self,
+        target: &Target,
+        report: &Report,
+        problems: &Problems,
+        period: Duration,
+    ) -> bool {
         let (now_s, began) = (self.ledger().now_s(), self.host.now().time);
         let outbox = self.ledger().outbox(&target.id).clone();
-        let message = outbox.message(now_s, |key| self.ending(overview, key));
+        let message = outbox.message(now_s, |key| self.ending(report, key));
         let is_heartbeat = target.service == Format::Heartbeat;
         let is_idle = if is_heartbeat {
             outbox.has_open_problem()
@@ -239,8 +252,10 @@ impl<B: Backend> Notifier<'_, B> {
         if is_idle || now_s < outbox.next_s {
             return false;
         }
+        let link = message.open_keys().find_map(|key| problems.links.get(key));
+        let content = (message.text.as_str(), link.map(String::as_str));
         let sent = self
-            .send(target, message.event, &message.text, DELIVERY_TIME_MAX)
+            .send(target, message.event, content, DELIVERY_TIME_MAX)
             .await;
         let (now, mut ledger) = (self.host.now(), self.ledger());
         let outbox = ledger.outbox(&target.id);
@@ -262,10 +277,10 @@ impl<B: Backend> Notifier<'_, B> {
         &self,
         target: &Target,
         event: Event,
-        text: &str,
+        (text, link): (&str, Option<&str>),
         time_max: Duration,
     ) -> Result<(), Undelivered> {
-        let (url, request) = target.service.request(&target.url, event, text)?;
+        let (url, request) = target.service.request(&target.url, event, text, link)?;
         let certificate = target.certificate.clone();
         let post = Post {
             url,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
+use roundel_proto::object::ObjectError;
 
 use super::Notifier;
 use super::definition::Expectation;
@@ -20,7 +21,7 @@ const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 impl<B: Backend> Notifier<'_, B> {
-    /// Records that a file was written to a bucket.
+    /// Records that a file was written to a bucket, or that the bucket was removed.
     pub(crate) fn note_write(&self, bucket: &str) {
         if self.ledger().stale.contains_key(bucket) {
             lock(&self.state.written).insert(bucket.to_owned());
@@ -61,7 +62,12 @@ impl<B: Backend> Notifier<'_, B> {
         );
         let (now_ms, mut total) = (self.host.ring_time_ms().await?, Total::default());
         while total.add_page(&objects, &bucket, "", now_ms).await.ok()? {}
-        let written_ms = total.written_ms.unwrap_or(expectation.time_ms);
+        let written_ms = match objects.bucket(&bucket).await {
+            Err(ObjectError::NoSuchBucket) => now_ms,
+            found => total
+                .written_ms
+                .unwrap_or(expectation.time_ms.max(found.ok()?.time_ms)),
+        };
         let age = Duration::from_millis(now_ms.saturating_sub(written_ms));
         let left = Duration::from_secs(expectation.every_s).checked_sub(age);
         let mut ledger = self.ledger();

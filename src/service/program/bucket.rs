@@ -9,12 +9,11 @@ use roundel_base::access::Scope;
 use roundel_base::call::{Call, CallError};
 use roundel_base::limit;
 use roundel_base::object::{BucketName, FileCall};
-use roundel_base::program::{Definition, Kind};
 use roundel_base::sync::lock;
 use roundel_security::hex;
 use roundel_wire::jsonrpc::Code;
 
-use super::catalog::{PublicBucket, S3Key, StoredS3Key, read};
+use super::catalog::{PublicBucket, S3Key, StoredS3Key};
 use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
@@ -26,7 +25,7 @@ const ACCESS_KEY_BYTES: usize = 9;
 /// The random bytes of a secret. It has 40 characters, as those of AWS.
 const SECRET_BYTES: usize = 20;
 /// The number of S3 keys. They count as definitions, and must leave room for scripts.
-const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
+pub(super) const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
 
 impl<B: Backend> Service<B> {
     /// Records a request with a valid signature.
@@ -95,23 +94,28 @@ impl<B: Backend> Service<B> {
         is_public: bool,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        let bucket = bucket.to_string();
-        let slot = define::slot(Kind::PublicBucket, &bucket);
-        let definition = Definition {
-            kind: Kind::PublicBucket,
-            author: self.author(context)?,
-            text: to_json(&PublicBucket { bucket })?.get().to_owned(),
-            duty: None,
-        };
-        self.define(vec![(slot, is_public.then_some(definition))], context)
-            .await
+        let (settings, name) = (self.settings(), bucket.as_str());
+        if is_public {
+            return settings
+                .set(
+                    name,
+                    &PublicBucket {
+                        bucket: name.into(),
+                    },
+                    context,
+                )
+                .await;
+        }
+        settings
+            .remove::<PublicBucket>(name, context.dry.is_some())
+            .await?;
+        Ok(())
     }
 
     /// Removes the mark of a bucket that is about to be removed.
     pub(crate) async fn unmark_bucket(&self, bucket: &BucketName) -> Result<(), CallError> {
-        let slot = define::slot(Kind::PublicBucket, bucket.as_str());
-        self.board
-            .call(Call::Define(vec![(slot, None)]))
+        self.settings()
+            .remove::<PublicBucket>(bucket.as_str(), false)
             .await
             .map(drop)
     }
@@ -160,16 +164,13 @@ impl<B: Backend> Service<B> {
             name,
             time_ms: self.now().wall.0,
         };
-        self.add_credential(Kind::S3Key, &key.access_key, &key, context)
-            .await?;
+        self.add_credential(&key.access_key, &key, context).await?;
         to_json(&json!({"access_key": key.access_key, "secret_key": key.secret_key}))
     }
 
     /// Implements `list_s3_keys`.
     pub(super) fn list_s3_keys(&self) -> Outcome {
-        let program = self.env().program.borrow().clone();
-        let own = program.definitions().filter(|it| it.1.kind == Kind::S3Key);
-        let keys = own.filter_map(|(_, it, _)| read::<StoredS3Key>(&it.text));
+        let keys = self.settings().list::<StoredS3Key>().into_iter();
         let rows = keys.map(|key| {
             let used = lock(&self.shared.files.key_uses)
                 .get(&key.access_key)
@@ -196,8 +197,9 @@ impl<B: Backend> Service<B> {
             return Err(Failure::new(Code::NotFound, reason));
         }
         if self.restore_key(&access_key).is_none() {
-            let slot = define::slot(Kind::S3Key, &access_key);
-            self.define(vec![(slot, None)], context).await?;
+            self.settings()
+                .remove::<StoredS3Key>(&access_key, context.dry.is_some())
+                .await?;
         } else if context.dry.is_none() {
             *lock(&self.shared.files.restore_key) = None;
         }

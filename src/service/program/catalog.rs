@@ -19,6 +19,8 @@ use roundel_proto::schedule::zone;
 use roundel_script::Realm;
 use roundel_security::hex;
 
+use crate::setting::{Setting, Table};
+
 /// Precedes the listed id of a limited token.
 pub(super) const LIMITED: &str = "limited ";
 /// The name of the definition that holds the ring's time zone.
@@ -192,6 +194,10 @@ pub(crate) struct Hook {
     pub(crate) target: HookTarget,
 }
 
+impl Setting for Hook {
+    const TABLE: Table = Table::HOOKS;
+}
+
 /// The effect of a request to a webhook.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -220,6 +226,10 @@ pub(super) struct ListedToken {
     pub(super) reach: Option<Reach>,
 }
 
+impl Setting for ListedToken {
+    const TABLE: Table = Table::TOKENS;
+}
+
 /// The keys and files of a limited token. The default reaches nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reach {
@@ -227,11 +237,14 @@ pub(crate) struct Reach {
     pub(crate) bucket: Option<String>,
 }
 
-/// The definition that ends all earlier share links. It is stored as a token that older releases
-/// cannot read.
+/// The definition that ends all earlier share links.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ShareSalt {
     pub(super) share_salt: String,
+}
+
+impl Setting for ShareSalt {
+    const TABLE: Table = Table::SHARE_SALT;
 }
 
 /// The definition of an S3 key. A signature can only be verified with the secret itself, so that is
@@ -246,6 +259,10 @@ pub(super) struct StoredS3Key {
     pub(super) name: Option<Arc<str>>,
     /// The time of its creation, in milliseconds since 1970.
     pub(super) time_ms: u64,
+}
+
+impl Setting for StoredS3Key {
+    const TABLE: Table = Table::S3_KEYS;
 }
 
 /// An S3 key, as a request's signature is checked against it.
@@ -283,6 +300,10 @@ impl fmt::Debug for S3Key {
 #[derive(Serialize, Deserialize)]
 pub(super) struct PublicBucket {
     pub(super) bucket: String,
+}
+
+impl Setting for PublicBucket {
+    const TABLE: Table = Table::PUBLIC_BUCKETS;
 }
 
 /// The time zone of the ring.
@@ -385,6 +406,7 @@ impl Catalog {
                 }
             }
         }
+        catalog.share_salt = ShareSalt::get(program, "").map(|it| it.share_salt);
         catalog
     }
 
@@ -392,8 +414,6 @@ impl Catalog {
         if let Some(ListedToken { id, reach, .. }) = read(text) {
             let id = hex::decode(id.trim_start_matches(LIMITED));
             self.tokens.extend(id.map(|id| (id, reach.map(Arc::new))));
-        } else if let Some(ShareSalt { share_salt }) = read(text) {
-            self.share_salt = Some(share_salt);
         }
     }
 

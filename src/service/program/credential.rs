@@ -7,11 +7,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_base::program::{CERTIFICATE, Definition, Kind, Namespace, Slot};
+use roundel_base::program::Kind;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_security::token::Token;
 use roundel_security::{hex, hkdf};
@@ -25,6 +24,7 @@ use super::method::to_json;
 use crate::certificate::{Chain, PEM_BYTES_MAX, Stored, date, remaining_ms};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
+use crate::setting::Setting;
 use crate::{Backend, Failure, Service};
 
 /// The longest lifetime of a token that expires: ten years, in seconds.
@@ -51,17 +51,10 @@ impl<B: Backend> Service<B> {
 
     /// Implements `end_shares`.
     pub(super) async fn end_shares(&self, context: &CallContext) -> Outcome {
-        self.confirmed_key()?;
         let share_salt = hex::encode(&self.random_secret()[..8]);
-        let definition = Definition {
-            kind: Kind::Token,
-            author: self.author(context)?,
-            text: to_json(&ShareSalt { share_salt })?.get().to_owned(),
-            duty: None,
-        };
-        // No token can have this name.
-        let slot = define::slot(Kind::Token, "/shares");
-        self.define(vec![(slot, Some(definition))], context).await?;
+        self.settings()
+            .set("", &ShareSalt { share_salt }, context)
+            .await?;
         to_json(&json!({"ended": true}))
     }
 
@@ -97,8 +90,7 @@ impl<B: Backend> Service<B> {
             scope,
             expires,
         };
-        self.add_credential(Kind::Token, &name, &listed, context)
-            .await?;
+        self.add_credential(&name, &listed, context).await?;
         to_json(&json!({"name": name, "token": token.to_text()}))
     }
 
@@ -146,13 +138,8 @@ impl<B: Backend> Service<B> {
                 date(&chain)
             )));
         }
-        let definition = Definition {
-            kind: Kind::Token,
-            author: self.author(context)?,
-            text: to_json(&Stored { certificate_pem })?.get().to_owned(),
-            duty: None,
-        };
-        self.define(vec![(certificate_slot(), Some(definition))], context)
+        self.settings()
+            .set("", &Stored { certificate_pem }, context)
             .await?;
         describe_chain(&chain)
     }
@@ -169,37 +156,45 @@ impl<B: Backend> Service<B> {
 
     /// Implements `remove_certificate`.
     pub(super) async fn remove_certificate(&self, context: &CallContext) -> Outcome {
-        let program = self.env().program.borrow().clone();
-        (program.get(Namespace::Setting, CERTIFICATE)).ok_or_else(no_certificate)?;
-        self.define(vec![(certificate_slot(), None)], context)
+        match self
+            .settings()
+            .remove::<Stored>("", context.dry.is_some())
+            .await?
+        {
+            true => to_json(&json!({"removed": true})),
+            false => Err(no_certificate()),
+        }
+    }
+
+    /// Implements `revoke_token` and `revoke_hook`.
+    pub(super) async fn revoke<T: Setting>(&self, name: &str, context: &CallContext) -> Outcome {
+        if !self.settings().has::<T>(name) {
+            let reason = format!(
+                "nothing of this kind is named '{name}'; list them with `roundel call \
+                 get_credentials`"
+            );
+            return Err(Failure::new(Code::NotFound, reason));
+        }
+        self.settings()
+            .remove::<T>(name, context.dry.is_some())
             .await?;
-        to_json(&json!({"removed": true}))
+        to_json(&json!({"name": name}))
     }
 
     /// Stores the definition of a token, a webhook or an S3 key. An existing one is never replaced,
     /// because that would silently lock its users out.
-    pub(super) async fn add_credential(
+    pub(super) async fn add_credential<T: Setting>(
         &self,
-        kind: Kind,
         name: &str,
-        members: &(impl Serialize + Sync),
+        credential: &T,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        self.confirmed_key()?;
-        let slot = define::slot(kind, name);
-        let program = self.env().program.borrow().clone();
-        if program.get(slot.shelf, &slot.name).is_some() {
+        if self.settings().has::<T>(name) {
             return Err(Failure::params(format!(
                 "the name '{name}' is in use; choose another one, or revoke the old one first"
             )));
         }
-        let definition = Definition {
-            kind,
-            author: self.author(context)?,
-            text: to_json(members)?.get().to_owned(),
-            duty: None,
-        };
-        self.define(vec![(slot, Some(definition))], context).await
+        self.settings().set(name, credential, context).await
     }
 
     /// Returns bytes that nobody can predict, and never the same twice.
@@ -221,13 +216,6 @@ impl<B: Backend> Service<B> {
             }
         };
         Err(Failure::new(Code::Unauthorized, reason))
-    }
-}
-
-fn certificate_slot() -> Slot {
-    Slot {
-        shelf: Namespace::Setting,
-        name: CERTIFICATE.to_owned(),
     }
 }
 

@@ -17,7 +17,6 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::merge::{self, MergeError};
-use roundel_base::program::Kind;
 use roundel_base::strong::is_strong;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
@@ -103,8 +102,7 @@ impl<B: Backend> Service<B> {
             digest: Id::of(secret.as_bytes()),
             target,
         };
-        self.add_credential(Kind::Hook, &name, &hook, context)
-            .await?;
+        self.add_credential(&name, &hook, context).await?;
         to_json(&json!({"name": name, "path": format!("/hook/{secret}")}))
     }
 

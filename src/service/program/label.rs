@@ -6,16 +6,19 @@
 use serde_json::json;
 
 use roundel_base::call::CallError;
-use roundel_base::program::{Definition, Kind};
 
-use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
 use crate::method::{Args, Label, Outcome};
+use crate::setting::{Setting, Table};
 use crate::{Backend, Failure, Service};
 
 /// The maximum length of a label, in characters.
 const LABEL_CHARS_MAX: usize = 64;
+
+impl Setting for Label {
+    const TABLE: Table = Table::LABELS;
+}
 
 impl<B: Backend> Service<B> {
     /// Implements `set_label`.
@@ -28,24 +31,22 @@ impl<B: Backend> Service<B> {
             )));
         }
         let result = json!({"node": node, "label": label});
-        let definition = match label.is_empty() {
-            true => None,
-            false => {
-                self.confirmed_key()?;
-                let overview = self.overview().await?;
-                if !overview.members.iter().any(|member| member.id == node) {
-                    return Err(CallError::UnknownNode(node).into());
-                }
-                Some(Definition {
-                    kind: Kind::Label,
-                    author: self.author(context)?,
-                    text: to_json(&Label { node, label })?.get().to_owned(),
-                    duty: None,
-                })
-            }
-        };
-        let slot = define::slot(Kind::Label, &node.to_string());
-        self.define(vec![(slot, definition)], context).await?;
+        let (settings, name) = (self.settings(), node.to_string());
+        if label.is_empty() {
+            settings
+                .remove::<Label>(&name, context.dry.is_some())
+                .await?;
+        } else if self
+            .overview()
+            .await?
+            .members
+            .iter()
+            .any(|it| it.id == node)
+        {
+            settings.set(&name, &Label { node, label }, context).await?;
+        } else {
+            return Err(CallError::UnknownNode(node).into());
+        }
         to_json(&result)
     }
 }

@@ -15,7 +15,7 @@ use roundel_proto::program::new_feature;
 use roundel_script::{BoxFuture, Fault, HostCall, HostReply, Job, RunId};
 use roundel_wire::jsonrpc::{Code, Json};
 
-use super::catalog::{ZONE, ring_zone};
+use super::catalog::{Hook, ListedToken, ZONE, ring_zone};
 use super::define::{self, Check, Draft, code, flag, timeout};
 use super::log::{Line, Run, lasts};
 use super::reconcile::{reconcile, route_of, unpaused};
@@ -378,7 +378,11 @@ impl<B: Backend> Service<B> {
     ) -> Outcome {
         let program = self.env().program.borrow().clone();
         let mut name = args.text_of("name")?.unwrap_or_default().into_owned();
-        if kind == Kind::Route && name.is_empty() {
+        if kind == Kind::Token {
+            return self.revoke::<ListedToken>(&name, context).await;
+        } else if kind == Kind::Hook {
+            return self.revoke::<Hook>(&name, context).await;
+        } else if kind == Kind::Route && name.is_empty() {
             let part = |name| Ok::<_, Failure>(args.text_of(name)?.unwrap_or_default());
             let ends = define::route_name(&part("src")?, &part("dest")?);
             let mut routes = program.definitions().filter_map(|(_, it, _)| route_of(it));
@@ -388,12 +392,8 @@ impl<B: Backend> Service<B> {
         let slot = define::slot(kind, &name);
         let found = program.get(slot.shelf, &slot.name);
         if found.is_none_or(|(definition, _)| definition.kind != kind) {
-            let listing = match slot.shelf {
-                Namespace::Setting => "call get_credentials",
-                _ => "script list",
-            };
             let reason = format!(
-                "nothing of this kind is named '{name}'; list them with `roundel {listing}`"
+                "nothing of this kind is named '{name}'; list them with `roundel script list`"
             );
             return Err(Failure::new(Code::NotFound, reason));
         }

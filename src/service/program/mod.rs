@@ -13,6 +13,7 @@
 //! `dry_run` simulates a built-in method. `credential`, `hook` and `label` keep tokens, webhooks
 //! and the labels of boards in the program too, and `bucket` keeps S3 keys and public marks.
 
+mod alert;
 mod alias;
 mod bucket;
 mod budget;
@@ -157,6 +158,10 @@ impl Callee {
 impl<B: Backend> Service<B> {
     fn scripts(&self) -> &ScriptState {
         &self.shared.scripts
+    }
+
+    pub(crate) fn program_alerts(&self) -> alert::ProgramAlerts<'_, B> {
+        alert::ProgramAlerts(self)
     }
 
     /// Returns whether anything was ever defined.

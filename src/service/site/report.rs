@@ -1,13 +1,15 @@
 //! Describes sites to their owner: the result of `get_sites`, and the problems for `status`.
 //!
-//! Anybody on the LAN may read `status`, so its problems name no bucket, file or address.
+//! Anybody on the LAN may read `status`, so its problems name no file or address.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use roundel_base::access::Scope;
-use roundel_base::site::{CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, Share, SiteName};
+use roundel_base::site::{
+    CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, SITES_MAX, Share, SiteName,
+};
 use roundel_base::text::counted;
 use roundel_base::time::{Now, WallTime};
 
@@ -16,6 +18,7 @@ use super::definition::{Definitions, Route, Site, SiteCopy};
 use super::pairing::INVITATION_TIME_MAX;
 use super::state::{Pairing, Tables};
 use crate::Backend;
+use crate::health::{Alert, AlertKind, Report, Subject};
 
 /// A site without a link for this long is a problem.
 const UNLINKED_TIME_MAX: Duration = Duration::from_secs(30);
@@ -65,8 +68,21 @@ impl<B: Backend> Sites<'_, B> {
         self.with_site_views(name).into_iter().flatten()
     }
 
-    /// Returns the problems of all sites. Each has a key that stays the same while it lasts.
-    pub(crate) fn problems(&self) -> Vec<(String, String)> {
+    pub(crate) fn add_alerts(&self, report: &mut Report) {
+        report.alerts.extend(self.problems());
+        let usage = (self.definitions().sites.len(), SITES_MAX);
+        report.alerts.extend(Alert::near_limit(
+            "sites",
+            usage,
+            "Remove unused ones under Sites.",
+        ));
+        // The state of a site's copies is known only while it has a link.
+        report
+            .undecided
+            .extend(self.unlinked().map(|name| format!("site {name}")));
+    }
+
+    pub(super) fn problems(&self) -> Vec<Alert> {
         self.with_site_views(|view| view.problems()).concat()
     }
 }
@@ -221,20 +237,24 @@ impl SiteView<'_> {
         Duration::from_millis(self.now.wall.0.saturating_sub(time_ms)) > age
     }
 
-    fn problems(&self) -> Vec<(String, String)> {
+    fn problems(&self) -> Vec<Alert> {
         let (name, pairing) = (&self.site.name, self.pairing);
+        let alert = |suffix: &str, text| {
+            let key = format!("site {name}{suffix}");
+            Alert::new(AlertKind::Site, Subject::Site(name.to_string()), key, text)
+        };
         let is_unlinked = self.now.time.since(pairing.unlinked_since()) >= UNLINKED_TIME_MAX;
         let link = self
             .link_problem(false)
             .filter(|_| is_unlinked && self.site.is_paired());
-        let mut problems = Vec::from_iter(link.map(|text| (name.to_string(), text)));
+        let mut problems = Vec::from_iter(link.map(|text| alert("", text)));
         for (progress, direction) in pairing.progress.iter().zip(["from", "to"]) {
             if !is_unlinked && progress.is_stalled(self.now.time) {
                 let text = format!(
                     "Copying {direction} site {name} has made no progress for half an hour. See \
                      `roundel site list`, and check the internet connection of both homes."
                 );
-                problems.push((format!("{name} {direction}"), text));
+                problems.push(alert(&format!(" {direction}"), text));
             }
         }
         for copy in self.sites.copies_of(name).filter(|copy| !copy.done) {
@@ -247,7 +267,7 @@ impl SiteView<'_> {
                 self.is_older(status.whole_at.unwrap_or(copy.time_ms), INCOMPLETE_TIME_MAX);
             let problem = lasting(&status).map(|it| own_problem(it, copy, false));
             let text = incomplete(&subject, &status, problem, is_stale);
-            problems.extend(text.map(|text| (format!("{name}/{}", copy.id), text)));
+            problems.extend(text.map(|text| alert(&format!("/{}", copy.id), text)));
         }
         let is_long_known = self.now.time.since(pairing.since) > INCOMPLETE_TIME_MAX;
         for share in self.site.shares.iter().filter(|_| self.site.is_paired()) {
@@ -261,8 +281,8 @@ impl SiteView<'_> {
                 .as_ref()
                 .filter(|it| it.changed_ms().is_some());
             problems.extend(changed.map(|it| {
-                (
-                    format!("{name}/{share} changed"),
+                alert(
+                    &format!("/{share} changed"),
                     remote_problem(it, name, false),
                 )
             }));
@@ -271,7 +291,11 @@ impl SiteView<'_> {
                 Share::Keys(_) => format!("The copy of this ring's keys at site {name}"),
             };
             let text = incomplete(&subject, &status, problem, is_stale);
-            problems.extend(text.map(|text| (format!("{name}/{share}"), text)));
+            let mut alert = text.map(|text| alert(&format!("/{share}"), text));
+            if let (Some(alert), Share::Bucket(bucket)) = (&mut alert, share) {
+                alert.subject = Subject::Bucket(bucket.to_string());
+            }
+            problems.extend(alert);
         }
         problems
     }

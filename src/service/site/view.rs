@@ -153,12 +153,12 @@ impl<B: Backend> Sites<'_, B> {
             self.refresh().await;
             let (boards, problems) = (self.online_boards().await, self.problems());
             let is_first = boards.first() == Some(&self.host.env().id);
-            for (key, text) in &problems {
-                if is_first && !known.contains(key) {
-                    self.host.raise_text_event("site", text).await;
+            for problem in &problems {
+                if is_first && !known.contains(&problem.key) {
+                    self.host.raise_text_event("site", &problem.text).await;
                 }
             }
-            known = problems.into_iter().map(|(key, _)| key).collect();
+            known = problems.into_iter().map(|it| it.key).collect();
             let factor = boards.len().div_ceil(3) as u32;
             self.host.sleep(REFRESH_INTERVAL * factor).await;
         }

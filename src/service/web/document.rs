@@ -7,10 +7,10 @@ use std::fmt::Write;
 use std::sync::LazyLock;
 
 use crate::Environment;
+use crate::health;
 use crate::method::{is_waiting_to_join, standing};
-use crate::words;
 use roundel_base::access::Access;
-use roundel_base::call::{HealthProblem, MemberView, Overview, VotersView};
+use roundel_base::call::{MemberView, Overview, VotersView};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::RingMode;
@@ -74,7 +74,7 @@ fn fill(page: &mut String, name: &str, env: &Environment, overview: Option<&Over
         ("unused", Some(overview)) if !overview.strong.voters.is_empty() => {}
         ("unused", _) => page.push_str(" hidden"),
         ("voters", Some(overview)) => text(page, &voters(&overview.strong, &overview.members)),
-        ("wrong", Some(overview)) => write_current_problems(page, &overview.health.troubles),
+        ("wrong", Some(overview)) => write_current_problems(page, &health::problems(overview)),
         ("boards", Some(overview)) => {
             let members = overview.members.iter();
             members.for_each(|member| write_row(page, overview, member));
@@ -148,23 +148,18 @@ fn voters(strong: &VotersView, members: &[MemberView]) -> String {
 
 fn unplug(overview: &Overview) -> String {
     match &overview.health.risk {
-        None => words::unplug_caveat(&overview.id, &overview.strong)
+        None => health::unplug_caveat(&overview.id, &overview.strong)
             .map_or("yes".to_owned(), |caveat| format!("yes, but {caveat}")),
-        risk => format!("no: {}", words::unplug_reason(risk.as_ref())),
+        risk => format!("no: {}", health::unplug_reason(risk.as_ref())),
     }
 }
 
-fn write_current_problems(page: &mut String, problems: &[HealthProblem]) {
+fn write_current_problems(page: &mut String, problems: &[String]) {
     if problems.is_empty() {
         page.push_str("none");
     }
     for problem in problems {
-        write!(
-            page,
-            "<p>{}</p>",
-            escaped(&words::describe_problem(problem))
-        )
-        .expect(WRITES);
+        write!(page, "<p>{}</p>", escaped(problem)).expect(WRITES);
     }
 }
 
@@ -253,10 +248,7 @@ mod tests {
     #[test]
     fn every_problem_is_a_paragraph_of_text() {
         let mut page = String::new();
-        let problems = [
-            HealthProblem::DisklessMember("<b>".into()),
-            HealthProblem::NoRing,
-        ];
+        let problems = ["<b> runs without", "This board is not in a ring yet"].map(String::from);
         write_current_problems(&mut page, &problems);
         assert!(page.starts_with("<p>&lt;b&gt; runs without"), "{page}");
         assert!(

@@ -7,9 +7,10 @@
 //! costs nothing until the next one. Stopping the feed ends all streams.
 //!
 //! Each message carries the JSON result of a method: `node` (get_node_state), `cluster`
-//! (get_cluster_state), `stats` (get_node_stats), `events` (get_node_events). A stream begins with
-//! all four. Then `cluster` is sent when the ring has changed (and periodically, for the durations
-//! in it), `events` when there are new events, and `node` and `stats` each second.
+//! (get_cluster_state), `stats` (get_node_stats), `health` (get_health), `events`
+//! (get_node_events), as an unauthenticated client gets it. A stream begins with all five. Then
+//! `cluster` is sent when the ring has changed (and periodically, for the durations in it),
+//! `events` when there are new events, and the others each second.
 //!
 //! Source: HTML Living Standard §9.2 (server-sent events).
 
@@ -21,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
+use crate::health::{GUEST, Report};
 use crate::method::{Outcome, View, labels, render_view};
 use crate::race;
 use crate::{Backend, Service};
@@ -175,12 +177,10 @@ impl<B: Backend> Service<B> {
     /// streams, or if the board is stopping.
     pub async fn listen(&self, source: IpAddr) -> Option<Subscription> {
         let mut text = format!("retry: {RETRY_MS}\n\n");
-        if let Some(overview) = self.try_overview().await {
-            self.write_views(
-                &mut text,
-                &[View::Node, View::Cluster, View::Stats],
-                &overview,
-            );
+        if let Some(report) = self.health().try_report(GUEST).await {
+            let views = [View::Node, View::Cluster, View::Stats];
+            self.write_views(&mut text, &views, &report.overview);
+            text += &health_message(&report);
         }
         let event = self.write_events(&mut text, 0).unwrap_or_default();
         self.shared.feed.subscribe(source, text.into(), event)
@@ -221,7 +221,9 @@ impl<B: Backend> Service<B> {
     /// Returns the messages for the changes since the last poll, which may be none.
     async fn poll_changes(&self, sent: &mut SentState) -> Bytes {
         let mut text = String::new();
-        if let Some(overview) = self.try_overview().await {
+        if let Some(report) = self.health().try_report(GUEST).await {
+            let health = health_message(&report);
+            let overview = report.overview;
             sent.polls += 1;
             let ring = Some(ring_of(&overview));
             let labels = labels(&self.env().program.borrow());
@@ -232,6 +234,9 @@ impl<B: Backend> Service<B> {
             }
             if sent.polls.is_multiple_of(POLLS_PER_STATS) {
                 self.write_views(&mut text, &[View::Node, View::Stats], &overview);
+            }
+            if has_changed || sent.polls.is_multiple_of(POLLS_PER_STATS) {
+                text += &health;
             }
         }
         if let Some(number) = self.write_events(&mut text, sent.event) {
@@ -253,6 +258,10 @@ impl<B: Backend> Service<B> {
         write_message(text, "events", crate::method::events(&entries));
         Some(last)
     }
+}
+
+fn health_message(report: &Report) -> String {
+    format!("event: health\ndata: {}\n\n", report.to_json())
 }
 
 /// Appends a server-sent event. A failed result is skipped; the next poll tries again.

@@ -148,7 +148,7 @@ impl<B: Backend> Service<B> {
                 html(match self.is_locked_for(request, caller) {
                     true => document::locked(self.env(), &session),
                     false => {
-                        let overview = self.try_overview().await;
+                        let overview = self.health().try_report(caller).await.map(|it| it.overview);
                         document::of(self.env(), &session, overview.as_deref())
                     }
                 })

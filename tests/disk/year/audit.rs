@@ -46,9 +46,7 @@ impl Year<'_> {
             let is_clean = status["problems"].as_array().is_some_and(Vec::is_empty);
             let defect = self.house.machines.iter().find_map(|it| it.defect);
             // A ring that has removed a board has a replica on each of the others.
-            let has_shrunk = status["problems"]
-                .to_string()
-                .contains("two replicas are left");
+            let has_shrunk = status["problems"].to_string().contains("was removed, so");
             let is_replicated = status["replicated"] == "yes" && !has_shrunk;
             if defect.is_some() && asked > defect_since + DETECTION_TIME {
                 assert!(!is_clean && !is_replicated, "despite {defect:?}: {status}");

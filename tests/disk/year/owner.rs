@@ -33,7 +33,9 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.power_on(at);
         }
         Some((at, Defect::DeadCard)) if says("add a new board") => {
-            run_quoted(house, problem, "nodes --forget");
+            if says("nodes --forget") {
+                run_quoted(house, problem, "nodes --forget");
+            }
             house.replace_disk(at);
             house.machines[at].defect = None;
             house.power_on(at);
@@ -52,7 +54,9 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.enlarge_disk(at);
             house.machines[at].defect = None;
         }
-        _ if says("has taken the place of") => run_quoted(house, problem, "nodes --forget"),
+        _ if says("has taken the place of") || says("may return") => {
+            run_quoted(house, problem, "nodes --forget")
+        }
         // restic's prune was meant.
         _ if says("The copy of the bucket backup") && says("to accept the removals") => {
             aunt.command("site keep home backup --accept-removals");
@@ -62,7 +66,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             false => run_quoted(house, problem, "history"),
         },
         _ if says("may have come back") && !says("may be lost") => {
-            run_quoted(house, problem, "check --accept");
+            run_quoted(house, problem, "check --dismiss");
         }
         _ => {
             let hardware = ["Check its power", "Free some space", "use a larger"];

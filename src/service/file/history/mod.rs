@@ -50,8 +50,8 @@ pub(super) struct HistoryState {
 #[derive(Default)]
 struct Known {
     histories: BTreeMap<BucketName, History>,
-    /// Files and their history take over nine tenths of the space.
-    is_nearly_full: bool,
+    /// A read has succeeded since the start.
+    is_read: bool,
     read_at: Option<Time>,
 }
 

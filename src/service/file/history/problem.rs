@@ -1,4 +1,4 @@
-//! Describes a large change of a bucket, and a ring that its history has nearly filled.
+//! Describes a large change of a bucket, and the room that history takes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use roundel_proto::object::ObjectError;
 use roundel_proto::schedule::zone;
 
 use super::Histories;
+use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::program::ring_zone;
 use crate::{Backend, race};
 
@@ -28,20 +29,14 @@ pub(crate) fn exact_time(time_ms: u64) -> String {
 impl<B: Backend> Histories<'_, B> {
     /// Reads the histories of all buckets.
     pub(super) async fn read(&self) -> Result<(), ObjectError> {
-        let objects = self.service.objects();
-        let histories = objects.histories().await?;
-        lock(&self.state.known).histories = histories;
-        let usage = match self.largest() {
-            Some(_) => Some(objects.usage().await?),
-            None => None,
-        };
+        let histories = self.service.objects().histories().await?;
         let mut known = lock(&self.state.known);
-        known.is_nearly_full = usage.is_some_and(|it| it.writable_bytes < it.bytes / 9);
+        (known.histories, known.is_read) = (histories, true);
         known.read_at = Some(self.service.now().time);
         Ok(())
     }
 
-    /// Brings [`Histories::problems`] up to date, unless that takes long.
+    /// Brings [`Histories::add_alerts`] up to date, unless that takes long.
     pub(crate) async fn refresh(&self) {
         if !self.state.is_active.load(Ordering::Relaxed) {
             return;
@@ -87,30 +82,29 @@ impl<B: Backend> Histories<'_, B> {
         lock(&self.state.known).histories.get(bucket)?.warning()
     }
 
-    /// Returns the problems, each with a key that stays the same while it lasts.
-    pub(crate) fn problems(&self) -> Vec<(String, String)> {
-        let (warnings, is_nearly_full) = {
-            let known = lock(&self.state.known);
-            let all = known.histories.iter();
-            let warnings = all.filter_map(|(bucket, it)| Some((bucket.clone(), it.warning()?)));
-            (Vec::from_iter(warnings), known.is_nearly_full)
-        };
-        let warnings = warnings.iter().map(|(bucket, it)| {
-            (
-                format!("history {bucket}"),
-                self.describe_warning(bucket, it),
-            )
-        });
-        let room = is_nearly_full.then(|| self.describe_room()).flatten();
-        let room = room.map(|it| {
-            (
-                "history".to_owned(),
-                format!(
-                    "The ring is over nine tenths full. Remove files, or use a larger disk. {it}."
-                ),
-            )
-        });
-        warnings.chain(room).collect()
+    /// Adds the warnings of all buckets.
+    pub(crate) fn add_alerts(&self, report: &mut Report) {
+        let known = lock(&self.state.known);
+        report
+            .undecided
+            .extend((!known.is_read).then(|| "history ".into()));
+        let all = known.histories.iter();
+        let warnings = Vec::from_iter(all.filter_map(|it| Some((it.0.clone(), it.1.warning()?))));
+        drop(known);
+        report
+            .alerts
+            .extend(warnings.iter().map(|(bucket, warning)| {
+                let (key, text) = (
+                    format!("history {bucket}"),
+                    self.describe_warning(bucket, warning),
+                );
+                Alert::new(
+                    AlertKind::BucketChanged,
+                    Subject::Bucket(bucket.to_string()),
+                    key,
+                    text,
+                )
+            }));
     }
 
     pub(super) fn describe_warning(&self, bucket: &BucketName, warning: &Warning) -> String {

@@ -51,7 +51,7 @@ pub(super) enum Check {
     Expression(String),
 }
 
-/// Returns the slot in which a definition is stored.
+/// Returns the slot in which a definition is stored. `crate::setting` has those of its types.
 pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
     let namespace = match kind {
         Kind::Route => Namespace::Route,
@@ -69,11 +69,6 @@ pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
     };
     let prefix = match kind {
-        Kind::Token => "token/",
-        Kind::Hook => "hook/",
-        Kind::Label => "label/",
-        Kind::S3Key => "s3/",
-        Kind::PublicBucket => "public/",
         Kind::Site => "site/",
         Kind::SiteBoards => "site-boards/",
         Kind::Copy => "copy/",

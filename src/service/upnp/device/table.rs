@@ -6,7 +6,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 
 use super::{Action, In, Kind, Out, Owner, Service, Source, Variable};
-use crate::words::health;
+use crate::health;
 
 const STATES: &[&str] = &["unknown", "stop", "activating", "active", "terminating"];
 
@@ -337,7 +337,7 @@ const CLUSTER: Service = Service {
             &health::VERDICTS,
         ),
         evented("Problems", Kind::Json, |it| {
-            health::problems(it).to_string()
+            serde_json::json!(health::problems(it)).to_string()
         }),
         evented("RoomMiB", Kind::Count, |it| {
             health::room_mib(it).to_string()

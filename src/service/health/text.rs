@@ -2,13 +2,12 @@
 //!
 //! Call errors carry their own text, since boards send them to each other.
 
-pub(crate) mod data;
-pub(crate) mod health;
-
 use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;
 use roundel_base::integrity::Finding;
 use roundel_base::text::counted;
+
+use super::data;
 
 fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
     format!(
@@ -65,7 +64,7 @@ fn names_unknown(lacking: &[(String, String)]) -> String {
 
 /// Describes a problem in one or more sentences.
 // Long function: one arm for each problem.
-pub(super) fn describe_problem(problem: &HealthProblem) -> String {
+pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
     match problem {
         HealthProblem::StoreUnusable(reason) => {
             format!("The store cannot be used: {reason}. Fix the cause and restart the board.")
@@ -276,29 +275,20 @@ fn boards_offline(
         false => "",
     };
     let removal = match first {
-        None => String::new(),
-        Some(it) if it.present < it.needed => format!(
+        Some(it) if it.present < it.needed && holders > 2 => format!(
             " Automatic removal needs a majority: {} of {holders} boards online, {} needed.",
             it.present, it.needed
         ),
-        Some(it) if it.after.is_zero() => format!(
-            " Automatic removal is in progress: {} of {} required votes.",
-            it.votes, it.needed
-        ),
-        Some(it) => format!(
-            " It will be removed automatically in {} s.",
-            it.after.as_secs().max(1)
-        ),
+        _ => String::new(),
     };
-    format!(
-        "Offline: {}. Plug it in again, or remove it permanently with `roundel nodes --forget \
-         NAME`.{alone}{removal}",
-        names.join(", ")
-    )
+    let each = names
+        .iter()
+        .map(|it| format!("{it} is offline. {}", data::outage_remedy(it)));
+    format!("{}{alone}{removal}", Vec::from_iter(each).join(" "))
 }
 
 /// Returns why the board should not be unplugged, or an empty string if it is safe to.
-pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
+pub(crate) fn unplug_reason(risk: Option<&Risk>) -> String {
     let fixed = match risk {
         None => "",
         Some(Risk::LeftAtOnce) => {
@@ -333,7 +323,7 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
 }
 
 /// Returns which service stops without this board, even though no data is lost.
-pub(super) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
+pub(crate) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
     let is_needed = strong.voters.len() == 2 && strong.voters[0] == *board;
     is_needed.then_some("strong keys and locks stop without it, because it is the tie-breaker")
 }
@@ -360,13 +350,10 @@ mod tests {
     }
 
     #[test]
-    fn offline_boards_are_named_with_their_removal_status() {
-        assert!(describe_offline(9, 2).starts_with("Offline: cellar, shed. Plug it in again"));
-        assert!(describe_offline(9, 2).ends_with(" It will be removed automatically in 9 s."));
-        assert!(
-            describe_offline(0, 2)
-                .ends_with(" Automatic removal is in progress: 1 of 2 required votes.")
-        );
+    fn offline_boards_are_named_without_a_countdown() {
+        let text = describe_offline(9, 2);
+        assert!(text.starts_with("cellar is offline. Check") && text.contains("shed is offline"));
+        assert_eq!(text, describe_offline(0, 2));
         let nobody = " Automatic removal needs a majority: 1 of 3 boards online, 2 needed.";
         assert!(describe_offline(9, 1).ends_with(nobody));
     }

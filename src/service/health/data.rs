@@ -36,30 +36,51 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
         ),
         Finding::Restored(count) => format!(
             "No other board had {} that {board} has restored, so removed keys or files may have \
-             come back. Dismiss this with `roundel check --accept`.",
+             come back. Dismiss this with `roundel check --dismiss records`.",
             counted(*count, "record")
         ),
         Finding::RecordsLost => format!(
             "Part of the store of {board} was damaged, and no other board is known to have had it \
              all. Keys or files may be lost or outdated, and removed ones may have come back. For \
              30 days no space is freed, so that `roundel extract` can save what is left. Dismiss \
-             this with `roundel check --accept`."
+             this with `roundel check --dismiss records`."
         ),
         Finding::FilesDamaged(count) => format!(
             "Parts of {} are damaged on every board. List them with `roundel check`, and upload \
-             them again.",
+             them again, or dismiss this with `roundel check --dismiss files`.",
             counted(*count, "file")
         ),
         Finding::Unverified => format!(
             "The data of {board} has not been verified for 45 days. Run `roundel check --now` \
              while all boards are online."
         ),
-        Finding::BoardRemoved(name) => format!(
-            "{name} stayed offline and was removed, so two replicas are left of three. {} To do \
-             without it, dismiss this with `roundel check --accept`.",
-            outage_remedy(name)
-        ),
+        Finding::BoardRemoved(name) => removed(name, None, false),
     }
+}
+
+/// Describes a lost board. `is_awaited`: no space is freed until the owner removes it too.
+pub(super) fn removed(name: &str, replicas: Option<usize>, is_awaited: bool) -> String {
+    let left = match replicas {
+        Some(1) => "only one replica is left",
+        Some(2) => "two replicas are left of three",
+        _ => "fewer replicas are left",
+    };
+    let remedy = match is_awaited {
+        true => outage_remedy(name),
+        false => "Check its power and cable, or add a new board.".to_owned(),
+    };
+    format!(
+        "{name} was removed, so {left}. {remedy} To accept the smaller ring, run `roundel check \
+         --dismiss board`."
+    )
+}
+
+pub(super) fn awaited(name: &str) -> String {
+    format!(
+        "The space of removed files is not freed while {name} may return. Plug it in again. If it \
+         is lost for good, run `roundel nodes --forget {}`.",
+        short_id(name)
+    )
 }
 
 /// Returns what to do about an offline board. `name` ends in its short id.

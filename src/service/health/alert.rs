@@ -1,0 +1,143 @@
+//! One problem of a ring, as every reader gets it.
+
+use serde::Serialize;
+
+use roundel_base::call::HealthProblem;
+
+/// The kind of an alert. The web page chooses its buttons by this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AlertKind {
+    BoardOffline,
+    /// The ring has lost a board, and with it a replica.
+    BoardRemoved,
+    BoardReplaced,
+    /// No space is freed while a removed board may return.
+    BoardAwaited,
+    ReplicasMissing,
+    /// A board is not in the ring, or cannot join it.
+    Membership,
+    /// This board waits for a ring that may have newer data.
+    RingAwaited,
+    OldRelease,
+    UpdateFailed,
+    /// A problem of the settings, or one that the image's scripts report.
+    System,
+    DiskFailed,
+    DiskFull,
+    RoomLow,
+    RingFull,
+    Repairing,
+    RecordsLost,
+    FilesDamaged,
+    Unverified,
+    BucketChanged,
+    BackupOverdue,
+    StrongKeys,
+    NearLimit,
+    Script,
+    /// A problem of a site, of a copy or of the council.
+    Site,
+    TargetFails,
+    CertificateExpires,
+    TokenExpires,
+    TokenRefused,
+}
+
+/// The urgency of an alert. The verdict of a ring is that of its most urgent one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// The ring works, and nobody has to act at once.
+    Degraded = 1,
+    NeedsYou = 2,
+}
+
+/// The thing that an alert is about, by its name. This also decides who may read the text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Subject {
+    Ring,
+    /// The name ends in the short id.
+    Board(String),
+    Site(String),
+    Bucket(String),
+    /// A token or a target, which only administrators may list.
+    Setting(String),
+    /// The reader may not list it.
+    Hidden,
+}
+
+/// A problem, with its remedy.
+#[derive(Clone, Debug)]
+pub(crate) struct Alert {
+    /// Stays the same while the problem lasts, and is equal on all boards. Ledgers store and
+    /// exchange it, so its spelling must not change.
+    pub(crate) key: String,
+    pub(crate) kind: AlertKind,
+    pub(crate) subject: Subject,
+    pub(crate) severity: Severity,
+    /// The description and the remedy. No code looks inside it.
+    pub(crate) text: String,
+    /// False if the notification of another alert covers this one.
+    pub(crate) is_sent: bool,
+    /// The board's problem that `text` describes.
+    pub(super) source: Option<HealthProblem>,
+}
+
+impl Alert {
+    /// Creates an alert that needs the owner.
+    pub(crate) fn new(kind: AlertKind, subject: Subject, key: String, text: String) -> Self {
+        Alert {
+            key,
+            kind,
+            subject,
+            severity: Severity::NeedsYou,
+            text,
+            is_sent: true,
+            source: None,
+        }
+    }
+
+    /// Creates one whose key is `PREFIX` and the first letters of a sentence from elsewhere.
+    pub(crate) fn of_sentence(
+        kind: AlertKind,
+        subject: Subject,
+        prefix: &str,
+        text: String,
+    ) -> Self {
+        let letters = text.chars().filter(char::is_ascii_alphabetic).take(48);
+        Alert::new(kind, subject, prefix.chars().chain(letters).collect(), text)
+    }
+
+    /// Returns the alert for a table that has reached four fifths of its limit.
+    pub(crate) fn near_limit(
+        table: &str,
+        (used, max): (usize, usize),
+        remedy: &str,
+    ) -> Option<Self> {
+        (used * 5 >= max * 4).then(|| {
+            let text = format!("The ring uses {used} of at most {max} {table}. {remedy}");
+            Alert::new(
+                AlertKind::NearLimit,
+                Subject::Ring,
+                format!("limit {table}"),
+                text,
+            )
+        })
+    }
+
+    /// Removes the subject's name.
+    pub(super) fn hide(&mut self) {
+        let fact = match self.kind {
+            AlertKind::BucketChanged => "Many files of a bucket were replaced or removed",
+            AlertKind::BackupOverdue => "A backup is overdue",
+            AlertKind::Site => "The copy of a bucket at another site has a problem",
+            AlertKind::TargetFails => "Notifications fail",
+            AlertKind::TokenExpires => "A token that is in use expires",
+            AlertKind::TokenRefused => "A program is refused, because its token has expired",
+            _ => "There is a problem",
+        };
+        self.text = format!("{fact}. Log in as the owner for the details.");
+        (self.subject, self.source) = (Subject::Hidden, None);
+    }
+}

@@ -1,0 +1,243 @@
+//! The one list of a ring's problems. Every reader displays a [`Report`], and decides nothing.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `alert`, `report` | one problem; all of them, with the verdict |
+//! | `board` | converts the problems of the state machine and the store |
+//! | `text`, `data` | describe those, with their remedies |
+//! | `room` | when the room for files is low |
+//! | `survey` | asks the other boards for their room, and for what they have refused |
+//!
+//! Other features supply their own alerts. A report wakes no disk and sets no timer.
+
+mod alert;
+mod board;
+mod data;
+mod report;
+mod room;
+mod survey;
+mod text;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
+use roundel_base::integrity::{Action, CheckCall, Dismissal};
+use roundel_base::limit;
+use roundel_base::object::BucketName;
+use roundel_base::sync::lock;
+use roundel_base::time::Time;
+
+pub(crate) use alert::{Alert, AlertKind, Severity, Subject};
+pub(crate) use board::{OUTAGE, name_of, prefix_of, unwritable_voters};
+pub(crate) use data::{describe_finding, outage_remedy, replicated};
+pub(crate) use report::{Report, VERDICTS, problems, room_mib, verdict};
+pub(crate) use text::{describe_problem, unplug_caveat, unplug_reason};
+
+use crate::{Backend, Service, race};
+
+/// The reader of whatever is sent to all clients alike.
+pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
+
+/// What a board remembers between reports.
+#[derive(Default)]
+pub(crate) struct HealthState {
+    room: room::Room,
+    /// The start of the last survey, and whether each member was online then.
+    surveyed: Option<(Time, Vec<bool>)>,
+    /// The ids of the expiring tokens that clients have used, and whether each was refused.
+    token_uses: BTreeMap<String, bool>,
+    is_update_dismissed: bool,
+    /// The keys of the last report's sentences, by their text.
+    sentence_keys: BTreeMap<String, String>,
+    /// The problems in UPnP's last event, and their keys and texts without the figures.
+    evented: (Vec<HealthProblem>, Vec<String>),
+}
+
+/// The health of a service's ring.
+pub(crate) struct Health<'a, B> {
+    service: &'a Service<B>,
+    state: &'a Mutex<HealthState>,
+}
+
+impl<'a, B: Backend> Health<'a, B> {
+    pub(crate) fn new(service: &'a Service<B>, state: &'a Mutex<HealthState>) -> Self {
+        Health { service, state }
+    }
+
+    /// Returns the report, without the names that `reader` may not list.
+    pub(crate) async fn report(&self, reader: Caller) -> Result<Report, CallError> {
+        let overview = self.service.overview().await?;
+        Box::pin(self.survey(&overview)).await;
+        Ok(self.assemble(overview, reader))
+    }
+
+    /// Like [`Health::report`], but within a second. Only a slow board makes it `None`.
+    pub(crate) async fn try_report(&self, reader: Caller) -> Option<Report> {
+        let mut overview = None;
+        let gather = async {
+            if let Ok(answer) = self.service.overview().await {
+                Box::pin(self.survey(overview.insert(answer))).await;
+            }
+        };
+        race(gather, self.service.sleep(limit::PROBE_TIME_MAX)).await;
+        Some(self.assemble(overview?, reader))
+    }
+
+    /// Returns the overview for UPnP's events. A figure that changes in a text is no event.
+    pub(crate) async fn evented(&self) -> Option<Box<Overview>> {
+        let mut report = self.report(GUEST).await.ok()?;
+        let outline = |it: &Alert| it.key.clone() + &it.text.replace(char::is_numeric, "");
+        let outlines = Vec::from_iter(report.alerts.iter().map(outline));
+        let (last, troubles) = (
+            &mut self.state().evented,
+            &mut report.overview.health.troubles,
+        );
+        match last.1 == outlines {
+            true => troubles.clone_from(&last.0),
+            false => *last = (troubles.clone(), outlines),
+        }
+        Some(report.into_evented())
+    }
+
+    /// Executes a client's call that reads the report or changes it.
+    pub(crate) async fn call(&self, call: Call, caller: Caller) -> Result<Reply, CallError> {
+        match call {
+            Call::Overview => return Ok(Reply::Overview(self.report(caller).await?.overview)),
+            Call::Check(CheckCall::Survey(Action::Dismiss(Dismissal::Update))) => {
+                self.state().is_update_dismissed = true;
+            }
+            _ => {}
+        }
+        let reply = self.service.board.call(call).await;
+        self.state().surveyed = None;
+        reply
+    }
+
+    fn state(&self) -> MutexGuard<'_, HealthState> {
+        lock(self.state)
+    }
+
+    fn assemble(&self, mut overview: Box<Overview>, reader: Caller) -> Report {
+        let (service, room) = (self.service, self.state().room.clone());
+        let unreadable = service.definitions_unreadable(&overview.outdated);
+        (overview.health.troubles).extend(service.names_unknown().into_iter().chain(unreadable));
+        let mut report = Report::new(overview, room);
+        report.alerts.splice(..0, self.sentences(&report.overview));
+        report.alerts.extend(self.failed_update(&report.overview));
+        add_removed_boards(&mut report);
+        add_room(&mut report, service.histories().bytes());
+        service.sites().add_alerts(&mut report);
+        service.notifier().add_alerts(&mut report);
+        service.histories().add_alerts(&mut report);
+        service
+            .imported_certificate()
+            .add_alerts(service, &mut report);
+        service
+            .program_alerts()
+            .add(&mut self.state().token_uses, &mut report);
+        let is_hidden = |alert: &&mut Alert| match &alert.subject {
+            Subject::Bucket(name) => {
+                !BucketName::new(name).is_ok_and(|it| service.may_read_bucket(reader, &it).is_ok())
+            }
+            Subject::Setting(_) => service.authorize(reader, Scope::Admin).is_err(),
+            _ => false,
+        };
+        report
+            .alerts
+            .iter_mut()
+            .filter(is_hidden)
+            .for_each(Alert::hide);
+        report.fill_troubles();
+        report
+    }
+
+    /// Returns the problems that arrive as sentences. Where their keys collide, each gets a number
+    /// that it keeps while its text stays the same.
+    fn sentences(&self, overview: &Overview) -> Vec<Alert> {
+        let me = board::own_name(overview);
+        let own = self.service.env().problem_texts().into_iter().map(|text| {
+            Alert::of_sentence(
+                AlertKind::System,
+                Subject::Board(me.clone()),
+                &prefix_of(&me),
+                text,
+            )
+        });
+        let council = self.service.council().problems().into_iter();
+        let council = council.map(|it| Alert::of_sentence(AlertKind::Site, Subject::Ring, "", it));
+        let mut alerts = Vec::from_iter(own.chain(council));
+        let keys = &mut self.state().sentence_keys;
+        keys.retain(|text, _| alerts.iter().any(|it| it.text == *text));
+        for alert in &mut alerts {
+            let numbered = (2..).map(|number| format!("{} {number}", alert.key));
+            let mut candidates = std::iter::once(alert.key.clone()).chain(numbered);
+            let free = candidates.find(|key| keys.values().all(|it| it != key));
+            alert.key = keys
+                .entry(alert.text.clone())
+                .or_insert(free.unwrap_or_default())
+                .clone();
+        }
+        alerts
+    }
+
+    fn failed_update(&self, overview: &Overview) -> Option<Alert> {
+        let last = self.service.env().installer.image()?.last_update?;
+        if last.outcome != "back" || self.state().is_update_dismissed {
+            return None;
+        }
+        let text = format!(
+            "The update to {} was rolled back: {}. The board runs its previous release. Update it \
+             again, or dismiss this with `roundel check --dismiss update --node {}`.",
+            last.version,
+            last.reason.as_deref().unwrap_or("it failed its trial"),
+            overview.endpoint
+        );
+        let me = board::own_name(overview);
+        let key = prefix_of(&me) + "update";
+        Some(Alert::new(
+            AlertKind::UpdateFailed,
+            Subject::Board(me),
+            key,
+            text,
+        ))
+    }
+}
+
+/// Says how many replicas a lost board has left, and which removed boards hold up freeing.
+fn add_removed_boards(report: &mut Report) {
+    let (replicas, awaited) = (report.replicas(), report.room.awaited());
+    for alert in &mut report.alerts {
+        if let (AlertKind::BoardRemoved, Subject::Board(name)) = (alert.kind, &alert.subject) {
+            let is_awaited = awaited.iter().any(|it| it.1 == *name);
+            (alert.text, alert.source) = (data::removed(name, Some(replicas), is_awaited), None);
+        }
+    }
+    for (id, name) in awaited {
+        let key = format!("{OUTAGE}{name}");
+        let is_member = report.overview.members.iter().any(|it| it.id == *id);
+        if !is_member && report.alerts.iter().all(|it| it.key != key) {
+            let subject = Subject::Board(name.clone());
+            let alert = Alert::new(AlertKind::BoardAwaited, subject, key, data::awaited(name));
+            report.alerts.push(Alert {
+                severity: Severity::Degraded,
+                ..alert
+            });
+        }
+    }
+}
+
+fn add_room(report: &mut Report, history_bytes: u64) {
+    if !report.room.is_ample {
+        (report.undecided).extend([room::LOW_KEY, room::FULL_KEY].map(|key| format!("{key}$")));
+    }
+    if let Some(mut alert) = report.room.alert(history_bytes) {
+        let has_full_disk = report
+            .alerts
+            .iter()
+            .any(|it| it.kind == AlertKind::DiskFull);
+        alert.is_sent = report.room.is_full || !has_full_disk;
+        report.alerts.push(alert);
+    }
+}

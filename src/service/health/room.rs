@@ -1,0 +1,116 @@
+//! The one rule for the room for files.
+//!
+//! Room becomes *low* under a tenth, and stays so until over an eighth is free. A ring whose room
+//! is low is *full* once a board has refused an upload.
+
+use roundel_base::id::Id;
+use roundel_base::integrity::FileReplicas;
+
+use super::alert::{Alert, AlertKind, Subject};
+
+/// Older releases sent this warning for rings with history, under this key.
+pub(super) const LOW_KEY: &str = "history";
+pub(super) const FULL_KEY: &str = "ring full";
+/// A ring counts as holding at least this much. So under 32 MiB, which is two packs of a backup
+/// program, room is always low.
+const STORED_BYTES_MIN: u64 = 9 * (32 << 20);
+/// During uploads, the last replica lags by up to this many bytes.
+const LAG_BYTES_MAX: u64 = 32_000_000;
+
+/// The last survey of the boards' space, and what follows from it.
+#[derive(Clone, Default)]
+pub(super) struct Room {
+    /// `None` until the first survey has ended.
+    files: Option<FileReplicas>,
+    pub(super) is_low: bool,
+    pub(super) is_full: bool,
+    /// Every board has answered, and over an eighth is free.
+    pub(super) is_ample: bool,
+    /// Files lack a replica that the owner wants.
+    pub(super) lacks_replicas: bool,
+}
+
+impl Room {
+    /// Takes the result of a survey. A board that is offline may be the one with the least room.
+    pub(super) fn update(&mut self, files: FileReplicas, are_all_online: bool) {
+        let usage = &files.usage;
+        if usage.is_raised && usage.limited_by.is_none() {
+            return;
+        }
+        let (left, stored) = (left_bytes(&files), usage.bytes.max(STORED_BYTES_MIN));
+        self.is_ample = !usage.is_raised || (are_all_online && left > stored / 7);
+        self.is_low = !self.is_ample && (self.is_low || left < stored / 9);
+        self.is_full &= self.is_low;
+        let is_steady = (self.files.as_ref()).is_some_and(|it| it.usage.bytes == usage.bytes);
+        let is_accepted = files.accepts_two && files.bytes_by_replicas.first() == Some(&0);
+        let lag_bytes = if is_steady { 0 } else { LAG_BYTES_MAX };
+        self.lacks_replicas = usage.under_replicated_bytes > lag_bytes && !is_accepted;
+        self.files = Some(files);
+    }
+
+    /// Returns the room with all replicas, if the ring stores files.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        let usage = &self.files.as_ref()?.usage;
+        usage.is_raised.then_some(usage.room_bytes)
+    }
+
+    /// Returns the boards without which no space is freed.
+    pub(super) fn awaited(&self) -> &[(Id, String)] {
+        self.files
+            .as_ref()
+            .map_or(&[], |it| &it.usage.freeing_waits_for)
+    }
+
+    /// `history_bytes` is the space that removed and replaced files take.
+    pub(super) fn alert(&self, history_bytes: u64) -> Option<Alert> {
+        let files = self.files.as_ref().filter(|_| self.is_low)?;
+        let (kind, key, fact) = match self.is_full {
+            true => (
+                AlertKind::RingFull,
+                FULL_KEY,
+                "The ring is full, and refuses uploads",
+            ),
+            false => (AlertKind::RoomLow, LOW_KEY, "The ring is nearly full"),
+        };
+        let mut text = format!(
+            "{fact}. Only {} MB are left for files. Remove files or old backups, or use a larger \
+             disk in {}.",
+            left_bytes(files) / 1_000_000,
+            files.usage.limited_by.as_deref()?
+        );
+        if history_bytes > 0 {
+            let mb = history_bytes.div_ceil(1_000_000);
+            text += &format!(" Removed and replaced files take {mb} MB; see `roundel history`.");
+        }
+        Some(Alert::new(kind, Subject::Ring, key.into(), text))
+    }
+}
+
+/// Returns the bytes that can be stored with the replicas that the owner wants.
+fn left_bytes(files: &FileReplicas) -> u64 {
+    let accepted = u64::from(files.accepts_two) * files.usage.writable_bytes;
+    files.usage.room_bytes.max(accepted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_is_low_under_a_tenth_until_all_boards_show_over_an_eighth() {
+        let mut room = Room::default();
+        for (percent, are_all_online, is_low) in [
+            (11, true, false),
+            (9, true, true),
+            (12, true, true),
+            (50, false, true),
+            (13, true, false),
+        ] {
+            let mut files = FileReplicas::default();
+            (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
+            (files.usage.bytes, files.usage.room_bytes) = ((100 - percent) << 30, percent << 30);
+            room.update(files, are_all_online);
+            assert_eq!(room.alert(0).is_some(), is_low, "{percent}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Keeps the facts current that a report needs from other boards.
+//!
+//! Only the board that a client has used knows of a refused upload or of a token's use. The others
+//! ask for that while room is short or a token is near its expiry. Older releases do not answer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use roundel_base::call::{Call, Overview, Reply};
+use roundel_security::hex;
+
+use super::Health;
+use crate::{Backend, race};
+
+/// The first byte of a relayed request of this module. The second is 1 if room is ample.
+const MARK: u8 = 2;
+/// A survey is reused for this long for each member, since it asks them all.
+const AGE_MAX: Duration = Duration::from_secs(2);
+/// A board that has just died is not awaited.
+const TIME_MAX: Duration = Duration::from_millis(500);
+/// The boards that are asked for their observations.
+const BOARDS_MAX: usize = 16;
+
+/// What one board has seen, or has learnt from the others.
+#[derive(Serialize, Deserialize)]
+struct Observations {
+    is_low: bool,
+    is_full: bool,
+    token_uses: BTreeMap<String, bool>,
+}
+
+impl<B: Backend> Health<'_, B> {
+    /// Records that an upload was refused for lack of room. It may just be too large.
+    pub(crate) async fn note_refused_upload(&self) {
+        if let Ok(overview) = self.service.overview().await {
+            self.measure_room(&overview).await;
+        }
+        let room = &mut self.state().room;
+        room.is_full = room.is_low;
+    }
+
+    /// Records a request with a listed token that expires.
+    pub(crate) fn note_token_use(&self, id: [u8; 8], is_refused: bool) {
+        *self.state().token_uses.entry(hex::encode(&id)).or_default() |= is_refused;
+    }
+
+    /// Answers a relayed request, if it is one of this module.
+    pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        let &[MARK, is_ample] = request else {
+            return None;
+        };
+        let mut state = self.state();
+        if is_ample == 1 {
+            (state.room.is_low, state.room.is_full) = (false, false);
+        }
+        let own = Observations {
+            is_low: state.room.is_low,
+            is_full: state.room.is_full,
+            token_uses: state.token_uses.clone(),
+        };
+        Some(serde_json::to_vec(&own).ok()?.into())
+    }
+
+    /// Renews the facts that are old, unless that takes long.
+    pub(super) async fn survey(&self, overview: &Overview) {
+        let online = Vec::from_iter(overview.members.iter().map(|it| it.alive));
+        let (now, age_max) = (self.service.now().time, AGE_MAX * online.len() as u32);
+        let is_recent = |it: &(_, Vec<bool>)| now.since(it.0) < age_max && it.1 == online;
+        let is_due = !self.state().surveyed.as_ref().is_some_and(is_recent);
+        let boards = async {
+            if is_due {
+                self.state().surveyed = Some((now, online));
+                race(self.ask_boards(overview), self.service.sleep(TIME_MAX)).await;
+            }
+        };
+        let histories = self.service.histories();
+        tokio::join!(boards, histories.refresh());
+    }
+
+    async fn measure_room(&self, overview: &Overview) {
+        if let Ok(files) = self.service.objects().replicas().await {
+            let mut stores = overview
+                .members
+                .iter()
+                .filter(|it| it.standing.is_storage_member());
+            self.state().room.update(files, stores.all(|it| it.alive));
+        }
+    }
+
+    async fn ask_boards(&self, overview: &Overview) {
+        let was_low = self.state().room.is_low;
+        self.measure_room(overview).await;
+        let room = self.state().room.clone();
+        let is_short = !room.is_ample && room.bytes().is_some();
+        if !(was_low || is_short || self.service.program_alerts().has_expiring_token()) {
+            return;
+        }
+        let others = overview
+            .members
+            .iter()
+            .filter(|it| it.alive && it.id != overview.id);
+        for dest in Vec::from_iter(others.map(|it| it.id).take(BOARDS_MAX)) {
+            let request = Bytes::copy_from_slice(&[MARK, room.is_ample.into()]);
+            let reply = self.service.board.call(Call::Relay { dest, request }).await;
+            if let Ok(Reply::Relayed(Some(answer))) = reply
+                && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)
+            {
+                let mut state = self.state();
+                state.room.is_low |= theirs.is_low;
+                state.room.is_full |= theirs.is_full;
+                for (id, is_refused) in theirs.token_uses {
+                    *state.token_uses.entry(id).or_default() |= is_refused;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The ring's settings as types. Only this module knows how they are stored in the program.
+//!
+//! Released boards know a fixed list of kinds, so newer settings are stored as tokens or webhooks,
+//! which those boards keep secret and replicate. No name reaches the slot of another type.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use roundel_base::call::{Call, CallError};
+use roundel_base::program::{self, Definition, Kind, Namespace, Program, Slot};
+use roundel_base::version::Version;
+
+use crate::context::CallContext;
+use crate::{Backend, Failure, Service};
+
+/// The stored kind of a setting, and the prefix of its slots. A setting that a ring has only once
+/// has the empty name.
+pub(crate) struct Table(Kind, &'static str);
+
+impl Table {
+    pub(crate) const TOKENS: Table = Table(Kind::Token, "token/");
+    pub(crate) const CERTIFICATE: Table = Table(Kind::Token, program::CERTIFICATE);
+    pub(crate) const SHARE_SALT: Table = Table(Kind::Token, program::SHARE_SALT);
+    pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
+    pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
+    pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
+    pub(crate) const LABELS: Table = Table(Kind::Label, "label/");
+    pub(crate) const S3_KEYS: Table = Table(Kind::S3Key, "s3/");
+    pub(crate) const PUBLIC_BUCKETS: Table = Table(Kind::PublicBucket, "public/");
+
+    fn slot(&self, name: &str) -> Option<Slot> {
+        let shelf = Namespace::Setting;
+        (!name.contains('/')).then(|| Slot {
+            shelf,
+            name: [self.1, name].concat(),
+        })
+    }
+}
+
+/// A value that is stored as JSON in the program.
+pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
+    const TABLE: Table;
+
+    /// Returns the version of a setting without parsing it, if it exists.
+    fn version(program: &Program, name: &str) -> Option<Version> {
+        Some(
+            program
+                .get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?
+                .1,
+        )
+    }
+
+    fn get(program: &Program, name: &str) -> Option<Self> {
+        let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
+        serde_json::from_str(&definition.text).ok()
+    }
+}
+
+/// The settings of a service's ring.
+pub(crate) struct Settings<'a, B>(pub(crate) &'a Service<B>);
+
+impl<B: Backend> Settings<'_, B> {
+    pub(crate) fn has<T: Setting>(&self, name: &str) -> bool {
+        T::version(&self.0.env().program.borrow(), name).is_some()
+    }
+
+    pub(crate) fn list<T: Setting>(&self) -> Vec<T> {
+        self.list_versions().into_iter().map(|it| it.0).collect()
+    }
+
+    pub(crate) fn list_versions<T: Setting>(&self) -> Vec<(T, Version)> {
+        let program = self.0.env().program.borrow().clone();
+        let own = program.definitions().filter_map(|(slot, _, version)| {
+            Some((
+                T::get(&program, slot.name.strip_prefix(T::TABLE.1)?)?,
+                version,
+            ))
+        });
+        own.collect()
+    }
+
+    /// Adds or replaces a setting. The ring must be confirmed.
+    pub(crate) async fn set<T: Setting>(
+        &self,
+        name: &str,
+        value: &T,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        self.0.check_confirmed()?;
+        let slot = T::TABLE.slot(name);
+        let slot = slot.ok_or_else(|| Failure::params("a name has no '/'; choose another one"))?;
+        let definition = Definition {
+            kind: T::TABLE.0,
+            author: self.0.author(context)?,
+            text: serde_json::to_string(value).map_err(|it| CallError::Internal(it.to_string()))?,
+            duty: None,
+        };
+        self.0.define(vec![(slot, Some(definition))], context).await
+    }
+
+    /// Removes a setting, and returns whether it existed. A dry run changes nothing.
+    pub(crate) async fn remove<T: Setting>(
+        &self,
+        name: &str,
+        is_dry: bool,
+    ) -> Result<bool, CallError> {
+        let existed = self.has::<T>(name);
+        if let Some(slot) = T::TABLE.slot(name).filter(|_| !is_dry) {
+            self.0.board.call(Call::Define(vec![(slot, None)])).await?;
+        }
+        Ok(existed)
+    }
+}

@@ -1,0 +1,335 @@
+//! Every kind of problem reaches every reader alike, with one alarm and one all-clear.
+
+mod table;
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use roundel_base::call::{HealthProblem, Reply};
+use roundel_base::problem::Problem;
+use roundel_service::machine::{Machine, Report, Request};
+use roundel_service::update::{Image, Installer, LastUpdate, ProgressFuture, UpdateRequest};
+use serde_json::{Value, json};
+
+use crate::client::{self, insist, rpc};
+use crate::executor::sleep;
+use crate::notify::take_messages;
+use crate::world::{self, Board, SECOND, add_ring, boards};
+
+const FIRST: Board = Board { ring: 0, index: 0 };
+const SECOND_BOARD: Board = Board { ring: 0, index: 1 };
+/// Part of the name of each bucket, token and target that guests must not learn of.
+const PRIVATE: &str = "private";
+
+/// A kind of problem.
+struct Row {
+    kind: &'static str,
+    severity: &'static str,
+    /// Only the first board has the problem.
+    is_own: bool,
+    /// Parts of the alarm and of the all-clear.
+    texts: [&'static str; 2],
+    cause: fn() -> Pin<Box<dyn Future<Output = ()>>>,
+    end: fn() -> Pin<Box<dyn Future<Output = ()>>>,
+}
+
+/// What the image's scripts and the state machine of the first board report.
+#[derive(Default)]
+struct Faults {
+    disks: Vec<&'static str>,
+    update: &'static str,
+    injected: Option<HealthProblem>,
+}
+
+thread_local!(static FAULTS: RefCell<Faults> = RefCell::default());
+
+impl Installer for Board {
+    fn image(&self) -> Option<Image> {
+        let [board, version, commit, kernel, slot] = Default::default();
+        let last_update = FAULTS.with_borrow(|it| LastUpdate::parse(it.update));
+        (*self == FIRST).then_some(Image {
+            board,
+            version,
+            commit,
+            kernel,
+            slot,
+            trial: false,
+            last_update,
+        })
+    }
+
+    fn ask(self: Arc<Self>, _: UpdateRequest) -> ProgressFuture {
+        unreachable!("these worlds install nothing")
+    }
+
+    fn machine(&self) -> Option<&dyn Machine> {
+        (*self == FIRST).then_some(self)
+    }
+}
+
+impl Machine for Board {
+    fn report(&self) -> Report {
+        Report::default()
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        FAULTS.with_borrow(|it| {
+            it.disks
+                .iter()
+                .filter_map(|it| Problem::from_line(it))
+                .collect()
+        })
+    }
+
+    fn send(&self, _: Request<'_>) -> std::io::Result<()> {
+        unreachable!("these worlds have no scripts")
+    }
+}
+
+fn in_ring(size: usize, workload: impl AsyncFnOnce() + Send + 'static) {
+    let run = move || {
+        world::run(size as u64, 4, async move {
+            world::with(|it| {
+                it.on_call = Rc::new(|board, call| {
+                    Box::pin(async move {
+                        let mut reply = board.execute(call).await;
+                        if let (FIRST, Ok(Reply::Overview(it))) = (board, &mut reply) {
+                            it.health
+                                .troubles
+                                .extend(FAULTS.with_borrow(|it| it.injected.clone()));
+                        }
+                        reply
+                    })
+                });
+            });
+            add_ring(size).await;
+            insist(
+                0,
+                "add_notification",
+                json!({"url": "http://phone/", "after_s": 16}),
+            )
+            .await;
+            insist(0, "set_bucket", json!([PRIVATE])).await;
+            assert_eq!(settle().await, [""; 0]);
+            workload().await;
+        })
+    };
+    let thread = std::thread::Builder::new().stack_size(32 << 20);
+    thread.spawn(run).unwrap().join().unwrap();
+}
+
+/// Waits until a change has been sent, and returns the messages since the last call.
+async fn settle() -> Vec<String> {
+    sleep(SECOND * 80).await;
+    take_messages()
+}
+
+async fn get(board: Board, path: &str, from: &str) -> String {
+    let mut request = client::request(&format!("GET {path}"), Default::default());
+    request.from = from.parse().unwrap();
+    let answer = board.spawn(async move |it| Box::pin(it.handle(&request)).await);
+    String::from_utf8(answer.await.unwrap().body.into()).unwrap()
+}
+
+/// Returns the result of `get_health`, after comparing the other readers with it.
+async fn read(board: Board) -> Value {
+    const PATHS: [&str; 4] = [
+        "/rpc?jsonrpc&method=get_health",
+        "/rpc?jsonrpc&method=get_node_stats",
+        "/healthz",
+        "/metrics",
+    ];
+    let mut texts = Vec::new();
+    for path in PATHS {
+        texts.push(get(board, path, "127.0.0.1:9").await);
+    }
+    let [health, stats, probe] = [0, 1, 2].map(|it| texts[it].parse::<Value>().unwrap());
+    let health = &health["result"];
+    let alerts = health["alerts"].as_array().unwrap();
+    assert_eq!(
+        health["problems"],
+        Value::from_iter(alerts.iter().map(|it| it["text"].clone()))
+    );
+    assert_eq!(health["problems"], stats["result"]["problems"]);
+    let urgent = alerts
+        .iter()
+        .filter(|it| it["severity"] == "needs_you")
+        .count();
+    assert_eq!(probe["problems"], urgent, "{health}");
+    assert_eq!(health["verdict"] == "needs_you", urgent > 0, "{health}");
+    assert!(texts[3].contains(&format!("\nroundel_problems {}\n", alerts.len())));
+
+    let feed = board.spawn(async |it| {
+        it.listen([10, 0, 0, 99].into())
+            .await?
+            .messages
+            .recv()
+            .await
+    });
+    let feed = String::from_utf8(feed.await.unwrap().unwrap().into()).unwrap();
+    for public in [
+        feed,
+        get(board, PATHS[0], "10.0.0.99:9").await,
+        evented(board).await,
+    ] {
+        assert!(public.contains(&health["verdict"].to_string()), "{public}");
+        assert!(!public.contains(PRIVATE), "{public}");
+    }
+    health.clone()
+}
+
+async fn evented(board: Board) -> String {
+    let overview = board.spawn(async |it| roundel_service::notify::health(&it).await);
+    format!(
+        "{:?}",
+        roundel_service::upnp::device::values(&overview.await.unwrap().unwrap())
+    )
+}
+
+async fn check(row: &Row) {
+    (row.cause)().await;
+    let sent = settle().await;
+    let link = format!("/presentation#/overview/{}", row.kind);
+    assert!(
+        matches!(&sent[..], [it] if it.contains(row.texts[0]) && it.ends_with(&link)),
+        "{sent:?}"
+    );
+    for board in boards(0)
+        .into_iter()
+        .filter(|it| !row.is_own || *it == FIRST)
+    {
+        let health = read(board).await;
+        let is_it = |it: &Value| it["kind"] == row.kind && it["severity"] == row.severity;
+        assert!(
+            health["alerts"].as_array().unwrap().iter().any(is_it),
+            "{health}"
+        );
+        assert_ne!(health["verdict"], "healthy");
+    }
+    let before = evented(FIRST).await;
+    assert_eq!(settle().await, [""; 0]);
+    assert_eq!(evented(FIRST).await, before, "only a change is an event");
+    (row.end)().await;
+    let sent = settle().await;
+    assert!(
+        matches!(&sent[..], [it] if it.contains(row.texts[1]) && !it.contains("http")),
+        "{sent:?}"
+    );
+    for board in boards(0) {
+        let health = read(board).await;
+        assert_eq!(health["alerts"], json!([]));
+        assert_eq!(
+            health["verdict"] == "healthy",
+            boards(0).len() > 1,
+            "{health}"
+        );
+    }
+}
+
+#[test]
+fn every_problem_reaches_every_reader() {
+    let mut failed = Vec::new();
+    let cases = table::ROWS.iter().flat_map(|it| [(it, 2), (it, 3)]);
+    // A ring of two removes no board by itself.
+    for (row, size) in cases.filter(|it| (it.0.kind, it.1) != ("board_awaited", 2)) {
+        println!("{} in a ring of {size}", row.kind);
+        let result = std::panic::catch_unwind(|| in_ring(size, async || check(row).await));
+        failed.extend(result.err().map(|_| (row.kind, size)));
+    }
+    assert_eq!(failed, []);
+}
+
+#[test]
+fn every_kind_has_a_row() {
+    let source = include_str!("../../../src/service/health/alert.rs");
+    let variants = source.split_once("enum AlertKind {").unwrap().1.lines();
+    let variants = variants
+        .take_while(|it| *it != "}")
+        .filter_map(|it| it.trim().strip_suffix(','));
+    assert_eq!(
+        BTreeSet::from_iter(variants.map(str::to_lowercase)),
+        BTreeSet::from_iter(table::ROWS.iter().map(|it| it.kind.replace('_', "")))
+    );
+}
+
+#[test]
+fn etcd_status_lists_only_what_stops_strong_keys() {
+    in_ring(3, async || {
+        insist(0, "put", json!(["strong/a", 1])).await;
+        sleep(SECOND * 20).await;
+        for (full, errors) in [(1, 0), (2, 2)] {
+            FIRST.with_ring(|it| it.nodes[full].full = true);
+            insist(0, "get_data_state", json!({})).await;
+            sleep(SECOND * 20).await;
+            let status = client::http(0, "POST /v3/maintenance/status", "{}".into()).await;
+            let status = String::from_utf8(status.unwrap().into()).unwrap();
+            assert_eq!(status.matches("is full").count(), errors, "{status}");
+        }
+    });
+}
+
+#[test]
+fn no_method_removes_a_setting_of_another_kind() {
+    in_ring(1, async || {
+        table::import_certificate().await;
+        insist(0, "end_shares", json!({})).await;
+        insist(0, "expect_writes", json!([PRIVATE, 999])).await;
+        let program = || FIRST.with_ring(|it| it.nodes[0].program.clone());
+        let before = program();
+        let slots = Vec::from_iter(
+            before
+                .definitions()
+                .map(|it| format!("{:?} {}", it.1.kind, it.0.name)),
+        );
+        assert_eq!(
+            slots,
+            [
+                "Hook expect/private",
+                "Hook notify/webhook",
+                "Token token//certificate",
+                "Token token//shares"
+            ]
+        );
+        for method in [
+            "revoke_token",
+            "revoke_hook",
+            "remove_s3_key",
+            "remove_notification",
+            "remove_site",
+        ] {
+            for name in [
+                "/shares",
+                "/certificate",
+                "",
+                PRIVATE,
+                "../notify/webhook",
+                "token//shares",
+            ] {
+                assert_eq!(
+                    rpc(0, method, &json!([name])).await,
+                    None,
+                    "{method} {name}"
+                );
+            }
+        }
+        assert_eq!(program(), before);
+    });
+}
+
+#[test]
+fn ntfy_is_recognised_by_its_answer() {
+    in_ring(1, async || {
+        for (url, service) in [
+            ("http://10.0.0.9:2586/a", "ntfy"),
+            ("http://10.0.0.9/a", "webhook"),
+        ] {
+            assert_eq!(
+                insist(0, "add_notification", json!([url])).await["service"],
+                service
+            );
+        }
+    });
+}

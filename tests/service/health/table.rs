@@ -1,0 +1,306 @@
+//! How each kind of problem is caused and ended.
+
+use std::process::Command;
+
+use bytes::Bytes;
+use roundel_base::call::HealthProblem;
+use roundel_base::integrity::Finding;
+use roundel_base::object::key::is_block;
+use serde_json::{Value, json};
+
+use super::{FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, read, settle};
+use crate::client::{self, http, insist};
+use crate::executor::sleep;
+use crate::line;
+use crate::world::{Board, SECOND, add_ring, boards};
+
+const SITE: Board = Board { ring: 1, index: 0 };
+
+macro_rules! row {
+    ($kind:ident, $severity:ident, $texts:expr, $cause:expr, $end:expr) => {
+        Row {
+            kind: stringify!($kind),
+            severity: stringify!($severity),
+            is_own: false,
+            texts: $texts,
+            cause: || {
+                Box::pin(async {
+                    $cause;
+                })
+            },
+            end: || {
+                Box::pin(async {
+                    $end;
+                })
+            },
+        }
+    };
+}
+
+const fn own(row: Row) -> Row {
+    Row {
+        is_own: true,
+        ..row
+    }
+}
+
+/// A row for a problem whose detection the scenarios and the tests of `proto` cover.
+macro_rules! injected {
+    ($kind:ident, $severity:ident, $text:expr, $problem:expr) => {
+        own(row!(
+            $kind,
+            $severity,
+            [$text, "Resolved"],
+            inject(Some($problem)),
+            inject(None)
+        ))
+    };
+}
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[Row] = &[
+    row!(board_offline, degraded, ["offline since", "back online. The ring keeps"],
+        SECOND_BOARD.kill(), SECOND_BOARD.start()),
+    row!(board_removed, needs_you, ["was removed, so", "of the ring. The ring keeps"],
+        { SECOND_BOARD.kill(); forget().await }, dismiss("board").await),
+    row!(board_awaited, degraded, ["is not freed", "no longer part"],
+        await_board().await, forget().await),
+    row!(room_low, needs_you, ["nearly full", "Resolved"], fill().await, enlarge()),
+    row!(ring_full, needs_you, ["refuses uploads", "Resolved: The ring is full"],
+        overfill().await, enlarge()),
+    row!(disk_full, needs_you, ["is full", "Resolved"],
+        set_disk(true, false).await, set_disk(false, false).await),
+    row!(disk_failed, needs_you, ["has failed", "Resolved"],
+        set_disk(false, true).await, set_disk(false, false).await),
+    row!(files_damaged, needs_you, ["damaged on every board", "Resolved"],
+        lose_blocks().await, dismiss("files").await),
+    row!(bucket_changed, needs_you, ["bucket private were replaced", "Resolved"],
+        remove_all().await, call("set_history", json!({"bucket": PRIVATE, "dismiss": true})).await),
+    row!(backup_overdue, needs_you, ["No backup has finished", "Resolved"],
+        break_backup().await, upload("snapshots/#", 9).await.unwrap()),
+    row!(backup_overdue, needs_you, ["bucket private", "Resolved"],
+        watch().await, call("remove_bucket", json!([PRIVATE])).await),
+    row!(token_expires, needs_you, ["private is in use", "Resolved"],
+        use_token(0, 200).await, call("revoke_token", json!([PRIVATE])).await),
+    row!(token_refused, needs_you, ["private is refused", "Resolved"],
+        use_token(201, 401).await, call("revoke_token", json!([PRIVATE])).await),
+    row!(certificate_expires, needs_you, ["certificate expires", "Resolved"],
+        age_certificate().await, call("remove_certificate", json!({})).await),
+    row!(near_limit, needs_you, ["103 of at most 128 S3 keys", "Resolved"],
+        make_keys().await, remove_key().await),
+    row!(target_fails, needs_you, ["to private have failed", "Resolved"],
+        break_target().await, call("remove_notification", json!([PRIVATE])).await),
+    row!(site, needs_you, ["site1", "Resolved"],
+        { add_ring(1).await; line::pair(0, 1).await; SITE.kill(); sleep(SECOND * 90).await },
+        call("remove_site", json!(["site1"])).await),
+    own(row!(update_failed, needs_you, ["rolled back: a panic", "Resolved"],
+        FAULTS.with_borrow_mut(|it| it.update = "back 0.2.0 a panic"),
+        call_first("check_data", json!({"action": "dismiss", "report": "update"}), None).await)),
+    own(row!(system, needs_you, ["sda1 is odd\n\nboard0: sda2 is odd", "Resolved: board0: sda2"],
+        FAULTS.with_borrow_mut(|it| it.disks = vec!["sda1 is odd", "sda2 is odd"]),
+        repair_disks().await)),
+    injected!(board_replaced, needs_you, "taken the place",
+        HealthProblem::Replaced { old: "a".into(), new: "b".into() }),
+    injected!(replicas_missing, degraded, "Replicas are missing", HealthProblem::Lacking(3)),
+    injected!(membership, needs_you, "has left", HealthProblem::Left { handed_over: true }),
+    injected!(ring_awaited, needs_you, "--resume", HealthProblem::InDoubt),
+    injected!(old_release, needs_you, "older", HealthProblem::ProgramPassedOver(vec!["a".into()])),
+    injected!(strong_keys, needs_you, "merged ring", HealthProblem::StrongKeysWait(1)),
+    injected!(script, needs_you, "dropped", HealthProblem::TriggerOverflowed("a".into())),
+    injected!(repairing, needs_you, "resynchronised", data(Finding::Repairing)),
+    injected!(records_lost, needs_you, "--dismiss records", data(Finding::RecordsLost)),
+    injected!(unverified, needs_you, "45 days", data(Finding::Unverified)),
+];
+
+fn inject(problem: Option<HealthProblem>) {
+    FAULTS.with_borrow_mut(|it| it.injected = problem);
+}
+
+fn data(finding: Finding) -> HealthProblem {
+    HealthProblem::Data {
+        board: None,
+        finding,
+    }
+}
+
+async fn call(method: &str, params: Value) -> Value {
+    insist(0, method, params).await
+}
+
+/// Returns the HTTP status of a call at the first board.
+async fn call_first(method: &str, params: Value, token: Option<&str>) -> u16 {
+    let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+    let mut request = client::request("POST /rpc", body.to_string().into());
+    request.fields.as_mut().unwrap().authorization = token.map(|it| format!("Bearer {it}"));
+    FIRST
+        .spawn(async move |it| Box::pin(it.handle(&request)).await.status)
+        .await
+        .unwrap()
+}
+
+/// A `#` in the name stands for a hash.
+async fn upload(name: &str, bytes: usize) -> Option<Bytes> {
+    let line = format!(
+        "PUT /files/{PRIVATE}/{}",
+        name.replace('#', &"0a".repeat(32))
+    );
+    http(0, &line, name.bytes().cycle().take(bytes).collect()).await
+}
+
+async fn dismiss(report: &str) {
+    call("check_data", json!({"action": "dismiss", "report": report})).await;
+}
+
+async fn forget() {
+    call("remove_node", json!({"node": SECOND_BOARD.id()})).await;
+}
+
+/// Lets the ring remove a board by itself. The alarm then goes to a new target.
+async fn await_board() {
+    call("remove_notification", json!(["webhook"])).await;
+    SECOND_BOARD.kill();
+    sleep(SECOND * 700).await;
+    dismiss("board").await;
+    call(
+        "add_notification",
+        json!({"url": "http://phone/", "after_s": 16}),
+    )
+    .await;
+}
+
+fn set_capacity(bytes: u64) {
+    FIRST.with_ring(|ring| {
+        ring.nodes
+            .iter_mut()
+            .for_each(|it| it.capacity_bytes = Some(bytes))
+    });
+}
+
+fn enlarge() {
+    set_capacity(1 << 30);
+}
+
+/// A file that is merely too large is no problem.
+async fn fill() {
+    set_capacity(33 << 20);
+    assert_eq!(upload("large", 34 << 20).await, None);
+    assert_eq!(settle().await, [""; 0]);
+    upload("a", 2 << 20).await.unwrap();
+}
+
+async fn overfill() {
+    fill().await;
+    assert_eq!(settle().await.len(), 1);
+    assert_eq!(upload("b", 32 << 20).await, None);
+}
+
+async fn set_disk(is_full: bool, is_dead: bool) {
+    FIRST.with_ring(|it| (it.nodes[1].full, it.nodes[1].is_disk_dead) = (is_full, is_dead));
+    call("get_data_state", json!({})).await;
+}
+
+async fn lose_blocks() {
+    upload("a", 99_000).await.unwrap();
+    sleep(SECOND).await;
+    FIRST.with_ring(|ring| {
+        for node in &mut ring.nodes {
+            node.storage.items.retain(|key, _| !is_block(key));
+        }
+    });
+    call("check_data", json!(["scrub"])).await;
+}
+
+async fn remove_all() {
+    call("set_history", json!({"bucket": PRIVATE, "keep_s": 864_000})).await;
+    for board in boards(0) {
+        drop(board.spawn(roundel_service::keep_histories));
+    }
+    for name in ["a", "b", "c", "d"] {
+        upload(name, 9).await.unwrap();
+    }
+    advance_clocks(8 * 86_400_000);
+    for name in ["a", "b", "c", "d"] {
+        call("remove_object", json!([PRIVATE, name])).await;
+    }
+    call("set_history", json!({"bucket": PRIVATE, "now": true})).await;
+}
+
+fn advance_clocks(ms: u64) {
+    FIRST.with_ring(|ring| ring.nodes.iter_mut().for_each(|it| it.wall_ahead_ms += ms));
+}
+
+async fn watch() {
+    call("expect_writes", json!([PRIVATE, 200])).await;
+    sleep(SECOND * 200).await;
+}
+
+/// Writes what restic has written when it is killed.
+async fn break_backup() {
+    watch().await;
+    for name in ["locks/#", "data/0a/#", "index/#"] {
+        upload(name, 9).await.unwrap();
+    }
+}
+
+/// Uses a token `after_s` seconds after its last fifth has begun. Until then it is no problem.
+async fn use_token(after_s: u64, status: u16) {
+    let made = call(
+        "create_token",
+        json!({"name": PRIVATE, "scope": "write", "ttl_s": 1_000}),
+    )
+    .await;
+    advance_clocks((800 + after_s) * 1_000);
+    assert_eq!(settle().await, [""; 0]);
+    assert_eq!(
+        call_first("put", json!(["a", 1]), made["token"].as_str()).await,
+        status
+    );
+}
+
+pub(super) async fn import_certificate() -> Value {
+    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - \
+        -days 90 -subj /CN=a.example -addext subjectAltName=DNS:a.example \
+        -addext basicConstraints=CA:FALSE";
+    let pem = Command::new("openssl")
+        .args(arguments.split(' '))
+        .output()
+        .unwrap()
+        .stdout;
+    call("set_certificate", json!([String::from_utf8(pem).unwrap()])).await
+}
+
+async fn age_certificate() {
+    let end_ms = import_certificate().await["expires_ms"].as_u64().unwrap();
+    advance_clocks(end_ms - 86_400_000 - FIRST.with_ring(|it| it.clock_of(0).wall.0));
+}
+
+async fn make_keys() {
+    for _ in 0..103 {
+        call("make_s3_key", json!(["read"])).await;
+    }
+}
+
+async fn remove_key() {
+    let keys = call("list_s3_keys", json!({})).await;
+    call("remove_s3_key", json!([keys["keys"][0]["access_key"]])).await;
+}
+
+/// A problem that is too brief for the working target is sent to one that fails.
+async fn break_target() {
+    call(
+        "add_notification",
+        json!({"url": "http://broken/", "name": PRIVATE, "after_s": 1}),
+    )
+    .await;
+    inject(Some(HealthProblem::InDoubt));
+    sleep(SECOND * 10).await;
+    inject(None);
+    sleep(SECOND * 40).await;
+}
+
+async fn repair_disks() {
+    FAULTS.with_borrow_mut(|it| it.disks.remove(0));
+    assert_eq!(settle().await, ["Resolved: board0: sda1 is odd"]);
+    assert_eq!(read(FIRST).await["problems"], json!(["sda2 is odd"]));
+    FAULTS.with_borrow_mut(|it| it.disks.clear());
+}
