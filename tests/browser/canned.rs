@@ -18,6 +18,8 @@ pub struct CannedState {
     cluster: Value,
     /// The result of `get_node_stats`.
     pub stats: Value,
+    /// The result of `get_health`.
+    health: Value,
     /// The result of `get_file_state`.
     pub files: Value,
     /// The result of `get_machine`.
@@ -52,6 +54,7 @@ impl CannedState {
             node,
             cluster,
             stats,
+            health: json!({"verdict": "healthy", "problems": [], "alerts": []}),
             files: json!({"raised": false, "bytes": 0}),
             machine: Value::Null,
             events: json!({"events": []}),
@@ -62,6 +65,16 @@ impl CannedState {
     /// A board's entry in the result of `get_cluster_state`.
     pub fn node(&mut self, number: usize) -> &mut Value {
         &mut self.cluster["cluster"]["nodes"][number]
+    }
+
+    /// Adds an alert that needs the owner, about a board.
+    pub fn alert(&mut self, kind: &str, subject: &str, text: &str) {
+        let alert = json!({"kind": kind, "subject": subject, "severity": "needs_you",
+            "text": text, "node": "07".repeat(32)});
+        self.health["verdict"] = json!("needs_you");
+        for (list, item) in [("alerts", alert), ("problems", json!(text))] {
+            self.health[list].as_array_mut().expect("a list").push(item);
+        }
     }
 
     /// Sets the result of `get_node_events`.
@@ -220,6 +233,7 @@ fn feed(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Result<()
             ("node", &state.node),
             ("cluster", &state.cluster),
             ("stats", &state.stats),
+            ("health", &state.health),
             ("events", &state.events),
         ];
         for (name, value) in all {

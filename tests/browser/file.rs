@@ -426,6 +426,9 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
                 "writable_bytes": 3_000 * gb, "limited_by": "attic",
                 "under_replicated_bytes": 850 * gb, "bytes_by_replicas": [0, 850 * gb, 50 * gb],
                 "accepts_two_replicas": is_accepted, "awaited": [], "damaged_buckets": []});
+            if !is_accepted {
+                state.alert("disk_full", "attic", "Please give attic more storage.");
+            }
             let (canned, browser) = (CannedBoard::serve(state), Browser::start());
             browser.open(&format!("{}#/data/files", canned.page()));
             browser.wait_for_text("#space-state", "attic · 3 TB with two replicas");
@@ -437,7 +440,9 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
                 !is_accepted,
                 "{text}"
             );
-            assert_eq!(text.contains("lack a replica"), !is_accepted, "{text}");
+            browser.go("overview");
+            let text = browser.text("#banner");
+            assert_eq!(text.contains("Accept two replicas"), !is_accepted, "{text}");
             browser.assert_console_clean();
         }
     });
@@ -450,17 +455,14 @@ fn problems_of_files_are_part_of_the_verdict() {
         state.files = json!({"raised": true, "bytes": 30_000_000_000_u64, "room_bytes": 200_000_000,
             "limited_by": "attic", "under_replicated_bytes": 5_000_000,
             "awaited": [{"id": "07".repeat(32), "name": MARKUP}], "damaged_buckets": ["photos"]});
+        state.alert("board_awaited", MARKUP, MARKUP);
+        state.alert("room_low", "", "Only 200 MB are left.");
         let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());
-        browser.go("overview");
+        browser.run("location.hash = '#/overview/room_low'");
         browser.wait_for_text("#verdict", "Needs you");
-        for text in [
-            "photos has damaged files",
-            "Only 200 MB",
-            "5 MB of files lack",
-            MARKUP,
-        ] {
+        for text in ["Only 200 MB", MARKUP] {
             browser.wait_for_text("#banner", text);
         }
         browser.click("#banner > :last-child button");
@@ -468,6 +470,7 @@ fn problems_of_files_are_part_of_the_verdict() {
         browser.click("#banner button");
         let usage = "30 GB stored · 200 MB of room left, limited by attic";
         browser.wait_for_text("#space-state", usage);
+        browser.wait_for_text("#space-state", "photos has damaged files");
         browser.capture_page("files-problems", None);
         browser.assert_console_clean();
     });

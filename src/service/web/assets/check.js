@@ -83,9 +83,11 @@ function build() {
   }
   if (!owner.rules()) return parts;
   const controls = [control('Check now', 'scrub', 'Every board reads all its data, and repairs what is damaged. The ring is slower meanwhile.')];
-  if (boards.some((it) => it.state === 'damaged' || it.problems?.some((text) => text.includes('--accept')))) {
-    controls.push(control('Accept the losses', 'accept',
-      'The boards stop reporting them, and delete what they kept for a recovery. This cannot be undone.'));
+  const keeping = boards.filter((it) => it.set_aside || it.damage_found);
+  if (keeping.length) {
+    const kept = keeping.map((it) => `${named(it.name)} deletes ${many(it.set_aside ?? 0, 'record')} set aside`
+      + (it.damage_found ? ', its damaged databases, and content that has lost its name.' : '.'));
+    controls.push(control('Delete recovery data', 'accept', `${kept.join(' ')} All reports of losses end. This cannot be undone.`));
   }
   return [...parts, make('div', { class: 'buttons' }, ...controls)];
 }

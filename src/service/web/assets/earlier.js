@@ -3,7 +3,7 @@
 import { Failure, call } from './wire.js';
 import { bytes, make, many, moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
-import { ask, edit, reveal } from './dialog.js';
+import { ask, choose, edit, reveal } from './dialog.js';
 import { run } from './job.js';
 import { titleOf, urlOf } from './object.js';
 import * as owner from './owner.js';
@@ -126,6 +126,24 @@ export async function showVersions({ bucket, key }) {
 }
 
 /**
+ * Counts the old versions of a bucket, asks, and drops them.
+ * @param {string} bucket
+ */
+const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
+  const walk = async (/** @type {boolean} */ count) => {
+    let [page, versions, size] = [/** @type {any} */ (undefined), 0, 0];
+    do {
+      page = await call('_purge_history', { bucket, count, after: page?.next });
+      [versions, size] = [versions + page.versions, size + page.bytes];
+    } while (page.next && !signal.aborted);
+    return `${many(versions, 'old version')} (${bytes(size)})`;
+  };
+  const texts = [`This drops all removed and replaced files of the whole bucket: ${await walk(true)}. It cannot be undone.`];
+  const isWanted = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts, 'Remove');
+  return isWanted ? `Dropped ${await walk(false)}.` : 'Nothing was dropped.';
+});
+
+/**
  * Shows the buttons and notices for the past of a folder.
  * @param {Place} folder
  */
@@ -143,7 +161,8 @@ export function show(folder) {
   render(byId('file-notice'), [folder, past, warning, owner.rules()], () => {
     if (isShown()) {
       return [make('p', {}, isTrash ? 'This is the trash: the removed files, with the time of their removal.' : `These are the files as they were at ${moment(timeMs)}.`),
-        button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({}))];
+        button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
+        isTrash && !warning && owner.rules() && button('Empty the trash…', () => purge(bucket))];
     }
     const accept = () => ask('Accept the change?', ['The warning ends, and the old files expire as usual.'], 'Accept',
       () => call('_set_history', { bucket, dismiss: true }).then(() => reload(false)));

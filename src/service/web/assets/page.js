@@ -35,20 +35,20 @@ const LOADERS = {
   automations: script.load, boards: board.ask, sites: site.load,
   access: access.load, settings: () => [zone, notify].map((it) => it.load()),
 };
-const state = { node: null, cluster: null, stats: null };
+const state = { node: null, cluster: null, stats: null, health: null };
 let clusterAt = 0;
 let link = 'waiting';
 let view = { name: '', title: '' };
 
 function showAll() {
-  const isKnown = state.node && state.cluster && state.stats;
+  const isKnown = state.node && state.cluster && state.stats && state.health;
   if (!isKnown && link !== 'lost') return;
   verdict.show(state, link === 'live');
   document.body.classList.add('loaded');
   if (!isKnown) return;
   say(find('name'), called(state.node));
   document.title = `${view.title} · ${called(state.node)} · roundel`;
-  health.show({ ...state, age: performance.now() - clusterAt });
+  health.show({ ...state, stats: { ...state.stats, problems: state.health.problems }, age: performance.now() - clusterAt });
   cards.show(state, Date.now() - (performance.now() - clusterAt));
   summary.show();
   setup.show();
@@ -113,6 +113,11 @@ if (!owner.isLocked) {
       state.stats = stats;
       board.tell(stats);
       activity.tell(stats);
+      showAll();
+    },
+    async health(report) {
+      state.health = await verdict.complete(report);
+      space.tell(state.health.alerts);
       showAll();
     },
     events(answer) {

@@ -1,12 +1,10 @@
-// The space that files take and the state of their replicas, for the Files view and the verdict.
+// The space that files take and the state of their replicas.
 
 import { call, poll } from './wire.js';
 import { bytes, icon, make, named } from './word.js';
-import { button, byId, render } from './dom.js';
+import { button, byId, quoted, render } from './dom.js';
 import { ask } from './dialog.js';
-import * as key from './key.js';
 import * as owner from './owner.js';
-import * as router from './router.js';
 
 /**
  * @typedef {object} FileState The result of `get_file_state`.
@@ -20,20 +18,17 @@ import * as router from './router.js';
  * @property {number} under_replicated_bytes
  * @property {number[]} [bytes_by_replicas] The bytes with one replica, with two, and so on.
  * @property {boolean} [accepts_two_replicas]
- * @property {{id: string, name: string}[]} awaited The boards without which no space is freed.
  * @property {string[]} damaged_buckets
  */
 
 const REFRESH_MS = 5000;
-/** The owner is warned when less than this share of the space for files is left. */
-const ROOM_SHARE_MIN = 0.05;
-/** During uploads, the last replica lags by up to this many bytes. */
-const LAG_BYTES_MAX = 32e6;
-/** @type {import('./dom.js').Action[]} */
-const SHOW_FILES = [['Show files', () => router.go('files')]];
+/** The kinds of alert that the Files view repeats. */
+const KINDS = ['room_low', 'ring_full', 'disk_full', 'board_awaited', 'files_damaged'];
 /** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
 let state = null;
-/** Whether the missing replicas are only those of uploads in progress. */
+/** @type {import('./remedy.js').Alert[]} */
+let alerts = [];
+/** Whether files are being uploaded, so that the last replica lags. */
 let isLagging = false;
 let onChange = () => {};
 
@@ -47,7 +42,7 @@ export async function load() {
   /** @type {?FileState} */
   const answer = await poll('_get_file_state');
   if (answer === null) return;
-  isLagging = answer.bytes > (state?.bytes ?? Infinity) && answer.under_replicated_bytes <= LAG_BYTES_MAX && answer.awaited.length === 0;
+  isLagging = answer.bytes > (state?.bytes ?? Infinity);
   state = answer.raised ? answer : null;
   show();
   onChange();
@@ -56,7 +51,13 @@ export async function load() {
 /** Returns the number of bytes that can still be stored with the replicas that the owner wants. */
 export const roomBytes = () => (state?.accepts_two_replicas ? state.writable_bytes : state?.room_bytes) ?? Infinity;
 export const storedBytes = () => state?.bytes ?? 0;
-export const isLow = () => roomBytes() < ROOM_SHARE_MIN * (storedBytes() + roomBytes());
+export const isLow = () => alerts.some((it) => it.kind === 'room_low' || it.kind === 'ring_full');
+
+/** @param {import('./remedy.js').Alert[]} all */
+export function tell(all) {
+  alerts = all.filter((it) => KINDS.includes(it.kind));
+  show();
+}
 
 /**
  * Returns whether one small disk limits the room, so that much more fits with two replicas.
@@ -79,36 +80,14 @@ function describeReplicas(now) {
 }
 
 /** @returns {import('./verdict.js').Finding[]} */
-export function findings() {
-  if (state === null) return [];
-  const [room, { under_replicated_bytes: lacking, awaited }] = [roomBytes(), state];
-  /** @type {import('./verdict.js').Finding[]} */
-  const all = state.damaged_buckets.map((name) => ({
-    tone: 'bad',
-    text: `The bucket ${name} has damaged files. Plug in any board that is missing, or upload them again.`,
-    actions: SHOW_FILES,
-  }));
-  if (state.bytes > 0 && owner.current().access === 'provisional') {
-    all.push({ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' });
-  }
-  if (isLow()) {
-    const text = `Only ${bytes(room)} of room is left for files${isUnequal(state) && !state.accepts_two_replicas ? ' with three replicas' : ''}. `
-      + `Remove some, or give ${state.limited_by ?? 'the boards'} more storage.`
-      + (state.unfinished_bytes > 0 ? ` Unfinished uploads take ${bytes(state.unfinished_bytes)}.` : '');
-    all.push({ tone: 'warn', text, actions: SHOW_FILES });
-  }
-  const isAccepted = state.accepts_two_replicas && state.bytes_by_replicas?.[0] === 0 && awaited.length === 0;
-  if (lacking > 0 && !isLagging && !isAccepted) {
-    const text = `${bytes(lacking)} of files lack a replica. They are copied while all boards are online and have room.`;
-    all.push({ tone: 'warn', canWait: true, text });
-  }
-  if (awaited.length > 0 && state.bytes > 0) {
-    const text = `The space of removed files is not freed without ${awaited.map((it) => it.name).join(', ')}. `
-      + 'If a board is lost for good, the owner can remove it on the Overview.';
-    /** @type {import('./dom.js').Action[]} */
-    const actions = awaited.slice(0, 3).map(({ id, name }) => [`Remove ${name}…`, () => key.forget({ hash: id, name })]);
-    all.push({ tone: 'warn', canWait: true, text, actions: owner.rules() ? actions : [] });
-  }
+export const hints = () => (storedBytes() > 0 && owner.current().access === 'provisional'
+  ? [{ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' }] : []);
+
+/** Returns the buttons that make room without removing a file. */
+export function remedies() {
+  /** @type {import('./dom.js').Action[]} */
+  const all = state?.unfinished_bytes ? [['Drop unfinished uploads…', dropUploads]] : [];
+  if (state && isUnequal(state) && !state.accepts_two_replicas) all.push(['Accept two replicas…', acceptTwo]);
   return all;
 }
 
@@ -117,7 +96,7 @@ const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is up
 
 function show() {
   const now = state;
-  render(byId('space-state'), [now, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
+  render(byId('space-state'), [now, alerts, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
     if (now === null) return [make('p', {}, 'No files are stored yet.')];
     const limit = now.limited_by ? `, limited by ${named(now.limited_by)}` : '';
     return [
@@ -129,8 +108,8 @@ function show() {
       ...(now.history_bytes ? [make('p', { id: 'space-history' }, `Removed and replaced files take ${bytes(now.history_bytes)} in the history.`)] : []),
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
-      ...findings().map(({ tone, text }) => make('div', { class: 'fact' },
-        icon(tone === 'bad' ? 'cross' : 'diamond', tone), make('p', {}, named(text)))),
+      ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),
+      ...[...hints(), ...alerts].map(({ text }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(text))))),
       ...(owner.rules() && (isUnequal(now) || now.accepts_two_replicas) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
         ? button('Warn about two replicas again', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
     ];

@@ -1,60 +1,44 @@
 // The verdict on the Overview: healthy, degraded or needs you, with each cause and its button.
 
-import { called, icon, make, many, named, say } from './word.js';
+import { poll } from './wire.js';
+import { icon, make, many, named, say } from './word.js';
 import { button, byId, quoted, render } from './dom.js';
+import { actionsOf } from './remedy.js';
 import * as key from './key.js';
+import * as owner from './owner.js';
 import * as router from './router.js';
 import * as space from './space.js';
 
 /**
- * @typedef {{node: any, cluster: any, stats: any}} State The latest messages of the feed.
+ * @typedef {{verdict: string, alerts: import('./remedy.js').Alert[], note: ?string}} Health
+ * @typedef {{node: any, cluster: any, stats: any, health: Health}} State The latest messages of the feed.
  * @typedef {object} Finding
  * @property {string} tone `warn` or `bad`.
  * @property {string} text
- * @property {boolean} [canWait] Nobody has to act at once.
  * @property {import('./dom.js').Action[]} [actions]
  */
 
-/** Problems of the board that a finding below describes already, without command lines. */
-const COVERED = /^(Offline: |Replicas are missing|This board is not in a ring yet)/;
-/** The warning of a bucket's history, for which the Files view has buttons. */
-const CHANGED_BUCKET = /^\d+ files in the bucket (\S+) were replaced or removed .* If you did not mean that/;
-/** @type {import('./dom.js').Action[]} */
-const SHOW_BOARDS = [['Show boards', () => router.go('boards')]];
+/** @type {Record<string, string>} */
+const WORDS = { healthy: 'Healthy', degraded: 'Degraded', needs_you: 'Needs you' };
 
 /**
- * @param {State} state
+ * Returns the feed's report, with the names that it hides if this reader may list them.
+ * @param {Health} health
+ * @returns {Promise<Health>}
+ */
+export async function complete(health) {
+  return (owner.writes() && health.alerts.some((it) => it.hidden) && await poll('_get_health')) || health;
+}
+
+/**
+ * Returns the board's alerts. The kind that a notification's link names comes first.
+ * @param {Health} health
  * @returns {Finding[]}
  */
-function findings({ node, cluster, stats }) {
-  /** @type {Finding[]} */
-  const all = /** @type {any} */ (key.findings(node));
-  /** @type {any[]} */
-  const boards = cluster.nodes;
-  const offline = boards.filter((it) => !it.alive);
-  if (offline.length) {
-    const canWait = offline.length * 2 <= boards.length;
-    const names = offline.slice(0, 3).map(called).join(', ') + (offline.length > 3 ? ' and others' : '');
-    const cause = offline.length > 1 ? `${names} are offline. Check their` : `${names} is offline. Check its`;
-    const effect = canWait ? 'The ring keeps working, with fewer replicas.' : 'Until then, writes may fail.';
-    all.push({ tone: canWait ? 'warn' : 'bad', canWait, text: `${cause} power and network. ${effect}`, actions: SHOW_BOARDS });
-  }
-  for (const text of stats.problems) {
-    if (COVERED.test(text)) continue;
-    const [, bucket] = text.match(CHANGED_BUCKET) ?? [];
-    if (bucket) all.push({ tone: 'bad', text: `${text.split('. ')[0]}.`, actions: [['Review and undo', () => router.go(`files/${bucket}/`)]] });
-    else all.push({ tone: 'bad', text, actions: text.includes('under Boards') ? SHOW_BOARDS : [] });
-  }
-  for (const board of boards.filter((it) => it.standing === 'diskless').slice(0, 3)) {
-    all.push({ tone: 'bad', text: `${called(board)} has no working storage. Its own page names the cause.`, actions: SHOW_BOARDS });
-  }
-  all.push(...space.findings());
-  if (all.length) return all;
-  if (boards.length <= 1) {
-    return [{ tone: 'warn', canWait: true, text: 'This board is alone, so nothing is replicated. Plug a second board into the same network.' }];
-  }
-  const isMoving = !cluster.settled || stats.under_replicated > 0 || ['no', 'unknown'].includes(stats.replicated);
-  return isMoving ? [{ tone: 'warn', canWait: true, text: 'Replicas are being copied. Do not unplug a board yet.' }] : [];
+function alertsOf({ alerts }) {
+  const rank = (/** @type {{kind: string}} */ it) => Number(it.kind !== router.subpath());
+  return [...alerts].sort((a, b) => rank(a) - rank(b))
+    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, actions: actionsOf(it) }));
 }
 
 /**
@@ -62,11 +46,13 @@ function findings({ node, cluster, stats }) {
  * @param {boolean} isConnected
  */
 export function show(state, isConnected) {
-  /** @type {Finding[]} */
-  const all = isConnected ? findings(state)
+  /** @type {Finding[]} What only this page knows: its connection, and the decisions of its reader. */
+  const own = isConnected ? /** @type {any} */ (key.findings(state.node)).concat(space.hints())
     : [{ tone: 'bad', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.' }];
+  const all = isConnected ? [...own, ...alertsOf(state.health)] : own;
+  if (all.length === 0 && state.health.note) all.push({ tone: 'warn', text: state.health.note });
   const tone = all.some((it) => it.tone === 'bad') ? 'bad' : all.length ? 'warn' : 'good';
-  const word = all.some((it) => !it.canWait) ? 'Needs you' : all.length ? 'Degraded' : 'Healthy';
+  const word = WORDS[own.length ? 'needs_you' : state.health.verdict];
   const boards = state.cluster?.nodes.length;
   byId('verdict').dataset.tone = tone;
   byId('strip').dataset.tone = tone;

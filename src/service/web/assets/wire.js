@@ -158,7 +158,7 @@ function skip(text, at) {
 /** Listens to the feed; reconnects by itself, sooner when the page comes into view. `take` has a
  * function for each message, and `link(state)` for the connection: live or lost. */
 export function listen(take) {
-  const NAMES = ['node', 'cluster', 'stats', 'events'];
+  const NAMES = ['node', 'cluster', 'stats', 'health', 'events'];
   // The feed speaks each second; silence for so long is a connection that is dead.
   const SILENCE_MAX_MS = 6000;
   let source = null;

@@ -1,0 +1,76 @@
+// The buttons with which the owner ends each kind of alert.
+
+import { Failure, call } from './wire.js';
+import { named } from './word.js';
+import { ask } from './dialog.js';
+import * as key from './key.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
+import * as space from './space.js';
+
+/**
+ * @typedef {import('./dom.js').Action} Action
+ * @typedef {object} Alert A row of `get_health`.
+ * @property {string} kind
+ * @property {string} subject
+ * @property {string} severity
+ * @property {string} text
+ * @property {?string} [node] The id of the subject, if it is a member or is awaited.
+ * @property {boolean} [hidden] The reader may not know the subject.
+ */
+
+/** @type {(view: string) => Action} */
+const show = (view) => [`Show ${view}`, () => router.go(view)];
+
+/** @type {(label: string, effect: string, work: () => Promise<unknown>) => Action} */
+const confirmed = (label, effect, work) => [`${label}…`, () => ask(`${label}?`, [effect], label, work)];
+
+/** @type {(report: string, label?: string, effect?: string) => Action} */
+const dismiss = (report, label = 'Dismiss', effect = 'The report ends.') => confirmed(label, `${effect} Nothing is deleted.`, async () => {
+  const { boards } = await call('_check_data', { action: 'dismiss', report });
+  const silent = report !== 'update' && boards.find((/** @type {any} */ it) => it.reason);
+  if (silent) throw new Failure(`${named(silent.name)} may still report it, because ${silent.reason}.`);
+});
+
+/** @type {(alert: Alert) => Action[]} */
+const remove = ({ node, subject }) => (node ? [[`Remove ${named(subject)}…`, () => key.forget({ hash: node, name: named(subject) })]] : []);
+
+/** @type {(alert: Alert) => Action[]} */
+const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The token ${name} stops working.`, () => call('_revoke_token', { name }))];
+
+const makeRoom = () => [show('files'), ...space.remedies()];
+
+/** @type {Record<string, (alert: Alert) => Action[]>} */
+const REMEDIES = {
+  board_offline: (it) => [show('boards'), ...remove(it)],
+  board_removed: (it) => [...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  board_replaced: remove,
+  board_awaited: remove,
+  ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],
+  update_failed: () => [show('boards'), dismiss('update')],
+  disk_full: makeRoom,
+  room_low: makeRoom,
+  ring_full: makeRoom,
+  records_lost: () => [dismiss('records')],
+  files_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
+  unverified: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
+  bucket_changed: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
+  backup_overdue: ({ subject: bucket }) => [confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))],
+  near_limit: () => ['access', 'automations'].map(show),
+  script: () => [show('automations')],
+  site: () => [show('sites')],
+  target_fails: () => [show('settings')],
+  certificate_expires: () => [],
+  token_expires: revoke,
+  token_refused: revoke,
+};
+
+/**
+ * Returns the buttons of an alert. Those that change something end in "…", and are the owner's.
+ * @param {Alert} alert
+ * @returns {Action[]}
+ */
+export function actionsOf(alert) {
+  const all = alert.hidden ? [] : REMEDIES[alert.kind]?.(alert) ?? [show('boards')];
+  return owner.rules() ? all : [['Log in', owner.enter], ...all.filter(([label]) => !label.endsWith('…'))];
+}
