@@ -120,35 +120,27 @@ impl Definitions {
     /// Returns whether so many names are in use that [`Definitions::collect`] is due.
     pub(crate) fn is_crowded(&self) -> bool {
         let tombstones = self.entries.values().filter(|it| it.body.is_none());
-        self.entries.len() >= COLLECT_FROM && tombstones.count() > TOMBSTONES_KEPT
+        self.entries.len() >= COLLECT_FROM && tombstones.count() > 2 * TOMBSTONES_KEPT
     }
 
-    /// Replaces the older tombstones with the floor of the board `node`, and returns that.
-    pub(crate) fn collect(&mut self, node: Id) -> Entry {
-        let (shelf, name) = (floor::SHELF, node.to_string());
-        let place = WireSlot { shelf, name };
-        let earlier = self.entries.get(&place);
-        let above = earlier
-            .map(|it| it.version.stamp.next())
-            .unwrap_or_default();
-        let mut floor = earlier
-            .and_then(|it| Floor::decode(it.body.as_ref()?))
-            .unwrap_or_default();
-        let removed = self.entries.iter().filter(|it| it.1.body.is_none());
-        let mut removed = Vec::from_iter(removed.map(|it| (it.1.version.stamp, it.0.clone())));
-        removed.sort_unstable();
-        for (stamp, wire_slot) in removed.iter().rev().skip(TOMBSTONES_KEPT) {
-            // The floor covers every version that this tombstone has replaced.
-            floor.add(wire_slot, *stamp);
-            self.entries.remove(wire_slot);
+    /// Replaces the older tombstones with a floor by the board `node`, and returns that.
+    pub(crate) fn collect(&mut self, node: Id) -> Vec<Entry> {
+        let (mut removed, kept): (Vec<_>, Vec<_>) =
+            self.entries.iter().partition(|it| it.1.body.is_none());
+        removed.sort_by_key(|it| it.1.version);
+        let mut floor = Floor::default();
+        for (wire_slot, it) in removed.iter().rev().skip(TOMBSTONES_KEPT) {
+            floor.add(wire_slot, it.version.stamp);
         }
-        floor.keep(self.entries.iter().map(|it| (it.0, it.1.version.stamp)));
-        // Not the clock's time, with which an old clone of this board would replace a higher floor.
-        let stamp = floor.stamp.max(above);
-        let (version, body) = (Version { stamp, node }, Some(floor.encode()));
-        let stored = StoredEntry { version, body };
-        self.entries.insert(place.clone(), stored.clone());
-        entry_of((place, stored))
+        kept.iter().for_each(|it| floor.spare(it.0));
+        let (stamp, body) = (floor.stamp, floor.encode());
+        let (shelf, name) = (floor::SHELF, Id::of(&body).to_string());
+        let (place, version) = (WireSlot { shelf, name }, Version { stamp, node });
+        self.merge((!floor.is_empty()).then_some(Entry {
+            place,
+            version,
+            body: Some(body),
+        }))
     }
 
     fn floors(&self) -> Vec<Floor> {

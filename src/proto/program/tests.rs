@@ -239,7 +239,6 @@ fn collected_names_never_return_and_other_definitions_stay() {
     }
     assert_eq!(local.merge(clone.entries(wanted)).len(), 1);
 
-    // By now the filter of `a` also matches some of the definitions that stay.
     removed.extend(churn(&mut local, 1_000..8_000, b"a"));
     removed.extend(churn(&mut local, 8_000..9_000, b"b"));
     let mut restarted = Definitions::from_bytes(&local.to_bytes()).unwrap();
@@ -248,6 +247,8 @@ fn collected_names_never_return_and_other_definitions_stay() {
         (restarted.count(), restarted.program(vec![]).unreadable),
         (101, 0)
     );
+    let foreign = (0..200).map(|it| later_release_entry(0, &format!("foreign{it}"), 1));
+    assert_eq!(restarted.merge(foreign).len(), 200);
     let again = local.define(&[set("7", "2")], version(0)).unwrap();
     assert_eq!(
         restarted.merge(again.clone()),

@@ -253,8 +253,8 @@ impl ProgramReplica {
         let mut new_entries = BTreeMap::new();
         let mut calls = Vec::new();
         if self.may_collect(cx) {
-            let floor = next.collect(cx.me);
-            new_entries.insert(floor.place.clone(), floor);
+            let floor = next.collect(cx.me).pop();
+            new_entries.extend(floor.map(|it| (it.place.clone(), it)));
         }
         for change in std::mem::take(&mut self.pending) {
             let version = cx.next_version();
