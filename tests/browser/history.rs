@@ -94,6 +94,10 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Review and undo");
         browser.wait_for_text("#file-notice", "3 files were replaced or removed");
         browser.capture_viewport("history-warning");
+        click(&browser, "Trash");
+        click(&browser, "Empty the trash…");
+        browser.wait_for_text("#file-jobs", "may hold the only good files");
+        click(&browser, "Back to the current files");
         click(&browser, "Show them as they were");
         browser.wait_for_text("#file-rows", &format!("{} B", PHOTO.len()));
         assert_eq!(download(&browser, "a.txt"), "two");
@@ -105,6 +109,13 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
             "no warning",
             "document.getElementById('file-notice').hidden",
         );
+        click(&browser, "Trash");
+        click(&browser, "Empty the trash…");
+        answer(&browser, "files of the whole bucket", "#sure-go");
+        browser.wait_for_text("#file-done", "Dropped");
+        let versions = board.call("list_versions", json!(["photos"])).unwrap();
+        assert_eq!(versions["versions"].as_array().unwrap().len(), NAMES.len());
+        click(&browser, "Back to the current files");
         wait_for_rows(&browser, &NAMES);
         assert_eq!(download(&browser, "beach.svg"), PHOTO);
         assert_eq!(browser.run("return window.hit"), Value::Null);

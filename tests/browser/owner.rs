@@ -404,3 +404,27 @@ fn startup_problem_shows_banner_with_and_without_scripts() {
         browser.assert_console_clean();
     });
 }
+
+#[test]
+fn removed_board_is_not_offered_as_a_ring_to_join() {
+    exclusive(|| {
+        let mut ring = Ring::of(&["calm-heron", "attic"]);
+        until("the ring is confirmed", DEADLINE, || {
+            let confirmed = ring.board(0).call("confirm_cluster", json!({}));
+            confirmed.map_err(|it| it.to_string())
+        });
+        ring.board(1).kill();
+        let browser = Browser::start();
+        browser.open(&ring.board(0).page());
+        browser.wait_for_text("#banner", "Remove attic");
+        browser.click("#banner button:last-of-type");
+        browser.wait_for_text("#sure-title", "Remove attic?");
+        browser.click("#sure-go");
+        browser.wait_for_text("#banner", "only one replica is left");
+        // The page looks for other rings every four seconds.
+        roundel_test_support::wait::holds("no offer", DEADLINE / 3, DEADLINE / 30, || {
+            let text = browser.text("#banner");
+            (!text.contains("Join them")).then_some(()).ok_or(text)
+        });
+    });
+}

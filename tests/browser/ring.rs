@@ -140,7 +140,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
         assert!(offline_lag <= DISPLAY_LAG_MAX);
         browser.wait(
             "words",
-            "document.getElementById('health-wrong').innerText.includes('Offline')",
+            "document.getElementById('health-wrong').innerText.includes('is offline')",
         );
         assert!(browser.text("#health-unplug").starts_with("no"));
         assert!(browser.text("#events").contains("cellar is offline"));
@@ -429,6 +429,12 @@ fn offline_board_can_be_removed_from_page() {
         browser.click("[aria-label='Remove attic']");
         browser.wait("the question", "document.getElementById('sure').open");
         assert_eq!(browser.text("#sure-title"), "Remove attic?");
+        browser.click("#sure-go");
+        browser.go("overview");
+        browser.wait_for_text("#banner", "attic was removed, so two replicas are left");
+        assert!(!browser.text("#banner").contains("--forget"));
+        browser.click("#banner > :last-child button");
+        browser.wait_for_text("#sure-title", "Accept the smaller ring?");
         browser.click("#sure-go");
         browser.wait("it is gone", &format!("!{banner}.includes('attic')"));
         ring.settle(2);

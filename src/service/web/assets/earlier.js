@@ -129,7 +129,11 @@ export async function showVersions({ bucket, key }) {
  * Counts the old versions of a bucket, asks, and drops them.
  * @param {string} bucket
  */
-const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
+export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
+  await retention.load();
+  if (retention.of(bucket)?.warning) {
+    throw new Failure('Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change on the Overview first.');
+  }
   const walk = async (/** @type {boolean} */ count) => {
     let [page, versions, size] = [/** @type {any} */ (undefined), 0, 0];
     do {
@@ -140,7 +144,7 @@ const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal
   };
   const texts = [`This drops all removed and replaced files of the whole bucket: ${await walk(true)}. It cannot be undone.`];
   const isWanted = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts, 'Remove');
-  return isWanted ? `Dropped ${await walk(false)}.` : 'Nothing was dropped.';
+  return isWanted ? `Dropped ${await walk(false)}. The room comes back within about 20 minutes.` : 'Nothing was dropped.';
 });
 
 /**
@@ -162,7 +166,7 @@ export function show(folder) {
     if (isShown()) {
       return [make('p', {}, isTrash ? 'This is the trash: the removed files, with the time of their removal.' : `These are the files as they were at ${moment(timeMs)}.`),
         button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
-        isTrash && !warning && owner.rules() && button('Empty the trash…', () => purge(bucket))];
+        isTrash && owner.rules() && button('Empty the trash…', () => purge(bucket))];
     }
     const accept = () => ask('Accept the change?', ['The warning ends, and the old files expire as usual.'], 'Accept',
       () => call('_set_history', { bucket, dismiss: true }).then(() => reload(false)));

@@ -13,6 +13,8 @@ let state = null;
 let code = null;
 /** Boards of the same cluster in other rings, while this board is alone. */
 let near = [];
+/** Discovery remembers a removed board for a while, but it is no ring to join. */
+const removed = new Set();
 let waiting = false;
 let changed = () => {};
 
@@ -29,6 +31,10 @@ export async function look() {
   state = next === null ? state : next || null;
   near = network ? others(network.clusters) : [];
   changed();
+}
+
+export function note(events) {
+  for (const it of events) if (it.event === 'node_removed') removed.add(it.node);
 }
 
 /** The other boards of this cluster that are heard on the LAN. */
@@ -60,6 +66,7 @@ export const isWaiting = () => waiting;
 export function findings(node) {
   const rows = [];
   const session = owner.current();
+  near = near.filter((board) => waiting || !removed.has(board.hash));
   const asking = owner.rules() ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
   waiting = node.waiting_to_join === true && asking.length === 0;
   if (session.access === 'open') {
@@ -131,7 +138,7 @@ function join() {
   decide('Join the other ring?', [
     'This board drops its cluster key and asks to join. Accept it on the page of the other ring, which '
       + 'keeps its password and its cluster key.',
-    'Data stored here is kept. Until the board is accepted, anyone on this LAN can write to this board.',
+    'Data stored here is kept. Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
   ], 'Ask', () => call('ask_to_join', {}));
 }
 
@@ -149,7 +156,7 @@ function refuse(board) {
 
 export function forget(board) {
   decide(`Remove ${called(board)}?`, [
-    'Make sure that it is powered off. The other boards restore its replicas. If you plug it in '
+    'Make sure that it is powered off. Its replicas are restored once there are enough boards. If you plug it in '
       + 'again, it joins as a new board.',
   ], 'Remove', async () => {
     await call('remove_node', { node: board.hash });

@@ -59,7 +59,7 @@ export function start(onChange) {
   // The visitor came here from the page without TLS, to enter a password.
   if (location.search === '?enter') {
     history.replaceState(null, '', location.pathname + location.hash);
-    if (!session.owner) act();
+    if (!session.owner) look().then(() => session.owner || act());
   }
   for (const button of document.querySelectorAll('.enter')) button.addEventListener('click', enter);
   find('reader-act').addEventListener('click', act);

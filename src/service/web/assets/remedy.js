@@ -2,9 +2,11 @@
 
 import { Failure, call } from './wire.js';
 import { named } from './word.js';
-import { ask } from './dialog.js';
+import { ask, edit } from './dialog.js';
+import { purge } from './earlier.js';
 import * as key from './key.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 import * as router from './router.js';
 import * as space from './space.js';
 
@@ -38,7 +40,23 @@ const remove = ({ node, subject }) => (node ? [[`Remove ${named(subject)}…`, (
 /** @type {(alert: Alert) => Action[]} */
 const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The token ${name} stops working.`, () => call('_revoke_token', { name }))];
 
-const makeRoom = () => [show('files'), ...space.remedies()];
+async function chooseTrash() {
+  await retention.load();
+  const names = retention.all().map((it) => it.name);
+  if (names.length === 0) return ask('No bucket has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
+  return edit({
+    title: 'Empty a trash',
+    word: 'Count the files',
+    fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, it]) }],
+    async submit({ bucket }) {
+      router.go('files');
+      purge(bucket);
+    },
+  });
+}
+
+/** @returns {Action[]} */
+const makeRoom = () => [show('files'), ['Empty a trash…', chooseTrash], ...space.remedies()];
 
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
