@@ -167,7 +167,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         true => writeln!(out, "{result}")?,
         false => print(&state, out)?,
     }
-    let is_for_all = args.file_replicas.is_some() || args.dismiss.is_some_and(|it| it != "update");
+    let is_for_all =
+        args.file_replicas.is_some() || args.dismiss.as_ref().is_some_and(|it| it != "update");
     if let Some(board) = started.unknown().next().filter(|_| is_for_all) {
         let next = "repeat the command while all boards are online and updated";
         Err(Failure::new(
@@ -176,6 +177,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             next,
         ))
     } else if action.is_some() && !args.now {
+        if args.dismiss.is_some() && !args.client.json {
+            note("dismissed; nothing was deleted");
+        }
         Ok(())
     } else if state.has("damaged") || state.has("failed") {
         let next = "see \"Recovery\" in the manual";

@@ -240,7 +240,7 @@ fn survivor_lists_its_files_only_for_clients_that_ask() {
             assert!(restic(&ordinary, &["init"]).0 && restic(&ordinary, &["backup", &before]).0);
             home.kill_all();
             home.start(0);
-            home.wait_for_status(0, "Offline:");
+            home.wait_for_status(0, "is offline. Check");
             assert_has_all(&home, 0);
             let (code, text) = home.cli(0, &["cp", "-r", "ring:album", &after]);
             assert!(
@@ -285,7 +285,7 @@ fn survivor_serves_its_history() {
             home.call(0, "get_history", json!({"time": "now"}))["time"]["time_ms"].to_string();
         assert_eq!(home.cli(0, &["rm", "ring:album/gone"]).0, Some(0));
         home.stop(1, Signal::SIGKILL);
-        home.wait_for_status(0, "Offline:");
+        home.wait_for_status(0, "is offline. Check");
         let copy = home.path("copy").display().to_string();
         for (arguments, expected) in [
             (&["ls", "--removed", "ring:album"][..], "70000\tgone"),

@@ -205,7 +205,9 @@ impl<B: Backend> Service<B> {
         if let Some(reach) = self.reach(context.caller) {
             Box::pin(reach.check(&*self.board, method, &call)).await?;
         }
-        if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_)) {
+        if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_))
+            && !matches!(method.name, "get_cluster_state" | "get_network_state")
+        {
             return Ok(Box::pin(self.health().call(call, context.caller)).await?);
         }
         let has_triggers = method.scope == Scope::Write && self.has_triggers();

@@ -36,7 +36,7 @@ impl<B: Backend> Session<B> {
         })
     }
 
-    /// Implements Status. If no quorum can write, it answers at once with the reasons.
+    /// Implements Status. It lists what stops strong keys. Without a quorum it answers at once.
     pub(crate) async fn status(&self, _: StatusRequest) -> Result<StatusResponse, RpcError> {
         let overview = self.overview().await?;
         let mut status = StatusResponse {
@@ -47,11 +47,14 @@ impl<B: Backend> Session<B> {
         let header = if let Some(problem) = overview.strong.trouble(Id::short) {
             status.errors = vec![NO_LEADER.into(), health::describe_problem(&problem)];
             ring_header(&overview)
-        } else if !status.errors.is_empty() {
-            status.leader = overview.strong.leader.map_or(0, member_id);
-            ring_header(&overview)
         } else {
-            let header = self.current_header().await?;
+            let header = match self.current_header().await {
+                Err(_) if !status.errors.is_empty() => {
+                    let header = Some(ring_header(&overview));
+                    return Ok(StatusResponse { header, ..status });
+                }
+                header => header?,
+            };
             let state = self.execute(Call::Strong(StrongCall::State)).await?;
             let Reply::Strong(StrongReply::State(state)) = state else {
                 return Err(RpcError::unexpected_reply());

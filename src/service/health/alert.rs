@@ -116,7 +116,7 @@ impl Alert {
         remedy: &str,
     ) -> Option<Self> {
         (used * 5 >= max * 4).then(|| {
-            let text = format!("The ring uses {used} of at most {max} {table}. {remedy}");
+            let text = format!("The ring has {used} {table}, and the limit is {max}. {remedy}");
             Alert::new(
                 AlertKind::NearLimit,
                 Subject::Ring,

@@ -23,6 +23,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
+use roundel_base::id::Id;
 use roundel_base::integrity::{Action, CheckCall, Dismissal};
 use roundel_base::limit;
 use roundel_base::object::BucketName;
@@ -49,6 +50,8 @@ pub(crate) struct HealthState {
     /// The ids of the expiring tokens that clients have used, and whether each was refused.
     token_uses: BTreeMap<String, bool>,
     is_update_dismissed: bool,
+    /// The problems of the settings, images and updates of other boards.
+    peer_texts: BTreeMap<Id, Vec<String>>,
     /// The keys of the last report's sentences, by their text.
     sentence_keys: BTreeMap<String, String>,
     /// The problems in UPnP's last event, and their keys and texts without the figures.
@@ -126,8 +129,9 @@ impl<'a, B: Backend> Health<'a, B> {
         let mut report = Report::new(overview, room);
         report.alerts.splice(..0, self.sentences(&report.overview));
         report.alerts.extend(self.failed_update(&report.overview));
+        self.add_peer_problems(&mut report);
         add_removed_boards(&mut report);
-        add_room(&mut report, service.histories().bytes());
+        add_room(&mut report, service.histories().is_used());
         service.sites().add_alerts(&mut report);
         service.notifier().add_alerts(&mut report);
         service.histories().add_alerts(&mut report);
@@ -182,6 +186,22 @@ impl<'a, B: Backend> Health<'a, B> {
         alerts
     }
 
+    /// Each board passes its own to the sender of notifications.
+    fn add_peer_problems(&self, report: &mut Report) {
+        let (state, members) = (self.state(), report.overview.members.iter());
+        for member in members.filter(|it| it.alive && it.standing.is_storage_member()) {
+            for text in state.peer_texts.get(&member.id).into_iter().flatten() {
+                let name = name_of(member);
+                let (key, text) = (prefix_of(&name), format!("{name}: {text}"));
+                let alert = Alert::new(AlertKind::System, Subject::Board(name), key, text);
+                report.alerts.push(Alert {
+                    is_sent: false,
+                    ..alert
+                });
+            }
+        }
+    }
+
     fn failed_update(&self, overview: &Overview) -> Option<Alert> {
         let last = self.service.env().installer.image()?.last_update?;
         if last.outcome != "back" || self.state().is_update_dismissed {
@@ -228,11 +248,11 @@ fn add_removed_boards(report: &mut Report) {
     }
 }
 
-fn add_room(report: &mut Report, history_bytes: u64) {
+fn add_room(report: &mut Report, has_history: bool) {
     if !report.room.is_ample {
         (report.undecided).extend([room::LOW_KEY, room::FULL_KEY].map(|key| format!("{key}$")));
     }
-    if let Some(mut alert) = report.room.alert(history_bytes) {
+    if let Some(mut alert) = report.room.alert(has_history) {
         let has_full_disk = report
             .alerts
             .iter()

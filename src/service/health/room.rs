@@ -61,8 +61,8 @@ impl Room {
             .map_or(&[], |it| &it.usage.freeing_waits_for)
     }
 
-    /// `history_bytes` is the space that removed and replaced files take.
-    pub(super) fn alert(&self, history_bytes: u64) -> Option<Alert> {
+    /// `has_history`: some bucket keeps its removed files.
+    pub(super) fn alert(&self, has_history: bool) -> Option<Alert> {
         let files = self.files.as_ref().filter(|_| self.is_low)?;
         let (kind, key, fact) = match self.is_full {
             true => (
@@ -78,10 +78,10 @@ impl Room {
             left_bytes(files) / 1_000_000,
             files.usage.limited_by.as_deref()?
         );
-        if history_bytes > 0 {
-            let mb = history_bytes.div_ceil(1_000_000);
-            text += &format!(" Removed and replaced files take {mb} MB; see `roundel history`.");
+        if has_history {
+            text += " Removed files take room until you empty the trash; see `roundel history`.";
         }
+        text += " Room comes back about 20 minutes later.";
         Some(Alert::new(kind, Subject::Ring, key.into(), text))
     }
 }
@@ -110,7 +110,7 @@ mod tests {
             (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
             (files.usage.bytes, files.usage.room_bytes) = ((100 - percent) << 30, percent << 30);
             room.update(files, are_all_online);
-            assert_eq!(room.alert(0).is_some(), is_low, "{percent}");
+            assert_eq!(room.alert(false).is_some(), is_low, "{percent}");
         }
     }
 }

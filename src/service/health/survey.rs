@@ -1,7 +1,8 @@
 //! Keeps the facts current that a report needs from other boards.
 //!
-//! Only the board that a client has used knows of a refused upload or of a token's use. The others
-//! ask for that while room is short or a token is near its expiry. Older releases do not answer.
+//! Only one board knows of a refused upload, of a token's use, or of a mistake in its settings. The
+//! others ask for that. In a large ring they do so only while room is short or a token is near its
+//! expiry. Older releases do not answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::call::{Call, Overview, Reply};
+use roundel_base::id::Id;
 use roundel_security::hex;
 
 use super::Health;
@@ -23,6 +25,7 @@ const AGE_MAX: Duration = Duration::from_secs(2);
 const TIME_MAX: Duration = Duration::from_millis(500);
 /// The boards that are asked for their observations.
 const BOARDS_MAX: usize = 16;
+const SMALL_RING_MAX: usize = 8;
 
 /// What one board has seen, or has learnt from the others.
 #[derive(Serialize, Deserialize)]
@@ -30,6 +33,8 @@ struct Observations {
     is_low: bool,
     is_full: bool,
     token_uses: BTreeMap<String, bool>,
+    /// The problems of its own settings, image and updates.
+    texts: Vec<String>,
 }
 
 impl<B: Backend> Health<'_, B> {
@@ -48,10 +53,13 @@ impl<B: Backend> Health<'_, B> {
     }
 
     /// Answers a relayed request, if it is one of this module.
-    pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
+    pub(crate) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
         let &[MARK, is_ample] = request else {
             return None;
         };
+        let overview = self.service.overview().await.ok()?;
+        let mut texts = self.service.env().problem_texts();
+        texts.extend(self.failed_update(&overview).map(|it| it.text));
         let mut state = self.state();
         if is_ample == 1 {
             (state.room.is_low, state.room.is_full) = (false, false);
@@ -60,6 +68,7 @@ impl<B: Backend> Health<'_, B> {
             is_low: state.room.is_low,
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
+            texts,
         };
         Some(serde_json::to_vec(&own).ok()?.into())
     }
@@ -95,7 +104,12 @@ impl<B: Backend> Health<'_, B> {
         self.measure_room(overview).await;
         let room = self.state().room.clone();
         let is_short = !room.is_ample && room.bytes().is_some();
-        if !(was_low || is_short || self.service.program_alerts().has_expiring_token()) {
+        let is_small = overview.members.len() <= SMALL_RING_MAX;
+        let is_current =
+            |id: &Id| is_small && overview.members.iter().any(|it| it.id == *id && it.alive);
+        self.state().peer_texts.retain(|id, _| is_current(id));
+        if !(is_small || was_low || is_short || self.service.program_alerts().has_expiring_token())
+        {
             return;
         }
         let others = overview
@@ -109,6 +123,7 @@ impl<B: Backend> Health<'_, B> {
                 && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)
             {
                 let mut state = self.state();
+                state.peer_texts.insert(dest, theirs.texts);
                 state.room.is_low |= theirs.is_low;
                 state.room.is_full |= theirs.is_full;
                 for (id, is_refused) in theirs.token_uses {

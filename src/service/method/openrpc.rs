@@ -15,8 +15,9 @@ const TYPES: [(&str, &str); 9] = [
         "access_key action admit after allow as at base64 bucket bytes_base64 certificate code \
          cond consistency count delimiter dest disk dismiss enc encoding event fingerprint grant \
          group head_base64 id invitation key kind label lang language method mode name node origin \
-         password path peer pem prefix scope secret service share site split sponsoring_node src \
-         store text through to type unshare url user usn value_base64 version zone",
+         password path peer pem prefix report scope secret service share site split \
+         sponsoring_node src store text through to type unshare url user usn value_base64 version \
+         zone",
     ),
     (
         "integer",

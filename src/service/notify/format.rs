@@ -106,9 +106,7 @@ impl Format {
     ) -> Result<(Url, Request), String> {
         let parsed = Url::parse_strict(url).map_err(|error| error.to_string())?;
         let (title, priority, tag) = event.heading();
-        let open = link
-            .map(|it| format!(" To resolve this, open {it}"))
-            .unwrap_or_default();
+        let open = link.map(|it| format!(" → {it}")).unwrap_or_default();
         let mut target = parsed.path.clone();
         let (path, query) = parsed.path.split_once('?').unwrap_or((&parsed.path, ""));
         let mut headers = vec![(
@@ -284,7 +282,7 @@ mod tests {
                 "GET /api/push/t?status=up&ping= ",
                 "",
             ),
-            ("https://ntfy.sh/a", "Click: http://b/", "open http://b/"),
+            ("https://ntfy.sh/a", "Click: http://b/", "→ http://b/"),
             (
                 "http://a/ping/0a1b2c3d-0000-4000-8000-0123456789ab",
                 "GET /ping/",

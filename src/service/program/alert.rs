@@ -48,21 +48,20 @@ impl<B: Backend> ProgramAlerts<'_, B> {
         } in tokens
         {
             let [expires, refused] = ["expires", "refused"].map(|it| format!("token {id} {it}"));
-            let is_near = end_ms.abs_diff(now_ms) <= warning_ms;
+            let is_near = end_ms <= now_ms + warning_ms;
             let time = format!("{:.16} UTC", WallTime(end_ms).to_string());
-            report.undecided.push(refused.clone());
-            if now_ms <= end_ms.saturating_add(warning_ms) || uses.get(&id) == Some(&true) {
-                report.undecided.push(expires.clone());
-            }
+            report.undecided.push(format!("token {id}"));
             let (kind, key, fact) = match uses.get(&id) {
                 Some(true) => (
                     AlertKind::TokenRefused,
                     refused,
                     "is refused, because it expired",
                 ),
-                Some(false) if is_near => {
-                    (AlertKind::TokenExpires, expires, "is in use, and expires")
-                }
+                Some(false) if is_near => (
+                    AlertKind::TokenExpires,
+                    expires,
+                    "is in use, and its expiry is",
+                ),
                 _ => continue,
             };
             let text = format!(

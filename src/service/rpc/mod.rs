@@ -222,7 +222,7 @@ impl<B: Backend> Service<B> {
         if let Some(answer) = self.council().answer_council_request(&request) {
             return Some(answer);
         }
-        if let Some(answer) = self.health().answer(&request) {
+        if let Some(answer) = self.health().answer(&request).await {
             return Some(answer);
         }
         if let Some(answer) = self.notifier().answer(&request).await {

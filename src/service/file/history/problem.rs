@@ -51,6 +51,11 @@ impl<B: Backend> Histories<'_, B> {
         }
     }
 
+    /// Returns whether any bucket has history.
+    pub(crate) fn is_used(&self) -> bool {
+        !lock(&self.state.known).histories.is_empty()
+    }
+
     /// Returns the bytes of all old versions, as the last passes counted them.
     pub(crate) fn bytes(&self) -> u64 {
         let known = lock(&self.state.known);
