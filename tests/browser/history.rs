@@ -46,6 +46,18 @@ fn restore_photo_from_trash(browser: &Browser) {
     assert_eq!(download(browser, "beach.svg"), PHOTO);
 }
 
+fn empty_trash(browser: &Browser, is_allowed: bool) {
+    click(browser, "Trash");
+    click(browser, "Empty the trash…");
+    if is_allowed {
+        answer(browser, "files of the whole bucket", "#sure-go");
+        browser.wait_for_text("#file-done", "Dropped");
+    } else {
+        browser.wait_for_text("#file-jobs", "may hold the only good files");
+    }
+    click(browser, "Back to the current files");
+}
+
 #[test]
 fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
     exclusive(|| {
@@ -94,10 +106,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Review and undo");
         browser.wait_for_text("#file-notice", "3 files were replaced or removed");
         browser.capture_viewport("history-warning");
-        click(&browser, "Trash");
-        click(&browser, "Empty the trash…");
-        browser.wait_for_text("#file-jobs", "may hold the only good files");
-        click(&browser, "Back to the current files");
+        empty_trash(&browser, false);
         click(&browser, "Show them as they were");
         browser.wait_for_text("#file-rows", &format!("{} B", PHOTO.len()));
         assert_eq!(download(&browser, "a.txt"), "two");
@@ -109,13 +118,9 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
             "no warning",
             "document.getElementById('file-notice').hidden",
         );
-        click(&browser, "Trash");
-        click(&browser, "Empty the trash…");
-        answer(&browser, "files of the whole bucket", "#sure-go");
-        browser.wait_for_text("#file-done", "Dropped");
+        empty_trash(&browser, true);
         let versions = board.call("list_versions", json!(["photos"])).unwrap();
         assert_eq!(versions["versions"].as_array().unwrap().len(), NAMES.len());
-        click(&browser, "Back to the current files");
         wait_for_rows(&browser, &NAMES);
         assert_eq!(download(&browser, "beach.svg"), PHOTO);
         assert_eq!(browser.run("return window.hit"), Value::Null);

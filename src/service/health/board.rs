@@ -69,7 +69,8 @@ pub(super) fn alerts(overview: &Overview) -> Vec<Alert> {
             P::VotersAbsent { .. } | P::LogsAbsent(_) => alert.is_sent = outages.is_empty(),
             // Every board starts like this, and founds a ring if it finds none.
             P::NoRing => alert.severity = Severity::Degraded,
-            P::NoRingToFound => alert.is_sent = false,
+            // This follows from the missing disk.
+            P::NoRingToFound => (alert.severity, alert.is_sent) = (Severity::Degraded, false),
             _ => {}
         }
         alerts.push(alert);

@@ -65,8 +65,8 @@ impl<B: Backend> ProgramAlerts<'_, B> {
                 _ => continue,
             };
             let text = format!(
-                "The token {name} {fact} at {time}. Give its program a new one, and revoke this \
-                 one under Access or with `roundel key token --remove {name}`."
+                "The token {name} {fact} at {time}. Give its program one with a new name, and \
+                 revoke this one under Access or with `roundel key token --remove {name}`."
             );
             report
                 .alerts

@@ -63,23 +63,15 @@ impl<B: Backend> Histories<'_, B> {
         totals.fold(0, |sum, it| sum.saturating_add(it.bytes))
     }
 
-    /// Returns the bucket whose history takes the most room, if any takes some.
-    fn largest(&self) -> Option<BucketName> {
-        let known = lock(&self.state.known);
-        let sizes = known
-            .histories
-            .iter()
-            .filter_map(|(bucket, it)| Some((it.totals?.bytes, bucket)));
-        sizes.max().filter(|it| it.0 > 0).map(|it| it.1.clone())
-    }
-
-    /// Names the room that history takes, and the command that frees it.
+    /// Says that history takes room, and has the changed buckets counted again. It names no bucket,
+    /// because the last counts may be an hour old.
     pub(crate) fn describe_room(&self) -> Option<String> {
-        let (bucket, mb) = (self.largest()?, self.bytes().div_ceil(1_000_000));
-        Some(format!(
-            "Removed and replaced files take {mb} MB, and are never dropped to make room; \
-             `roundel history ring:{bucket} --purge` drops those of that bucket"
-        ))
+        let written = lock(&self.state.written).clone();
+        written.iter().for_each(|bucket| self.request_pass(bucket));
+        let text = "Removed and replaced files take room, and are never dropped to make more; \
+                    `roundel history ring:BUCKET --purge` counts those of a bucket, and asks \
+                    before it drops them";
+        self.is_used().then(|| text.to_owned())
     }
 
     /// Returns the warning of a bucket.

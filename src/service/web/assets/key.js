@@ -160,6 +160,7 @@ export function forget(board) {
       + 'again, it joins as a new board.',
   ], 'Remove', async () => {
     await call('remove_node', { node: board.hash });
+    removed.add(board.hash);
   });
 }
 

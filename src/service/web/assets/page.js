@@ -123,6 +123,7 @@ if (!owner.isLocked) {
     events(answer) {
       key.note(answer.events);
       health.note(answer.events, state.stats?.uptime_ms ?? 0);
+      showAll();
     },
     link(next) {
       if (next === link) return;

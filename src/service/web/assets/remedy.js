@@ -1,7 +1,7 @@
 // The buttons with which the owner ends each kind of alert.
 
 import { Failure, call } from './wire.js';
-import { named } from './word.js';
+import { bytes, named } from './word.js';
 import { ask, edit } from './dialog.js';
 import { purge } from './earlier.js';
 import * as key from './key.js';
@@ -42,12 +42,12 @@ const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The 
 
 async function chooseTrash() {
   await retention.load();
-  const names = retention.all().map((it) => it.name);
+  const names = [...retention.all()].sort((a, b) => b.bytes - a.bytes).map((it) => it.name);
   if (names.length === 0) return ask('No bucket has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
   return edit({
     title: 'Empty a trash',
     word: 'Count the files',
-    fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, it]) }],
+    fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, `${it} (${bytes(retention.of(it)?.bytes ?? 0)} at the last count)`]) }],
     async submit({ bucket }) {
       router.go('files');
       purge(bucket);
