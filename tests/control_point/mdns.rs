@@ -102,9 +102,11 @@ fn drive_is_found_by_dns_sd_and_answers_on_port_80_after_its_board_has_failed() 
     let client = laptop.agent().run(move || Process::spawn(&mut command));
     let wait_for = |node: &Node, deadline| {
         let line = format!("207 from {}\n", node.board().address());
+        // The lines for the board's other addresses follow at once.
+        let seen = client.stdout().len();
         wait::until_timed(&line, deadline, || {
             let output = client.stdout();
-            output.ends_with(&line).then_some(()).ok_or(output)
+            output[seen..].contains(&line).then_some(()).ok_or(output)
         })
     };
     wait_for(&nodes[0], TIMEOUT);
