@@ -2,7 +2,7 @@
 //! returning.
 //!
 //! An entry is *covered* if it is no newer than the floor, and the floor has the hash of its name.
-//! So every version that those tombstones had replaced is covered for good. The hashes spare the
+//! A board drops covered entries, so a removed definition cannot return. The hashes protect the
 //! old definitions of a board or a ring that arrives later. They take 4 bytes for each name, and
 //! match another one by mistake once in 400,000 times after 10,000 names.
 //!

@@ -41,7 +41,7 @@ use crate::{Backend, Service, race};
 /// The reader of whatever is sent to all clients alike.
 pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
 
-/// What a board remembers between reports.
+/// The state that a board keeps in memory between reports.
 #[derive(Default)]
 pub(crate) struct HealthState {
     room: room::Room,

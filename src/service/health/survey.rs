@@ -27,7 +27,7 @@ const TIME_MAX: Duration = Duration::from_millis(500);
 const BOARDS_MAX: usize = 16;
 const SMALL_RING_MAX: usize = 8;
 
-/// What one board has seen, or has learnt from the others.
+/// A board's reply to a survey: its own observations, merged with those of other boards.
 #[derive(Serialize, Deserialize)]
 struct Observations {
     is_low: bool,

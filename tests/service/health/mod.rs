@@ -36,7 +36,7 @@ struct Row {
     end: fn() -> Pin<Box<dyn Future<Output = ()>>>,
 }
 
-/// What the image's scripts and the state machine of the first board report.
+/// The faults that a test injects into the first board.
 #[derive(Default)]
 struct Faults {
     disks: Vec<&'static str>,
