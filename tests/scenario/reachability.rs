@@ -113,3 +113,50 @@ fn killed_voters_are_not_dialled_in_a_tight_loop() {
         }
     }
 }
+
+#[test]
+fn put_of_a_board_that_is_finding_its_members_again_can_be_read_at_once() {
+    use roundel_base::call::{Call, Consistency};
+    use roundel_base::item::{Key, Value};
+    let mut world = World::new(5);
+    world.start_all();
+    world.converge(&[0, 1, 2, 3, 4], SECOND * 10);
+    world.partition(&[&[0], &[1, 2, 3, 4]]);
+    world.run_for(SECOND * 10);
+    world.heal();
+    world.partition(&[&[0], &[2, 3, 4]]);
+    world.announce(0);
+    for _ in 0..10_000 {
+        if world
+            .overview(0)
+            .members
+            .iter()
+            .filter(|it| it.alive)
+            .count()
+            > 1
+        {
+            break;
+        }
+        world.run_for(SECOND / 1_000);
+    }
+    let puts = Vec::from_iter((0..40).map(|number| {
+        let call = Call::Put {
+            key: Key::new(&format!("k{number}")).unwrap(),
+            value: Value::Json("1".into()),
+            consistency: Consistency::Quorum,
+        };
+        (format!("k{number}"), world.call(0, call))
+    }));
+    let mut acknowledged = 0;
+    for _ in 0..500 {
+        world.run_for(SECOND / 100);
+        for (key, call) in &puts {
+            if world.reply(*call).is_some_and(|it| it.is_ok()) {
+                acknowledged += 1;
+                (2..5).for_each(|at| assert_eq!(world.get(at, key), Ok("1".into()), "{key}"));
+            }
+        }
+        world.heal();
+    }
+    assert!(acknowledged > 20, "{acknowledged}");
+}

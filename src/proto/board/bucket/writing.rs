@@ -53,6 +53,9 @@ impl Bucket {
         } else {
             substitutes
         };
+        if !substitutes.is_empty() && may_count_wrong_hints(cx, &sets, consistency) {
+            return self.schedule_retry(cx, id);
+        }
         let mut write = Write::new(sets.sets, consistency, substitutes);
         let (record, found) = match found {
             Some((record, coverage)) => (record, Some(coverage)),
@@ -201,6 +204,18 @@ impl Bucket {
             }
         }
     }
+}
+
+/// Returns whether a write needs hints while this board is finding its members again. The replicas
+/// that it still misses may never have been offline for readers, who would not ask for hints.
+fn may_count_wrong_hints(cx: &Context, sets: &CopySets, consistency: Consistency) -> bool {
+    let lacks_quorum = |set: &Vec<Id>| {
+        let online = set.iter().filter(|id| cx.is_online(id)).count();
+        online < crate::replication::needed(set.len(), consistency)
+    };
+    cx.was_split
+        && sets.sets.iter().any(lacks_quorum)
+        && cx.counters.has_arrival_within(cx.now.time, RECONNECT_TIME)
 }
 
 /// Returns the replicas that are not sent this block because they have no room. If the others

@@ -61,6 +61,12 @@ impl Counters {
         !self.alive.contains(id) && now.since(since) >= time
     }
 
+    /// Returns whether some board has come online within `time`.
+    pub(in crate::board) fn has_arrival_within(&self, now: Time, time: Duration) -> bool {
+        let mut arrivals = self.alive.iter().filter_map(|id| self.since.get(id));
+        arrivals.any(|at| now.since(*at) < time)
+    }
+
     pub(in crate::board) fn up(&mut self, now: Time, id: Id) {
         self.alive.insert(id);
         self.since.insert(id, now);
