@@ -7,9 +7,11 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use crate::call::StrongCall;
 use crate::id::Id;
 use crate::item::Key;
 use crate::object::{Usage, key};
+use crate::pair::PairState;
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";
@@ -177,6 +179,18 @@ pub enum CheckCall {
     Survivor,
     /// Like `FileCall::Usage`, but answered by [`CheckReply::Replicas`].
     Replicas,
+    /// Answered by [`CheckReply::Pair`].
+    Pair,
+    /// Gives the waiting board of two the mark.
+    CarryOn,
+    /// A call on claims or locks of files, which a marked board may execute by itself. Answered
+    /// like `Call::Strong`.
+    Claims {
+        /// A transaction or a listing.
+        call: Box<StrongCall>,
+        /// The claim must also exclude a board that is only cut off.
+        is_strict: bool,
+    },
 }
 
 /// The reply to a [`CheckCall`].
@@ -189,6 +203,8 @@ pub enum CheckReply {
     Survivor(Option<u64>),
     /// The space for files, and their replicas.
     Replicas(Box<FileReplicas>),
+    /// The availability of the files in a ring of two.
+    Pair(PairState),
 }
 
 /// How many replicas the files have. The figures follow from the space that each board uses.

@@ -21,6 +21,7 @@ pub mod mtime;
 pub mod object;
 pub mod owner;
 pub mod pace;
+pub mod pair;
 pub mod pointer;
 pub mod problem;
 pub mod program;

@@ -13,6 +13,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::integrity::DiskEvent;
 use roundel_base::limit;
 use roundel_base::member::RingMode;
+use roundel_base::pair::RouterReply;
 use roundel_base::program::firing::Firing;
 use roundel_base::rng::Rng;
 use roundel_base::store::{Batch, LoadId, Loaded, StoreError, StoreId};
@@ -200,7 +201,7 @@ impl World {
     }
 
     fn deliver(&mut self, after: Duration, to: usize, delivery: Delivery) {
-        let at = self.now + after;
+        let at = (self.now + after).max(self.nodes[to].paused_until);
         let packet = Packet {
             at,
             to,
@@ -432,8 +433,16 @@ impl World {
 
     /// The time of the next delivery or timer.
     pub fn next_due(&self) -> Option<Time> {
-        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        let timeouts = processes.filter_map(|process| process.board.poll_timeout());
+        let timeout = |it: &Node| {
+            Some(
+                it.process
+                    .as_ref()?
+                    .board
+                    .poll_timeout()?
+                    .max(it.paused_until),
+            )
+        };
+        let timeouts = self.nodes.iter().filter_map(timeout);
         timeouts.chain(self.queue.front().map(|it| it.at)).min()
     }
 
@@ -445,13 +454,23 @@ impl World {
     fn fire_timers(&mut self) {
         for index in 0..self.nodes.len() {
             let now = self.clock_of(index);
-            if let Some(process) = &mut self.nodes[index].process
+            let node = &mut self.nodes[index];
+            if let Some(process) = &mut node.process
+                && node.paused_until <= now.time
                 && process
                     .board
                     .poll_timeout()
                     .is_some_and(|at| at <= now.time)
             {
                 process.board.handle_timeout(now);
+                if let Some(query) = process.board.poll_router() {
+                    node.router_probes += usize::from(query.is_probe);
+                    let reply = RouterReply {
+                        gateway: node.reaches_router.map(|_| [10, 0, 255, 1].into()),
+                        has_answered: query.is_probe && node.reaches_router == Some(true),
+                    };
+                    process.board.handle_router(now, reply);
+                }
                 self.drain_outputs(index);
             }
         }

@@ -46,6 +46,14 @@ pub struct Node {
     pub reported_items: u64,
     /// The disk fails every write and every probe. Reads are still served, as if from memory.
     pub is_disk_dead: bool,
+    /// No commit completes before this time.
+    pub hung_until: Time,
+    /// The process is stopped until this time, and then gets everything that has arrived.
+    pub paused_until: Time,
+    /// Whether the board reaches its router; `None` if it has none.
+    pub reaches_router: Option<bool>,
+    /// Number of probes of the router.
+    pub router_probes: usize,
     /// The board has no storage for replicas.
     pub diskless: bool,
     pub election: Election,
@@ -101,6 +109,10 @@ impl Node {
             blocks_max: usize::MAX,
             reported_items: 0,
             is_disk_dead: false,
+            hung_until: Time::ZERO,
+            paused_until: Time::ZERO,
+            reaches_router: None,
+            router_probes: 0,
             diskless: false,
             election: Election::default(),
             is_outdated: false,
@@ -135,7 +147,7 @@ impl Node {
     /// Time until this batch is durable.
     pub(super) fn commit_time(&mut self, now: Time, batch: &Batch) -> Duration {
         let Some(rate) = self.store_rate else {
-            return self.store_delay;
+            return self.store_delay + self.hung_until.since(now);
         };
         let bytes = MemoryStore::bytes_written(batch) as u64;
         let writing = Duration::from_micros(bytes * 1_000_000 / rate);

@@ -336,8 +336,7 @@ pub enum HistoryCall {
     /// Writes exactly this version, with the quorum and hints of a put. A replica that has a newer
     /// one counts as written.
     WriteAt(Item),
-    /// Reads from this board's store, if it is the one of two that continues alone. Answered like a
-    /// get.
+    /// Reads from the one board of two that continues alone. Answered like a get.
     ReadAlone(Key),
     /// Like `FileCall::Usage`, with a result that may be a second old.
     RecentUsage,

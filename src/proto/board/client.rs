@@ -7,7 +7,8 @@ use super::file::Format;
 use super::own::{reads_history_record, uses_own_keys};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
-use roundel_base::integrity::CheckCall;
+use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::pair::PairState;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
@@ -33,6 +34,12 @@ impl Board {
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         match call {
+            _ if self.cx.pair.state == PairState::Comparing && uses_own_keys(&call) => {
+                Err(CallError::unavailable(
+                    "the boards are comparing the files that each has written alone; try again in \
+                     a minute",
+                ))
+            }
             Call::Get { key, consistency } if reads_history_record(&key, consistency) => {
                 self.read_nearest(id, key)
             }
@@ -48,6 +55,16 @@ impl Board {
                 Ok(Some(Reply::Done))
             }
             Call::Check(CheckCall::Replicas) => self.files.ask_usage(&mut self.cx, id, true),
+            Call::Check(CheckCall::Pair) => {
+                self.pair.advance(&mut self.cx);
+                Ok(Some(Reply::Check(CheckReply::Pair(self.cx.pair.state))))
+            }
+            Call::Check(CheckCall::CarryOn) => {
+                self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done))
+            }
+            Call::Check(CheckCall::Claims { call, is_strict }) => {
+                self.call_claims(id, *call, is_strict)
+            }
             Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
@@ -90,6 +107,7 @@ impl Board {
                 self.member.leave_immediately(&mut self.cx).map(Some)
             }
             Call::Pause => {
+                self.pair.resign(&mut self.cx);
                 self.strong.prepare_stop(&mut self.cx, id);
                 Ok(None)
             }

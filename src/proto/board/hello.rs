@@ -325,6 +325,7 @@ impl Board {
             self.cx.clock.observe_high_water(hello.high_water);
         }
         self.member.on_peer_up(&mut self.cx, remote, hello);
+        self.pair.on_reachable(&mut self.cx, &peer);
     }
 
     /// Handles a peer with this board's id, which runs from a clone of its SD card.

@@ -16,6 +16,7 @@
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
 //! | `integrity` | records that were set aside, disk probes, the scrub, the evidence of health |
+//! | `pair` | the mark with which one board of two serves the files alone |
 //! | `strong` | strong keys: the voters, and client requests |
 //! | `file` | the raise, and the freeing of unused blocks of files |
 //! | `program` | the owner's definitions, replicated to every board |
@@ -23,11 +24,12 @@
 //!
 //! A part never calls another part. It reads shared state from the `context::Context` and queues
 //! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
-//! `client`, `own` and `storage` dispatch client calls and store results, and `message` does so for
-//! peer messages and notices. `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
+//! `client`, `own`, `survivor` and `storage` dispatch calls and store results, and `message` and
+//! `notice` do so for peer messages and notices.
+//! `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
 //! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`
 //! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
-//! the output queues.
+//! the output queues, which `output` drains.
 //!
 //! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
 //! With a stored roster it resumes its membership at once and reconnects to the other members.
@@ -50,6 +52,7 @@ mod file;
 mod integrity;
 mod link;
 mod member;
+mod pair;
 mod program;
 mod repair;
 mod schedule;
@@ -61,7 +64,9 @@ mod fingerprint;
 mod hello;
 mod key;
 mod message;
+mod notice;
 mod outbox;
+mod output;
 mod overview;
 mod own;
 mod owner;
@@ -70,6 +75,7 @@ mod privacy;
 mod rotation;
 mod routing;
 mod storage;
+mod survivor;
 mod tag;
 mod walk;
 
@@ -98,19 +104,17 @@ use crate::fingerprint::Fingerprint;
 use crate::keyring::Keys;
 use crate::roster::{Roster, RosterError};
 use crate::session::datagram::{Datagrams, Party};
-use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
-use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
-    Batch, Load, LoadId, META_AWAITED, META_DAMAGE, META_DUTY, META_HISTORY, META_OTHERS,
-    META_PROGRAM, META_RAISED, META_RECONCILED, META_ROSTER, META_VOTE, StoreId,
+    META_AWAITED, META_DAMAGE, META_DUTY, META_HISTORY, META_OTHERS, META_PROGRAM, META_RAISED,
+    META_RECONCILED, META_ROSTER, META_VOTE,
 };
-use roundel_base::time::{Now, Time, WallTime};
+use roundel_base::time::{Now, WallTime};
 use roundel_base::version::Stamp;
 use roundel_security::identity::Signer;
 use roundel_wire::peer::Message;
@@ -140,6 +144,7 @@ pub struct Board {
     strong: strong::Strong,
     files: file::Files,
     integrity: integrity::Integrity,
+    pair: pair::Pair,
     program: program::ProgramReplica,
     /// The changed program, until the driver polls it.
     changed_program: Option<Arc<Program>>,
@@ -180,6 +185,7 @@ impl Board {
             strong: strong::Strong::default(),
             files: file::Files::default(),
             integrity: integrity::Integrity::default(),
+            pair: pair::Pair::default(),
             program: program::ProgramReplica::default(),
             changed_program: None,
             scheduler: schedule::Scheduling::new(me, now.time),
@@ -238,11 +244,11 @@ impl Board {
                 let entries = roster.iter().flat_map(|it| it.state().entries);
                 let known: Vec<Id> = entries.map(|entry| entry.id).collect();
                 self.integrity.open(&mut self.cx, &metas, &known);
+                self.pair.open(&mut self.cx, &metas, roster.as_ref());
                 if damage.is_some() {
                     // Recorded before `member` can clear the mark.
                     self.cx.roster.clone_from(&roster);
-                    self.integrity
-                        .handle_event(&mut self.cx, DataEvent::Damaged);
+                    self.handle_data_event(DataEvent::Damaged);
                     self.cx.roster = None;
                 }
                 self.member.begin(&mut self.cx, roster, damage);
@@ -251,6 +257,7 @@ impl Board {
         }
         self.files
             .on_roster_changed(&mut self.cx, self.keys.revoked());
+        self.pair.advance(&mut self.cx);
         self.cx.arm(now.time + link::SWEEP_PERIOD, Timer::LinkIdle);
         self.cx.arm(now.time + SYNC_DELAY, Timer::AntiEntropy);
         self.settle();
@@ -292,7 +299,7 @@ impl Board {
         self.settle();
     }
 
-    /// Starts an orderly leave that takes at most `time_max`. [`Event::Departed`] signals its end.
+    /// Starts an orderly leave that takes at most `time_max`. `Event::Departed` signals its end.
     pub fn handle_stop(&mut self, now: Now, time_max: Duration) {
         self.cx.now = now;
         self.member.stop(&mut self.cx, time_max);
@@ -313,6 +320,7 @@ impl Board {
                 },
             )) if self.cx.phase == Phase::Joined => {
                 self.cx.peer_clocks.note(now.time, peer, WallTime(wall_ms));
+                self.pair.note_heard(&self.cx, &peer);
                 match &self.cx.roster {
                     Some(roster) if self.cx.is_partial() => {
                         let is_relevant = |id: &Id| roster.has(id);
@@ -392,12 +400,15 @@ impl Board {
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
                 Timer::Files => self.files.handle_timeout(&mut self.cx),
                 Timer::Integrity => self.integrity.advance(&mut self.cx),
+                Timer::Pair => self.pair.advance(&mut self.cx),
                 Timer::Program => self.program.handle_timeout(&mut self.cx),
                 Timer::Schedule => self.scheduler.handle_timeout(&mut self.cx),
                 // Only a wake-up: `settle` loads the next page.
                 Timer::Sweep => {}
             }
         }
+        self.integrity.check_hang(&mut self.cx);
+        self.pair.tick(&mut self.cx);
         self.bucket.handle_timeout(&mut self.cx);
         self.settle();
     }
@@ -419,86 +430,6 @@ impl Board {
             self.member.contact_changed(&mut self.cx);
         }
         self.settle();
-    }
-
-    /// Returns the next read for the store.
-    pub fn poll_load(&mut self) -> Option<(LoadId, Load)> {
-        self.cx.out.loads.pop_front()
-    }
-
-    /// Returns the next batch that the store must make durable.
-    ///
-    /// # Panics
-    /// If an invariant is broken. A board in that state must not write.
-    pub fn poll_store(&mut self) -> Option<(StoreId, Batch)> {
-        if self.strong.flush(&mut self.cx) {
-            self.settle();
-        }
-        let next = self.cx.out.stores.pop_front()?;
-        // One check covers all stores that are queued by now.
-        if std::mem::take(&mut self.cx.out.has_unchecked_store) {
-            self.check_invariants();
-        }
-        Some(next)
-    }
-
-    /// Returns the next command to open or close a stream.
-    pub fn poll_link(&mut self) -> Option<LinkCommand> {
-        self.cx.out.links.pop_front()
-    }
-
-    /// Returns the next frame to send.
-    pub fn poll_transmit(&mut self) -> Option<Transmit> {
-        let mut next = self.cx.out.transmits.pop_front()?;
-        if let Route::Datagram(endpoint, id) = &mut next.to {
-            *endpoint = self.links.routes.resolve(id, *endpoint);
-        }
-        Some(next)
-    }
-
-    /// Returns the next reply to a client call.
-    pub fn poll_reply(&mut self) -> Option<Answer> {
-        self.cx.out.answers.pop_front()
-    }
-
-    /// Returns the next request that another board forwarded to this board's service.
-    pub fn poll_relayed(&mut self) -> Option<RelayedRequest> {
-        self.cx.out.relayed.pop_front()
-    }
-
-    /// Returns the next event.
-    pub fn poll_event(&mut self) -> Option<Event> {
-        self.cx.out.events.pop_front()
-    }
-
-    /// Returns the ring's program after each change, and after the store opens if it is not empty.
-    pub fn poll_program(&mut self) -> Option<Arc<Program>> {
-        self.changed_program.take()
-    }
-
-    /// Returns the next firing to run on this board. The caller reports the result with
-    /// [`Ran`](roundel_base::call::Call::Ran).
-    pub fn poll_due(&mut self) -> Option<Firing> {
-        self.scheduler.poll_due()
-    }
-
-    /// Returns the next firing that was skipped or interrupted, for the run history.
-    pub fn poll_misfire(&mut self) -> Option<Misfire> {
-        self.scheduler.poll_misfire()
-    }
-
-    /// Returns the time at which [`Board::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
-        let own = self.cx.timers.first().map(|(at, _)| *at);
-        // A board that has left sends no probes.
-        let detector = self.cx.detector.poll_timeout();
-        let detector = detector.filter(|_| self.cx.phase != Phase::Departed);
-        let fingerprint = self.fingerprint.poll_timeout();
-        let operations = self.bucket.poll_timeout();
-        [own, detector, fingerprint, operations]
-            .into_iter()
-            .flatten()
-            .min()
     }
 
     /// Returns this board's id.
@@ -564,6 +495,7 @@ impl Board {
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);
                 self.scheduler.program_changed(&mut self.cx, &program);
+                self.pair.on_program(&mut self.cx, &program);
                 self.changed_program = Some(program);
             }
             self.scheduler.process_outputs(&mut self.cx);
@@ -594,7 +526,3 @@ impl Board {
 
 #[doc(hidden)]
 pub use self::strong::DryRun as Rehearsal;
-
-impl Board {
-    roundel_base::renamed! { poll_incident => poll_misfire(&mut Self) -> Option<Misfire>; }
-}

@@ -46,6 +46,7 @@ impl Board {
                 .awaits_admission()
                 .then_some(("awaits_admission", 1)),
         );
+        counters.extend(super::pair::Pair::counter(&self.cx));
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,
@@ -256,7 +257,8 @@ impl Board {
         } else if self.repair.handoff.is_busy() || left > 0 {
             Some(Risk::Copying(Some(left)))
         } else {
-            unproven
+            let unready = self.pair.unready_peer(&self.cx);
+            unproven.or(unready.map(|it| Risk::Unconfirmed(vec![self.cx.name_of(&it)])))
         }
     }
 }

@@ -84,8 +84,7 @@ impl Board {
                 self.bucket.write_at(cx, id, item)
             }
             HistoryCall::ReadAlone(key) if cx.may_write_alone() => {
-                cx.load(Load::Item(key.clone()), LoadPurpose::OwnRecord(id, key));
-                Ok(None)
+                self.bucket.read_alone(cx, id, key)
             }
             HistoryCall::ReadAlone(_) => Err(Unavailability::FilesUnknown.into()),
         }
@@ -105,7 +104,9 @@ impl Board {
         let sets = cx.view().map(|view| view.copy_sets(&key.point()).sets);
         let is_replica = sets.is_some_and(|sets| sets.iter().all(|set| set.contains(&cx.me)));
         let may_lack = cx.is_behind() || cx.is_resyncing || cx.is_discarding || cx.data.is_in_doubt;
-        if (is_replica && !may_lack) || cx.may_write_alone() {
+        if cx.may_write_alone() {
+            return self.bucket.read_alone(cx, id, key);
+        } else if is_replica && !may_lack && !cx.data.has_failed {
             cx.load(Load::Item(key.clone()), LoadPurpose::OwnRecord(id, key));
             return Ok(None);
         }

@@ -84,6 +84,7 @@ impl Board {
             LoadPurpose::Data(purpose) => {
                 self.integrity.handle_loaded(&mut self.cx, purpose, result)
             }
+            LoadPurpose::Rescue(number) => self.pair.rescue.on_loaded(&mut self.cx, number, result),
             LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
         }
         self.settle();
@@ -106,7 +107,10 @@ impl Board {
             | StorePurpose::PeerWrite { accepted, .. } => Some(accepted),
             _ => None,
         };
-        if result.is_err() {
+        if let Err(error) = &result {
+            if !error.is_clean() {
+                self.pair.start_waiting(&mut self.cx);
+            }
             self.links.drop_waiting_for(id);
             self.integrity
                 .on_store_failed(&mut self.cx, write.map(|it| it.stamp));
@@ -169,6 +173,12 @@ impl Board {
             StorePurpose::Data(purpose) => {
                 self.integrity
                     .handle_stored(&mut self.cx, purpose, outcome.is_ok())
+            }
+            StorePurpose::Pair => self.pair.on_stored(&mut self.cx, id, outcome.is_ok()),
+            StorePurpose::Rescue(number) => {
+                self.pair
+                    .rescue
+                    .on_stored(&mut self.cx, number, outcome.is_ok())
             }
             StorePurpose::Program => self.program.on_stored(&mut self.cx, id, outcome.is_ok()),
         }

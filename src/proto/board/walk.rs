@@ -46,15 +46,19 @@ impl Board {
             self.routing.walks.insert(id, walk);
             self.continue_walk(id);
         } else {
-            let others = self.cx.online_storage_peers();
             let is_own = page.after.as_ref().is_some_and(Key::is_own);
+            let mut boards = self.cx.online_storage_peers();
+            boards.push(self.cx.me);
+            if let Some(lone) = self.cx.pair.lone.filter(|_| is_own) {
+                boards = vec![lone.survivor];
+            }
             let has_strong = !is_own && form == Form::Shown && self.strong.covers_page(call, &page);
             let spare = match is_own {
                 true => self.spare_boards(),
                 false => (!degraded).then_some(0),
             };
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
-            bucket.start_scan(cx, id, (call, form), &page, others, (spare, has_strong));
+            bucket.start_scan(cx, id, (call, form), &page, boards, (spare, has_strong));
             if has_strong {
                 self.strong.scan_page(cx, id, page);
             }
@@ -65,12 +69,22 @@ impl Board {
     /// Returns how many more boards may fail before a scan could miss an acknowledged write, or
     /// `None` if it already could. A board that is being resynchronised counts as missing.
     fn spare_boards(&mut self) -> Option<usize> {
+        let is_pair_online = self
+            .cx
+            .pair_boards()
+            .iter()
+            .flatten()
+            .all(|it| self.cx.is_online(it));
         let mut emptied = self.cx.online_storage_peers();
         emptied.retain(|id| self.member.membership.is_resyncing(id));
         let missing = self.cx.offline_storage_peers().len()
             + emptied.len()
             + usize::from(self.cx.is_resyncing);
-        let spare = self.cx.missing_boards_max().checked_sub(missing);
+        let spare = match self.cx.pair.lone {
+            Some(_) => self.cx.marked_survivor().map(|_| 0),
+            None if self.cx.pair.has_complete_replica && is_pair_online => Some(0),
+            None => self.cx.missing_boards_max().checked_sub(missing),
+        };
         spare.filter(|_| !self.cx.is_rejoining() && !self.cx.data.is_in_doubt)
     }
 
@@ -125,6 +139,7 @@ impl Board {
     fn end_walk(&mut self, id: u64) {
         if let Some(mut walk) = self.routing.walks.remove(&id) {
             walk.boards.retain(|board| *board != self.cx.me);
+            walk.boards.push(self.cx.me);
             self.bucket.start_scan(
                 &mut self.cx,
                 id,

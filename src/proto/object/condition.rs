@@ -204,8 +204,7 @@ impl<R: Ring> Objects<R> {
             otherwise: vec![Step::Get(key.clone())],
         };
         let reply = self
-            .ring
-            .call(Call::Strong(StrongCall::Transact(transaction)))
+            .claims_call(StrongCall::Transact(transaction), self.has_strict_claims)
             .await?;
         let Reply::Strong(StrongReply::Done {
             answer: Answer::Done {

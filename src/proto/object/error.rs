@@ -41,8 +41,9 @@ pub enum ObjectError {
     MetadataTooLarge,
     /// A list could miss acknowledged objects. The client may retry.
     #[error(
-        "too few boards answered to list every file; reconnect the offline boards (see `roundel \
-         status`) and try again, or carry on without them with `roundel nodes --forget NAME`"
+        "too few boards answered to list every file; reconnect the offline boards, or see \
+         `roundel status` for how to carry on without them (in a ring of two: `roundel nodes \
+         --carry-on`)"
     )]
     ListIncomplete,
     /// Too few boards have room. Holds the name of the board with the least.

@@ -39,7 +39,7 @@ pub(crate) use list::{after_all, before};
 pub use multipart::{Assembly, Completion};
 pub use transfer::{Reader, Writer, Written};
 
-use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply};
+use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply, StrongCall};
 use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::history::{HistoryCall, RunningTime, Versioning};
@@ -47,6 +47,7 @@ use roundel_base::object::{
     BucketName, Checksum, Extent, FileCall, FileReply, Hold, METADATA_BYTES_MAX, Metadata, Object,
     ObjectName, Stored, Usage, extents_of, key, metadata_bytes,
 };
+use roundel_base::pair::PairState;
 use roundel_base::version::Version;
 
 /// The board on which the procedures run.
@@ -98,6 +99,8 @@ pub struct Source {
 #[derive(Clone, Debug)]
 pub struct Objects<R> {
     ring: R,
+    /// Conditional writes also exclude those of a board that is cut off.
+    has_strict_claims: bool,
 }
 
 /// A write of a name.
@@ -120,7 +123,38 @@ struct Change<'a> {
 impl<R: Ring> Objects<R> {
     /// Creates the procedures for a board.
     pub fn new(ring: R) -> Self {
-        Objects { ring }
+        Objects {
+            ring,
+            has_strict_claims: true,
+        }
+    }
+
+    /// Lets conditional writes work on one board of two that serves the files alone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_local_claims(self) -> Self {
+        Objects {
+            has_strict_claims: false,
+            ..self
+        }
+    }
+
+    /// Executes a call on claims or locks.
+    async fn claims_call(&self, call: StrongCall, is_strict: bool) -> Result<Reply, CallError> {
+        let call = Call::Check(CheckCall::Claims {
+            call: Box::new(call),
+            is_strict,
+        });
+        self.ring.call(call).await
+    }
+
+    /// Returns whether one board of two serves the files alone.
+    #[doc(hidden)]
+    pub async fn pair_state(&self) -> PairState {
+        match self.ring.call(Call::Check(CheckCall::Pair)).await {
+            Ok(Reply::Check(CheckReply::Pair(state))) => state,
+            _ => PairState::Ordinary,
+        }
     }
 
     pub(crate) fn ring(&self) -> &R {

@@ -46,7 +46,8 @@ pub(crate) const VERSION_INTEGRITY: u8 = 6;
 /// the first case it no longer lists 4.
 #[doc(hidden)]
 pub const VERSION_HISTORY: u8 = 7;
-/// The board applies the floors of the program, and dismisses reports. Only contacts list it.
+/// The board applies the floors of the program, dismisses reports, and can carry on as one of two.
+/// Only contacts list it.
 pub(crate) const VERSION_FLOORS: u8 = 8;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
 /// a hello with another field, and ignore a number that they do not know.

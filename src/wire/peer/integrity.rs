@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, DamagedFile, DataState};
+use roundel_base::member::IncarnationId;
+use roundel_base::pair::PairStatus;
 use roundel_base::version::Stamp;
 
 /// A message about integrity. `proto/board/integrity` describes the protocol.
@@ -18,6 +20,11 @@ pub enum IntegrityMessage {
     },
     /// The sender's state, on request or because it has changed.
     Report(Box<Report>),
+    /// The sender's state as one of two boards, with its incarnation and a number that rises within
+    /// that. Needs protocol 8.
+    Pair(IncarnationId, u64, Box<PairStatus>),
+    /// The owner tells the receiver to take the mark. Needs protocol 8.
+    CarryOn,
 }
 
 /// One board's report to another.

@@ -152,7 +152,22 @@ impl Comparison {
         [encoded, &[1]].concat().into()
     }
 
-    /// Returns whether an encoded response has that mark.
+    /// Appends that the source may lack recent writes, in place of [`Comparison::mark_public`].
+    #[doc(hidden)]
+    pub fn mark_stale(encoded: &[u8], is_public: bool) -> Bytes {
+        [encoded, &[is_public.into(), 1]].concat().into()
+    }
+
+    /// Returns whether an encoded response says that.
+    #[doc(hidden)]
+    pub fn is_stale(encoded: &[u8]) -> bool {
+        matches!(
+            postcard::take_from_bytes::<Comparison>(encoded),
+            Ok((_, [_, 1, ..]))
+        )
+    }
+
+    /// Returns whether an encoded response says that its bucket is public.
     #[doc(hidden)]
     pub fn is_public(encoded: &[u8]) -> bool {
         matches!(

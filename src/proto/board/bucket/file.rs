@@ -29,6 +29,16 @@ impl Bucket {
         )
     }
 
+    /// Reads a record from the one board of two that writes alone, with or without the mark.
+    pub(in crate::board) fn read_alone(
+        &mut self,
+        cx: &mut Context,
+        call: CallId,
+        key: Key,
+    ) -> Result<Option<Reply>, CallError> {
+        self.begin_operation(cx, call, OperationKind::Get, key, Consistency::One)
+    }
+
     /// Writes exactly this version to a majority of the replicas.
     pub(in crate::board) fn write_strictly(
         &mut self,

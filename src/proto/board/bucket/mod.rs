@@ -33,7 +33,8 @@ pub(super) use self::mutate::check_mutation;
 use self::replica::write_result;
 pub(super) use self::scan::Form;
 use super::context::{
-    AcceptedWrite, CallPurpose, Context, LoadPurpose, Notice, PeerPage, Phase, StorePurpose,
+    AcceptedWrite, CallPurpose, Context, LoadPurpose, Lone, Notice, PeerPage, Phase, StorePurpose,
+    lone_digest,
 };
 use super::tag::{ATTEMPTS_MAX, tag, untag};
 use crate::placement::CopySets;
@@ -51,7 +52,9 @@ use roundel_base::store::{Change, Load, Loaded, Outcome, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
-use roundel_wire::peer::{self as wire, Message, ReadResult, ReplicaWrite, WriteResult};
+use roundel_wire::peer::{
+    self as wire, Message, PlacementDigest, ReadResult, ReplicaWrite, WriteResult,
+};
 
 /// Time after the reply to the client at which a hint is stored for a replica that is still silent.
 const STRAGGLER_TIME: Duration = Duration::from_secs(2);
@@ -147,6 +150,10 @@ struct Operation {
     bytes: usize,
     /// The key is that of a block of a file.
     is_block: bool,
+    /// The current step goes without one board of two.
+    lone: Option<Lone>,
+    /// `consistency` was `Quorum`, and is lowered for that reason.
+    is_lowered: bool,
 }
 
 impl Operation {
@@ -164,6 +171,20 @@ impl Operation {
             deferred_local: None,
             saw_future: false,
         }));
+    }
+
+    fn restore_consistency(&mut self) {
+        if std::mem::take(&mut self.is_lowered) {
+            self.consistency = Consistency::Quorum;
+        }
+    }
+
+    /// Returns the placement digest for a request to a replica.
+    fn digest_for(&self, to: &Id, agreement: PlacementDigest) -> PlacementDigest {
+        match self.lone {
+            Some(lone) if lone.survivor == *to && self.key.is_own() => lone_digest(agreement),
+            _ => agreement,
+        }
     }
 
     /// Asserts that a record to be written back was read with its value.
@@ -343,6 +364,8 @@ impl Bucket {
             started: cx.now.time,
             bytes,
             is_block,
+            lone: None,
+            is_lowered: false,
         };
         self.operations.insert(id, Box::new(operation));
         self.operations
@@ -352,12 +375,14 @@ impl Bucket {
 
     /// Computes the replicas from the current roster and sends the first requests.
     fn start_operation(&mut self, cx: &mut Context, id: u64) {
-        let Some(operation) = self.operations.running.get(&id) else {
+        let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
+        operation.restore_consistency();
+        let call = operation.call;
         let is_own = matches!(operation.kind, OperationKind::Restamp(_));
         if !cx.knows_replicas(&operation.key) {
-            match self.is_delegated(operation.call) || is_own {
+            match self.is_delegated(call) || is_own {
                 true => self.fail(cx, id, 0, 0),
                 false => self.delegate(cx, id),
             }
@@ -403,10 +428,18 @@ impl Bucket {
         let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
-        let offline = cx.offline_storage_peers();
-        let mut read = match is_block_read {
-            true => Read::of_immutable(sets.sets, cx.storage_member_ids(), offline),
-            false => Read::new(sets.sets, consistency, substitutes, offline),
+        let (mut offline, lone) = (
+            cx.offline_storage_peers(),
+            cx.pair.lone.filter(|_| key.is_own()),
+        );
+        // A block is the same wherever it is, so even a board that has resigned may supply it.
+        offline.extend(lone.filter(|_| !is_block_read).map(|it| it.absent));
+        let mut read = match lone {
+            _ if is_block_read => Read::of_immutable(sets.sets, cx.storage_member_ids(), offline),
+            Some(it) if consistency == Consistency::One || cx.marked_survivor().is_some() => {
+                Read::new(vec![vec![it.survivor]], consistency, Vec::new(), offline)
+            }
+            _ => Read::new(sets.sets, consistency, substitutes, offline),
         };
         self.operations.slow.retain(|_, until| *until > cx.now.time);
         let mut targets = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
@@ -416,7 +449,7 @@ impl Bucket {
             targets.extend(read.widen());
         }
         if let Some(operation) = self.operations.running.get_mut(&id) {
-            operation.step = Step::Reading(read);
+            (operation.step, operation.lone) = (Step::Reading(read), lone);
         }
         self.send_reads(cx, id, &key, targets);
         self.advance(cx, id);
@@ -437,7 +470,7 @@ impl Bucket {
             } else {
                 let read = Message::Read {
                     operation: id,
-                    agreement,
+                    agreement: operation.map_or(agreement, |it| it.digest_for(&to, agreement)),
                     key: key.clone(),
                     whole: whole || !cx.supports_heads(&to),
                 };

@@ -144,6 +144,17 @@ impl Bucket {
                         }
                     }
                 }
+                // The last board serves what it has, as it did before it restarted.
+                read::Verdict::Unavailable { .. }
+                    if let Some(record) =
+                        read.newest().filter(|_| is_last_replica(cx, operation)) =>
+                {
+                    let coverage = Coverage {
+                        acks: 1,
+                        ..read.coverage()
+                    };
+                    self.end_found(cx, id, record.clone(), coverage);
+                }
                 read::Verdict::Unavailable { acks, needed } => {
                     self.read_unavailable(cx, id, acks, needed);
                 }
@@ -431,9 +442,12 @@ impl Bucket {
         let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
             false if key.is_own() => format!(
-                "offline: {}. Reconnect them, or carry on without them with `roundel nodes \
-                 --forget NAME`",
-                names.join(", ")
+                "offline: {}. Reconnect them, or carry on without them with `roundel nodes {}`",
+                names.join(", "),
+                match cx.pair.state {
+                    roundel_base::pair::PairState::Ordinary => "--forget NAME",
+                    _ => "--carry-on",
+                }
             ),
             false => format!(
                 "offline: {}. Wait until enough boards are back, use consistency \"one\", or \
@@ -464,6 +478,15 @@ impl Bucket {
             cx.out.answer(call, result);
         }
     }
+}
+
+/// Returns whether a get can ask only one board, which has every key and has lost none.
+fn is_last_replica(cx: &Context, operation: &Operation) -> bool {
+    matches!(operation.kind, OperationKind::Get)
+        && !operation.key.is_own()
+        && cx.online_storage_peers().is_empty()
+        && cx.is_fully_replicated()
+        && !(cx.is_resyncing || cx.is_rejoining())
 }
 
 fn primary_of(cx: &mut Context, key: &Key) -> Id {

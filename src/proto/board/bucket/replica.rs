@@ -83,11 +83,12 @@ impl Bucket {
         is_full: bool,
     ) {
         let operation = write.operation;
+        let is_lone = cx.check_request(&write.item.key, write.agreement);
         let refused = if write.hint && is_full {
             let reason = "this board has reached its limit of writes held for offline boards";
             Some(WriteResult::Refused(reason.into()))
         } else if cx.phase != Phase::Joined
-            || write.agreement != cx.agreement([&write.item.key])
+            || is_lone.is_none()
             || !(write.hint || cx.knows_replicas(&write.item.key))
         {
             Some(WriteResult::OtherView)
@@ -109,13 +110,17 @@ impl Bucket {
         {
             *at = cx.now.time;
         }
-        let accepted = AcceptedWrite {
+        let mut accepted = AcceptedWrite {
             key: write.item.key.clone(),
             stamp: write.item.record.version.stamp,
             hint: write.hint,
             agreement: write.agreement,
         };
-        let batch = cx.item_batch(write.item, write.patient);
+        let mut batch = cx.item_batch(write.item, write.patient);
+        if is_lone == Some(true) {
+            accepted.agreement = cx.placement_digest();
+            cx.note_lone_write(&accepted.key, &mut batch);
+        }
         let purpose = StorePurpose::PeerWrite {
             from,
             operation,
@@ -152,7 +157,7 @@ impl Bucket {
         key: Key,
         whole: bool,
     ) {
-        if cx.phase != Phase::Joined || agreement != cx.agreement([&key]) {
+        if cx.phase != Phase::Joined || cx.check_request(&key, agreement).is_none() {
             let result = ReadResult::OtherView;
             cx.send(&from, &Message::ReadReply { operation, result });
             return;

@@ -108,14 +108,14 @@ impl Bucket {
         cx.out.answer(call, result);
     }
 
-    /// Starts a scan of this board and `others`.
+    /// Starts a scan of these boards.
     pub(in crate::board) fn start_scan(
         &mut self,
         cx: &mut Context,
         id: u64,
         (call, form): (CallId, Form),
         page: &PageRequest,
-        others: Vec<Id>,
+        boards: Vec<Id>,
         (spare, has_strong): (Option<usize>, bool),
     ) {
         let voters = has_strong.then_some(VOTERS);
@@ -123,13 +123,8 @@ impl Bucket {
             call,
             form,
             request: page.clone(),
-            waiting: others
-                .iter()
-                .copied()
-                .chain([cx.me])
-                .chain(voters)
-                .collect(),
-            others,
+            waiting: boards.iter().copied().chain(voters).collect(),
+            others: boards.iter().copied().filter(|it| *it != cx.me).collect(),
             newest: BTreeMap::new(),
             horizon: None,
             spare,
@@ -139,7 +134,17 @@ impl Bucket {
             leased: BTreeMap::new(),
         };
         self.scans.running.insert(id, scan);
-        cx.load(page_load(page), LoadPurpose::ScanLocal(id));
+        match boards.contains(&cx.me) {
+            true => cx.load(page_load(page), LoadPurpose::ScanLocal(id)),
+            false => self.on_local_page(
+                cx,
+                id,
+                Ok(Loaded::Page {
+                    items: Vec::new(),
+                    next: None,
+                }),
+            ),
+        }
     }
 
     pub(in crate::board) fn on_local_page(

@@ -1,25 +1,26 @@
 //! The write phase of an operation: chooses the record and its replicas, and sends it to them.
 
 use super::*;
+use roundel_base::pair::PairState;
 
 impl Bucket {
     /// Returns the consistency level of a write. A write-back (`found`) needs at least a quorum.
     fn write_consistency(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
-        let alone = cx.may_write_alone();
-        match self.operations.running.get_mut(&id) {
-            Some(operation) if matches!(operation.kind, OperationKind::StrictWrite(_)) => {
-                Consistency::Quorum
-            }
-            Some(operation) if operation.consistency == Consistency::One && !found => {
-                Consistency::One
-            }
-            Some(operation) if operation.consistency == Consistency::Quorum && alone => {
-                operation.consistency = Consistency::One;
-                Consistency::One
-            }
-            Some(operation) if operation.consistency != Consistency::One => operation.consistency,
-            _ => Consistency::Quorum,
+        let Some(operation) = self.operations.running.get_mut(&id) else {
+            return Consistency::Quorum;
+        };
+        operation.restore_consistency();
+        operation.lone = cx.lone().filter(|_| match operation.kind {
+            OperationKind::StrictWrite(_) => cx.marked_survivor().is_some(),
+            // The peer may still be paired, and would then lack this file.
+            _ => !(operation.key.is_own() && cx.pair.state == PairState::Deciding),
+        });
+        if operation.consistency == Consistency::Quorum && operation.lone.is_some() {
+            (operation.consistency, operation.is_lowered) = (Consistency::One, true);
+        } else if operation.consistency == Consistency::One && found {
+            return Consistency::Quorum;
         }
+        operation.consistency
     }
 
     /// Starts writing `value`, or restarts with a new timestamp. If `found` is given, that record
@@ -36,23 +37,19 @@ impl Bucket {
         };
         let key = operation.key.clone();
         let exposed = operation.exposed > 0;
-        if operation.attempt >= ATTEMPTS_MAX {
-            // The attempt number would wrap around, so the operation waits for its deadline.
-            self.schedule_retry(cx, id);
-            return;
+        let is_held = cx.pair.state == PairState::Comparing && key.is_own();
+        // If the attempt number would wrap around, the operation waits for its deadline.
+        if operation.attempt >= ATTEMPTS_MAX || is_held {
+            return self.schedule_retry(cx, id);
         }
         operation.check_found(found.as_ref().map(|(record, _)| record));
         let is_strict = matches!(operation.kind, OperationKind::StrictWrite(_));
         let consistency = self.write_consistency(cx, id, found.is_some());
-        let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
+        let Some((sets, mut substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
         let full = full_replicas(cx, &key, &sets, consistency);
-        let substitutes = if is_strict || !full.is_empty() {
-            Vec::new()
-        } else {
-            substitutes
-        };
+        substitutes.retain(|_| !is_strict && full.is_empty());
         if !substitutes.is_empty() && may_count_wrong_hints(cx, &sets, consistency) {
             return self.schedule_retry(cx, id);
         }
@@ -71,7 +68,12 @@ impl Bucket {
                 (self.record_to_write(cx, id, value), None)
             }
         };
-        let mut targets = write.start(|id| cx.is_online(id));
+        let absent = cx
+            .pair
+            .lone
+            .filter(|_| consistency == Consistency::One)
+            .map(|it| it.absent);
+        let mut targets = write.start(|id| cx.is_online(id) && absent != Some(*id));
         targets.retain(|target| !full.contains(&target.to));
         full.iter().for_each(|id| drop(write.failed(id)));
         if found.is_none() {
@@ -127,6 +129,7 @@ impl Bucket {
         let has_remote = targets.iter().any(|target| target.to != cx.me);
         // A board that is alone in a larger ring can only acknowledge with consistency "one".
         let others = has_remote || (board_count > 1 && operation.consistency != Consistency::One);
+        let others = others && operation.lone.is_none();
         for target in targets {
             if target.to == cx.me {
                 let stamp = item.record.version.stamp;
@@ -139,10 +142,9 @@ impl Bucket {
                     _ => own = Some(target),
                 }
             } else {
-                let operation = tag(id, attempt);
                 let write = ReplicaWrite {
-                    operation,
-                    agreement,
+                    operation: tag(id, attempt),
+                    agreement: operation.digest_for(&target.to, agreement),
                     hint: target.hint,
                     taken,
                     patient: target.patient,
@@ -170,6 +172,9 @@ impl Bucket {
         let stamp = item.record.version.stamp;
         let mut batch = cx.item_batch(item, target.patient);
         let running = self.operations.running.get(&operation);
+        if running.is_some_and(|it| it.lone.is_some()) {
+            cx.note_lone_write(&key, &mut batch);
+        }
         if let Some(OperationKind::Restamp(restamp)) = running.map(|operation| &operation.kind) {
             // Drop the old version in the same commit, so that a power cut leaves exactly one of
             // the two.

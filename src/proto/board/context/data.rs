@@ -41,6 +41,8 @@ pub(in crate::board) enum DataEvent {
     SetAside(Stamp),
     /// After its removal, the local board has given this one a record with this timestamp.
     BroughtBack(Id, Stamp),
+    /// This many removed files are about to come back.
+    Revived(u64),
     /// A handoff has given this board all local items that it should hold.
     SentAll(Id),
     /// This board has finished sending what the local one asked for.
@@ -87,6 +89,11 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) awaits_ring: bool,
     /// The ring whose records this board restored elsewhere, and their newest timestamp.
     pub(in crate::board) former_ring: Option<(ClusterId, Stamp)>,
+    /// This board's disk has failed or does not answer.
+    pub(in crate::board) has_failed: bool,
+    /// The time up to which this board has the writes of the offline ones, in milliseconds since
+    /// 1970.
+    pub(in crate::board) synced_ms: Option<u64>,
     /// Online boards whose disks are full or have failed.
     pub(in crate::board) unwritable: Vec<Id>,
     /// Online boards, including this one, that have reported no room for blocks of files.

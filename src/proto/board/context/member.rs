@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::{Context, LinkedPeer, Phase};
 use crate::board::outbox::LinkId;
@@ -23,10 +22,6 @@ use roundel_base::object::extents_of;
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
 use roundel_wire::peer::{PlacementDigest, RosterDigest};
-
-/// In a ring of two, the remaining board accepts writes alone after this time. Until then the other
-/// board may just be restarting.
-const ALONE_TIME: Duration = Duration::from_secs(3);
 
 impl Context {
     /// Returns whether a link to the board is up.
@@ -269,7 +264,7 @@ impl Context {
         self.storage_members().collect()
     }
 
-    fn storage_members(&self) -> impl Iterator<Item = Id> {
+    pub(in crate::board) fn storage_members(&self) -> impl Iterator<Item = Id> {
         self.roster
             .iter()
             .flat_map(Roster::holders)
@@ -335,20 +330,10 @@ impl Context {
             .is_some_and(|view| !view.is_partial() || view.is_known_to(&me, &key.point()))
     }
 
-    /// Returns whether the other board of a ring of two has been offline for a while. This board
-    /// then writes alone: otherwise both would refuse every write, and no third board can have
-    /// newer data. Until they reconnect, each write has one replica. Of two writes to a key, the
-    /// later one wins.
-    pub(in crate::board) fn may_write_alone(&self) -> bool {
-        let mut members = self.storage_members();
-        let other = match [members.next(), members.next(), members.next()] {
-            [Some(first), Some(second), None] if first == self.me => second,
-            [Some(first), Some(second), None] if second == self.me => first,
-            _ => return false,
-        };
-        self.settings.writes_alone
-            && !self.is_partial()
-            && self.counters.is_down_for(self.now.time, &other, ALONE_TIME)
+    /// Returns whether every storage member is a replica of every key.
+    pub(in crate::board) fn is_fully_replicated(&self) -> bool {
+        let copies = self.roster.as_ref().map_or(1, |it| it.cluster().copies);
+        !self.is_partial() && self.storage_members().nth(copies.into()).is_none()
     }
 
     /// Returns the ring pointers over the online storage members.

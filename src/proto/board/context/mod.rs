@@ -11,6 +11,7 @@ mod extent;
 mod member;
 mod notice;
 pub(in crate::board) mod pace;
+mod pair;
 mod pending;
 pub(in crate::board) mod rule;
 mod sync_state;
@@ -18,6 +19,7 @@ mod sync_state;
 pub(in crate::board) use counter::Counters;
 pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore};
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
+pub(in crate::board) use pair::{ALONE_TIME, Lone, lone_digest};
 pub(in crate::board) use rule::Rule;
 pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
@@ -147,6 +149,7 @@ pub(in crate::board) enum Timer {
     Strong,
     Files,
     Integrity,
+    Pair,
     Program,
     Schedule,
     Sweep,
@@ -219,6 +222,8 @@ pub(in crate::board) enum LoadPurpose {
         from: Id,
     },
     Data(DataLoad),
+    /// A page of files for the comparison with this number.
+    Rescue(u64),
     /// A page of keys for triggers.
     Sweep,
 }
@@ -270,6 +275,10 @@ pub(in crate::board) enum StorePurpose {
     },
     Program,
     Data(DataStore),
+    /// The mark of a pair.
+    Pair,
+    /// The files that the comparison with this number brings back.
+    Rescue(u64),
     /// The progress of long timers.
     Schedule,
 }
@@ -298,6 +307,8 @@ pub(in crate::board) enum CallPurpose {
     Pointers(QueryId),
     /// An operation that is delegated to its coordinator.
     Delegate(u64),
+    /// A page of files for the comparison with this number.
+    Rescue(u64),
 }
 
 /// Interval at which a board without a ring reviews its discovery hints.
@@ -376,6 +387,7 @@ pub(in crate::board) struct Context {
     pub(in crate::board) pace: Pacer,
     pub(in crate::board) files: extent::FileState,
     pub(in crate::board) data: data::DataFlags,
+    pub(in crate::board) pair: pair::PairFlags,
     pub(in crate::board) counters: Counters,
     /// Notices between parts that await dispatch.
     pub(in crate::board) notices: VecDeque<Notice>,
@@ -432,6 +444,7 @@ impl Context {
             pace: Pacer::default(),
             files: extent::FileState::default(),
             data: data::DataFlags::default(),
+            pair: pair::PairFlags::default(),
             counters: Counters::default(),
             notices: VecDeque::new(),
         }

@@ -111,6 +111,10 @@ pub(in crate::board) enum Notice {
     Compare(Id),
     /// This board has room again for the blocks that it was not offered.
     HasRoom(Id),
+    /// Send this board everything, by a comparison that begins after this notice.
+    Resync(Id),
+    /// Something has changed on which the `pair` part depends.
+    Pair,
     /// Look up the coordinator of this operation.
     LookUp { operation: u64, key: Key },
     /// Other boards refuse the local item under this key because of its future timestamp.

@@ -33,6 +33,11 @@ impl<K: Ord, V> Pending<K, V> {
         entry.map(|(_, value)| value)
     }
 
+    /// Iterates from the oldest entry on.
+    pub(in crate::board) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
+        self.0.iter()
+    }
+
     pub(in crate::board) fn values(&self) -> impl Iterator<Item = &V> {
         self.0.iter().map(|(_, value)| value)
     }

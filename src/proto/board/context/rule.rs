@@ -1,6 +1,6 @@
 //! The rules that protect the last replica. Tests disable one at a time and must detect it.
 
-/// A rule of `integrity`, wherever it is applied.
+/// A rule of `integrity` or `pair`, wherever it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::board) enum Rule {
     /// Records that may be outdated are set aside, and not dropped.
@@ -27,6 +27,20 @@ pub(in crate::board) enum Rule {
     CursorIsStored,
     /// The receivers verify their data before a board leaves.
     LeaveIsVerified,
+    /// One board of two lists files alone only with the mark.
+    ListingNeedsMark,
+    /// A board that has lost its router takes no mark.
+    MarkNeedsRouter,
+    /// A board that has stalled takes no mark.
+    StallEndsPairing,
+    /// A board is not paired while its peer has the mark.
+    MarkEndsPairing,
+    /// A board is paired only once it was sent everything.
+    PairingNeedsSync,
+    /// A board remembers across restarts that it has written files alone.
+    LoneWritesAreStored,
+    /// If both boards have written alone, removed files come back.
+    FileBeatsRemoval,
 }
 
 #[cfg(test)]

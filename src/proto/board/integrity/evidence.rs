@@ -4,7 +4,7 @@
 //! horizon for the other. A board requests whichever of that is missing.
 
 use super::horizon::IN_SYNC;
-use super::{Backoff, Integrity, has_reports, is_fully_replicated};
+use super::{Backoff, Integrity, has_reports};
 use crate::board::context::{Context, Notice, Phase};
 use roundel_base::call::{HealthProblem, Risk};
 use roundel_base::id::Id;
@@ -26,8 +26,12 @@ impl Integrity {
         let is_repairing = ledger.unrepaired.is_some() || self.audit.lacks_blocks;
         let unverified_hours = ledger.hours.saturating_sub(ledger.scrub.verified_hours);
         let damaged = self.audit.lost.unaccepted();
+        let hung = self
+            .is_hung()
+            .contains(&true)
+            .then(|| super::report::UNRESPONSIVE.to_owned());
         let findings = [
-            reports.fault.clone().map(Finding::DiskFailed),
+            hung.or(reports.fault.clone()).map(Finding::DiskFailed),
             is_full.then_some(Finding::DiskFull),
             (reports.lacks_room(cx) && !is_full).then(|| self.room_finding(cx)),
             is_repairing.then_some(Finding::Repairing),
@@ -78,13 +82,24 @@ impl Integrity {
     pub(super) fn publish_flags(&mut self, cx: &mut Context) {
         let findings = self.all_findings(cx);
         cx.data.is_in_doubt = findings.iter().any(|(id, finding)| {
-            *finding == Finding::Undecided && (*id == cx.me || is_fully_replicated(cx))
+            *finding == Finding::Undecided && (*id == cx.me || cx.is_fully_replicated())
         });
         let unwritable = findings.iter().filter(|(id, finding)| {
             matches!(finding, Finding::DiskFailed(_) | Finding::DiskFull) && cx.is_online(id)
         });
         cx.data.unwritable = unwritable.map(|(id, _)| *id).collect();
         cx.data.unwritable.dedup();
+        let has_failed = self.reports.fault.is_some() || self.is_hung().contains(&true);
+        if std::mem::replace(&mut cx.data.has_failed, has_failed) != has_failed {
+            cx.notify(Notice::Pair);
+        }
+        let offline = cx
+            .pair_boards()
+            .into_iter()
+            .flatten()
+            .find(|it| *it != cx.me);
+        let horizon = offline.and_then(|it| self.ledger.horizons.get(&it));
+        cx.data.synced_ms = horizon.filter(|it| **it != IN_SYNC).map(|it| it.wall_ms());
         let reported = self.reports.received.values().map(|(_, it)| it.state.items);
         cx.data.items_max = reported.fold(self.reports.disk.items, u64::max);
         cx.data.holds_blocks = self.holds_blocks();

@@ -11,7 +11,7 @@
 //! The witness keeps the horizon, because the store of a damaged board cannot be trusted to. A
 //! board confirms nothing while it has undecided records, so horizons never pass over those.
 
-use super::{Integrity, has_reports, is_fully_replicated};
+use super::{Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, Phase, Rule};
 use roundel_base::id::Id;
 use roundel_base::integrity::Probe;
@@ -119,7 +119,7 @@ impl Integrity {
         if self.may_announce_sync(cx) {
             // In a larger ring the peer has only part of this board's items, and hears from each
             // member itself.
-            let (is_whole, newest) = (is_fully_replicated(cx), cx.clock.high_water());
+            let (is_whole, newest) = (cx.is_fully_replicated(), cx.clock.high_water());
             let horizons = self.ledger.horizons.iter();
             let shared = horizons.filter(|(id, _)| is_whole || !cx.is_member(id));
             let ended = |stamp: Stamp| if stamp == IN_SYNC { newest } else { stamp };
@@ -220,7 +220,7 @@ impl Integrity {
     pub(super) fn survivor_ms(&self, cx: &Context) -> Option<u64> {
         let is_complete = cx.phase == Phase::Joined
             && cx.standing_of(&cx.me) == Some(Standing::Member)
-            && is_fully_replicated(cx)
+            && cx.is_fully_replicated()
             && self.may_announce_sync(cx)
             && !cx.is_resyncing;
         let offline = cx.offline_storage_peers();

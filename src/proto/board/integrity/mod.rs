@@ -7,6 +7,7 @@
 //! | `aside`, `verdict` | restores, keeps or releases the records that were set aside |
 //! | `loss` | whether damage was repaired, or records are lost |
 //! | `report`, `survey` | disk probes, and the reports that boards exchange |
+//! | `hang` | a disk that has stopped answering |
 //! | `evidence` | the problems and risks that follow from those reports |
 //! | `room` | which boards have no room for files, and whether the owner accepts that |
 //! | `size` | whether the ring has lost a board |
@@ -20,6 +21,7 @@
 mod aside;
 mod audit;
 mod evidence;
+mod hang;
 mod horizon;
 mod leave;
 mod ledger;
@@ -64,6 +66,7 @@ pub(super) struct Integrity {
     /// Boards with which this one has been in sync since it started.
     synced_since_start: BTreeSet<Id>,
     reports: report::Reports,
+    hang: hang::Hang,
     surveys: BTreeMap<u64, survey::Survey>,
     review: aside::Review,
     scrub: scrub::Scrub,
@@ -106,11 +109,6 @@ fn has_reports(cx: &Context, id: &Id) -> bool {
 fn replica_count(cx: &Context) -> usize {
     let roster = cx.roster.as_ref();
     roster.map_or(1, |it| usize::from(it.cluster().copies))
-}
-
-/// Returns whether every storage member is a replica of every key.
-fn is_fully_replicated(cx: &Context) -> bool {
-    !cx.is_partial() && cx.storage_member_ids().len() <= replica_count(cx)
 }
 
 impl Integrity {
@@ -158,6 +156,10 @@ impl Integrity {
                 self.ledger.restored_count += u64::from(horizon.is_none_or(|it| stamp <= *it));
                 self.save_soon(cx);
             }
+            DataEvent::Revived(count) => {
+                self.ledger.restored_count += count;
+                self.save(cx);
+            }
             DataEvent::SentAll(id) => self.announce_sync(cx, id),
             DataEvent::BlockRefused(id) => room::ask_for_room(cx, &id),
             DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
@@ -170,7 +172,7 @@ impl Integrity {
         self.advance(cx);
     }
 
-    /// Handles a client's call, except `Resume` and `Replicas`, which belong to other parts.
+    /// Handles a client's call, except those that belong to other parts.
     pub(super) fn handle_call(
         &mut self,
         cx: &mut Context,
@@ -187,11 +189,16 @@ impl Integrity {
                 cx.load(aside::page_after(after), LoadPurpose::List(id));
                 None
             }
-            CheckCall::Audit | CheckCall::Resume | CheckCall::Replicas => {
+            CheckCall::Audit => {
                 self.audit.request(cx);
                 Some(Reply::Done)
             }
             CheckCall::Survivor => Some(Reply::Check(CheckReply::Survivor(self.survivor_ms(cx)))),
+            _ => {
+                return Err(CallError::Internal(
+                    "the call belongs to another part".into(),
+                ));
+            }
         };
         self.advance(cx);
         Ok(reply)

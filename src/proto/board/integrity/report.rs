@@ -22,6 +22,8 @@ use roundel_wire::peer::integrity::{IntegrityMessage, Report};
 const REPROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A probe that takes longer counts as failed. A disk that sleeps needs up to half of it.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(30);
+/// The fault of a disk that hangs.
+pub(super) const UNRESPONSIVE: &str = "it does not respond";
 /// Requests of one board that wait for a probe.
 const REQUESTS_MAX: usize = 16;
 /// Findings of one board that are kept, and characters of the text of each.
@@ -96,6 +98,7 @@ impl Integrity {
             IntegrityMessage::Ask { .. } if cx.is_diskless() => {}
             IntegrityMessage::Ask { request, action } => self.on_request(cx, from, request, action),
             IntegrityMessage::Report(report) => self.on_report(cx, from, *report),
+            IntegrityMessage::Pair(..) | IntegrityMessage::CarryOn => {}
         }
         self.advance(cx);
     }
@@ -228,7 +231,7 @@ impl Integrity {
         let (now, reports) = (cx.now.time, &mut self.reports);
         if reports.next_probe.take_if(|at| *at <= now).is_some() {
             match reports.probing {
-                Some(_) => reports.note_fault(cx, "it does not respond"),
+                Some(_) => reports.note_fault(cx, UNRESPONSIVE),
                 None => self.probe(cx, Probe::Space),
             }
         } else if reports.probing.is_none() && reports.lacks_room(cx) {

@@ -71,6 +71,23 @@ impl Member {
         }
     }
 
+    /// Removes the offline diskless members at whose address another one answers: a board that
+    /// starts with its disk again, or with yet another temporary identity.
+    pub(in crate::board) fn remove_former_identities(&mut self, cx: &mut Context) {
+        let members = || cx.roster.iter().flat_map(Roster::members);
+        let is_replaced = |old: &Contact| {
+            let online = members().filter(|it| cx.is_online(&it.id));
+            let mut contacts = online.filter_map(|it| cx.roster_contact(&it.id));
+            contacts.any(|it| it.endpoint == old.endpoint)
+        };
+        let offline =
+            members().filter(|it| it.standing == Standing::Diskless && !cx.is_online(&it.id));
+        let former = offline.filter(|it| cx.roster_contact(&it.id).is_some_and(is_replaced));
+        for entry in Vec::from_iter(former.cloned()) {
+            self.remove_offline(cx, entry);
+        }
+    }
+
     /// Performs an orderly leave without a handoff.
     pub(in crate::board) fn leave_diskless(
         &mut self,

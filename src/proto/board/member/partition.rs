@@ -142,7 +142,7 @@ impl Member {
 
     /// Clears the partition record once the members have confirmed all local items.
     pub(in crate::board) fn clear_partition(&mut self, cx: &mut Context) {
-        if cx.partition.is_none() || cx.is_rejoining() {
+        if cx.partition.is_none() || cx.is_rejoining() || cx.pair.written_without.is_some() {
             return;
         }
         let members: BTreeSet<Id> = cx.member_ids().into_iter().collect();
@@ -158,6 +158,9 @@ impl Member {
     /// Advances a removed board through the [`Rejoin`] states, and then requests to join as a new
     /// member.
     pub(in crate::board) fn advance_rejoin(&mut self, cx: &mut Context) {
+        if cx.rejoin != Rejoin::Discarding && self.reinstate(cx) {
+            return;
+        }
         match cx.rejoin {
             Rejoin::No => {
                 cx.counters.count("returns");
@@ -188,6 +191,33 @@ impl Member {
         }
     }
 
+    /// Makes this board a member again if the last ones have removed each other. Returns whether it
+    /// did.
+    fn reinstate(&mut self, cx: &mut Context) -> bool {
+        let mine = cx
+            .roster_entry(&cx.me)
+            .filter(|it| it.standing == Standing::Forgotten);
+        let Some(generation) = mine.map(|it| it.generation + 1) else {
+            return false;
+        };
+        let (id, standing) = (cx.me, Standing::Member);
+        if cx.is_partial() || cx.view().is_some() {
+            return false;
+        }
+        self.change_entry(
+            cx,
+            Entry {
+                id,
+                generation,
+                standing,
+            },
+        );
+        for peer in cx.linked_peers() {
+            cx.push_roster(&peer, CallPurpose::Exchange);
+        }
+        true
+    }
+
     /// Ends the rejoin, if any, now that this board is a member.
     pub(in crate::board) fn end_rejoin(&mut self, cx: &mut Context) {
         if cx.is_rejoining() {
@@ -200,12 +230,12 @@ impl Member {
     /// Handles a stored roster in which this board is removed. The board first offers the writes
     /// that the ring cannot have seen, and sets the rest aside.
     pub(in crate::board) fn start_as_removed(&mut self, cx: &mut Context) {
-        match cx.partition {
-            Some(_) => {
+        match cx.partition.is_some() || (cx.view().is_none() && !cx.data.awaits_ring) {
+            true => {
                 cx.phase = Phase::Joined;
                 self.apply_own_standing(cx);
             }
-            None => cx.discard(AsideReason::Removed),
+            false => cx.discard(AsideReason::Removed),
         }
     }
 

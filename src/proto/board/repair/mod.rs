@@ -320,9 +320,9 @@ impl Repair {
         }
     }
 
-    /// Schedules a comparison and a survey for a replica that has room again. Earlier ones have
-    /// left out the blocks, so they no longer show that it is up to date.
-    pub(super) fn on_room(&mut self, cx: &mut Context, replica: Id) {
+    /// Schedules a comparison and a survey for a replica. Earlier ones no longer show that it is up
+    /// to date: they may have left out the blocks, or the writes that were made without it.
+    pub(super) fn resync(&mut self, cx: &mut Context, replica: Id) {
         self.abandon_comparisons();
         if let Some(pass) = &mut self.handoff.pass {
             pass.complete.remove(&replica);
@@ -410,7 +410,7 @@ impl Repair {
     }
 
     pub(super) fn start_handoff(&mut self, cx: &mut Context) {
-        if self.handoff.is_discarding() || cx.phase != Phase::Joined {
+        if self.handoff.is_discarding() || cx.phase != Phase::Joined || cx.pair.is_guarded {
             return;
         }
         if let Some(pass) = &self.handoff.pass {

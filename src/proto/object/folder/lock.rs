@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::is_below;
 use crate::object::{ObjectError, Objects, Ring, unexpected_reply};
-use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
+use roundel_base::call::{Reply, StrongCall, StrongReply};
 use roundel_base::item::Key;
 use roundel_base::object::{BucketName, Stored};
 use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
@@ -95,13 +95,14 @@ impl<R: Ring> Objects<R> {
         let (mut after, mut all) = (Key::own(PREFIX).ok(), Vec::new());
         while after.is_some() {
             let (prefix, since, wait) = (prefix.clone(), None, Duration::ZERO);
-            let call = Call::Strong(StrongCall::Watch {
+            let call = StrongCall::Watch {
                 prefix,
                 since,
                 after,
                 wait,
-            });
-            let Reply::Strong(StrongReply::Seen(page)) = self.ring().call(call).await? else {
+            };
+            let Reply::Strong(StrongReply::Seen(page)) = self.claims_call(call, false).await?
+            else {
                 return Err(unexpected_reply());
             };
             let items = page.items.into_iter();
@@ -161,8 +162,7 @@ impl<R: Ring> Objects<R> {
             otherwise: Vec::new(),
         };
         match self
-            .ring()
-            .call(Call::Strong(StrongCall::Transact(transaction)))
+            .claims_call(StrongCall::Transact(transaction), false)
             .await?
         {
             Reply::Strong(StrongReply::Done { answer, .. }) => {

@@ -204,7 +204,6 @@ impl<R: Ring> Pass<'_, R> {
             Origin::Share(Share::Keys(_)) => KEYS_MAX,
             _ => OBJECTS_MAX,
         };
-        let is_copy = self.plan.rules.is_some();
         loop {
             let request = Request::Compare {
                 origin: self.plan.origin.sent(),
@@ -217,6 +216,9 @@ impl<R: Ring> Pass<'_, R> {
             };
             let response = self.host.request(request).await?;
             let comparison = Comparison::decode(&response).ok_or(CopyProblem::InvalidList)?;
+            // A source that may be out of date removes and replaces nothing, as in a restore.
+            let is_stale = Comparison::is_stale(&response);
+            let is_copy = self.plan.rules.is_some() && !is_stale;
             let theirs = comparison.heads.unwrap_or_else(|| mine.clone().into());
             let is_within = |head: &Head| {
                 after.as_ref().is_none_or(|after| head.key > *after)
@@ -227,6 +229,7 @@ impl<R: Ring> Pass<'_, R> {
             }
             after = theirs.last().map(|head| head.key.clone());
             difference.merge(theirs, &mut mine, comparison.now_ms, is_copy);
+            difference.touched.retain(|_| !is_stale);
             if difference.listed > listed_max {
                 return Err(CopyProblem::TooMany.into());
             }

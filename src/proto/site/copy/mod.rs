@@ -189,7 +189,7 @@ pub async fn run<R: Ring>(
     memory: &mut Memory,
 ) -> Outcome {
     let mut pass = Pass {
-        objects,
+        objects: &objects.clone().with_local_claims(),
         host,
         plan,
         memory,

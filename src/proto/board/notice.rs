@@ -1,0 +1,201 @@
+//! Dispatches the notices between parts.
+
+use super::Board;
+use super::bucket::Form;
+use super::context::{DataEvent, Notice};
+use roundel_base::call::Reply;
+
+impl Board {
+    /// Dispatches all queued notices.
+    pub(super) fn dispatch_notices(&mut self) {
+        while let Some(notice) = self.cx.notices.pop_front() {
+            self.dispatch_notice(notice);
+        }
+    }
+
+    // Long function: one arm for each notice.
+    fn dispatch_notice(&mut self, notice: Notice) {
+        match notice {
+            Notice::Frame { to, bytes, after } => {
+                let address = self.endpoint_of(&to);
+                let links = &mut self.links;
+                links.send_when_linked(&mut self.cx, &to, bytes, after, address);
+            }
+            Notice::Unsent { to, reply } => self.handle_message(to, *reply),
+            Notice::Unreachable(id) => self.on_peer_failed(&id),
+            Notice::ConnectFailed(remote) => self.member.on_connect_failed(&mut self.cx, remote),
+            Notice::LinkClosed(id) => {
+                self.on_code_link_closed(id);
+                self.pair.on_link_closed(&mut self.cx);
+            }
+            Notice::Reached { id, request } => {
+                let reply = self.admit(id, request.membership, request.diskless);
+                let links = &mut self.links;
+                links.answer_request(&mut self.cx, &id, request.call, reply);
+            }
+            Notice::Call { to, body, purpose } => self.ring_call(&to, body, purpose),
+            Notice::Open {
+                remote,
+                wanted,
+                opening_max,
+            } => {
+                if self.links.opening_count() < opening_max {
+                    self.links.open_link(&mut self.cx, remote, wanted);
+                }
+            }
+            Notice::CallBack(id) => self.links.call_back(&mut self.cx, &id),
+            Notice::CallBackAgain(id) => {
+                if !self.links.routes.is_calling(&id) {
+                    self.links.call_back(&mut self.cx, &id);
+                }
+            }
+            Notice::DropLinks => self.links.drop_links(&mut self.cx),
+            Notice::Raised => self.links.drop_links_to_outsiders(&mut self.cx),
+            Notice::Garbage => self.files.note_garbage(&mut self.cx),
+            Notice::UploadsExpired(records) => self.bucket.expire(records),
+            Notice::RingAbandoned(boards) => self.files.await_former_ring(&mut self.cx, boards),
+            Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),
+            Notice::Acknowledged { by, stamp } => self.member.note_acknowledged(&by, stamp),
+            Notice::VersionsDiffer { key, one, other } => {
+                self.member.check_conflict(&mut self.cx, &key, one, other)
+            }
+            Notice::ReplicaLags { replica, key } => {
+                self.repair.on_replica_lag(&mut self.cx, replica, &key);
+            }
+            Notice::HandoffWanted => self.repair.request_handoff(&mut self.cx),
+            Notice::HandoffUrgent => self.repair.hurry_handoff(&mut self.cx),
+            Notice::Restored => self.repair.abandon_comparisons(),
+            Notice::HandoffAborted => self.repair.abandon_pass(),
+            Notice::Lagging(id) => self.repair.handoff.note_lagging(id),
+            Notice::CompareReplicas => {
+                self.repair.compare_all_replicas(&mut self.cx);
+                self.repair.reset_collection();
+            }
+            Notice::ReplicaDown(id) => {
+                self.bucket.on_replica_down(&mut self.cx, &id);
+                self.files.on_peer_down(&mut self.cx, &id);
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::PeerOffline(id));
+                self.pair.on_offline(&mut self.cx, &id);
+                self.on_peer_failed(&id);
+                self.member.remove_former_identities(&mut self.cx);
+            }
+            Notice::Discard(reason) => {
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
+                self.repair.discard_items(&mut self.cx, reason);
+            }
+            Notice::Data(event) => self.handle_data_event(event),
+            Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
+            Notice::HasRoom(id) => self.repair.resync(&mut self.cx, id),
+            Notice::Resync(id) => {
+                self.repair.resync(&mut self.cx, id);
+                self.pair.on_sync_started();
+            }
+            Notice::Pair => self.pair.advance(&mut self.cx),
+            Notice::LookUp { operation, key } => {
+                if !self.look_up_coordinator(operation, &key) {
+                    self.bucket.retry_lookup(&mut self.cx, operation);
+                }
+            }
+            Notice::FutureStamp(key) => self.bucket.start_restamp(&mut self.cx, &key),
+            Notice::Strays(strays) => self.bucket.resolve_strays(&mut self.cx, strays),
+            Notice::UpToDate(boards) => {
+                self.member.on_handoff_confirmed(&mut self.cx, &boards);
+                for id in boards {
+                    self.integrity
+                        .handle_event(&mut self.cx, DataEvent::SentAll(id));
+                    self.pair.on_sent_all(&mut self.cx, id);
+                }
+            }
+            Notice::EntriesChanged => {
+                self.pair.advance(&mut self.cx);
+                self.strong.handle_membership_change(&mut self.cx);
+                self.program.members_changed(&mut self.cx);
+                self.files
+                    .on_roster_changed(&mut self.cx, self.keys.revoked());
+                self.bucket.retry_operations(&mut self.cx);
+                self.members_changed();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+            }
+            Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
+            Notice::YieldCredential => self.yield_credential(),
+            Notice::GossipWith(id) => {
+                self.gossip_credential(&id);
+                self.program.gossip_with(&mut self.cx, &id);
+            }
+            Notice::ContactLearnt(contact) => self.routing.learn(*contact),
+            Notice::PeerOnline(id) => {
+                self.pair.on_reachable(&mut self.cx, &id);
+                self.strong.handle_membership_change(&mut self.cx);
+                self.files.note_garbage(&mut self.cx);
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::PeerOnline);
+                self.member.remove_former_identities(&mut self.cx);
+                self.routing.note_alive(id)
+            }
+            Notice::RingFounded => {
+                // A store that another board wrote holds the strong keys of another ring.
+                self.strong.handle_membership_change(&mut self.cx);
+                self.found_ring();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+            }
+            Notice::RingResumed => {
+                self.resume_ring();
+                self.integrity
+                    .handle_event(&mut self.cx, DataEvent::MembersChanged);
+            }
+            Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
+            Notice::RingLeft { orderly } => {
+                self.strong.handle_left(&mut self.cx);
+                self.routing.leave(orderly)
+            }
+            Notice::JoinDone(call) => {
+                let reply = self.joined_reply();
+                self.cx.out.answer(call, Ok(reply));
+            }
+            Notice::LeaveStarted => self.integrity.check_receivers(&mut self.cx),
+            Notice::ReceiversChecked(Ok(())) => self.repair.prepare_leave(&mut self.cx),
+            Notice::ReceiversChecked(Err(reason)) => self.member.refuse_leave(&mut self.cx, reason),
+            Notice::LeaveProgress => self.member.extend_leave(&mut self.cx),
+            Notice::DisklessLeave => self.repair.handoff.begin_counting(),
+            Notice::LeaveCancelled => self.repair.handoff.cancel_leave(),
+            Notice::LeaveDone(call) => {
+                let (transferred, to) = self.repair.handoff.transferred();
+                let left = Reply::Left { transferred, to };
+                self.cx.out.answer(call, Ok(left));
+            }
+            Notice::ReadyToLeave => self.member.announce_leave(&mut self.cx),
+            Notice::HandoffDone => {
+                if !self.strong.delays_leave(&mut self.cx) {
+                    self.member.on_handoff_done(&mut self.cx);
+                }
+            }
+            Notice::Scan { call, page } => {
+                if let Err(error) = self.scan(call, page, Form::Shown) {
+                    self.cx.out.answer(call, Err(error));
+                }
+            }
+            Notice::StrongPage { scan, page } => {
+                self.bucket.on_strong_page(&mut self.cx, scan, page);
+            }
+            Notice::TimerFinished { name, version } => {
+                self.program.expire(&mut self.cx, name, version);
+            }
+            Notice::KeysExpired { keys, version } => {
+                self.scheduler.on_keys_expired(&mut self.cx, keys, version);
+            }
+            Notice::KeysRemoved { keys, version } => {
+                self.scheduler.on_keys_removed(&mut self.cx, keys, version);
+            }
+            Notice::Resume { id, call } => self.run_call(id, *call),
+            Notice::Ordinary { id, call } => match self.call_ordinary(id, *call) {
+                Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
+                Ok(None) => {}
+                Err(error) => self.cx.out.answer(id, Err(error)),
+            },
+        }
+    }
+}

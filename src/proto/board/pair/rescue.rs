@@ -1,0 +1,265 @@
+//! If both boards have written files alone, a file beats its removal.
+//!
+//! A backup on one board may rely on files that a prune has removed on the other. So a board that
+//! has written alone exchanges no records of files until it knows that its peer has not, or has
+//! compared both stores. It writes each file that only one of them still has again, with a version
+//! above the removal. In a bucket with history that is a new version, as after an undo.
+//!
+//! The comparison only adds records to the local store, so it may be cut short and repeated. No
+//! block is missing: the board that still has a file has not freed its blocks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Pair, has_statuses, is_intact};
+use crate::board::context::{
+    CallPurpose, Context, DataEvent, LoadPurpose, Notice, Phase, Rule, StorePurpose,
+};
+use roundel_base::id::Id;
+use roundel_base::item::{Item, Key, Record};
+use roundel_base::limit;
+use roundel_base::member::Standing;
+use roundel_base::object::history::{Head, VersionId};
+use roundel_base::object::{Stored, key};
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
+use roundel_base::time::Time;
+use roundel_base::version::Version;
+use roundel_wire::peer::{RingCall, RingReply};
+
+/// The delay before a step that has failed is repeated.
+const RETRY_TIME: Duration = Duration::from_secs(1);
+
+/// The records of a page, and the key after which more follow.
+type Page = (Vec<Item>, Option<Key>);
+
+#[derive(Debug)]
+enum Step {
+    /// The next page is loaded at this time.
+    Due(Time),
+    Loading,
+    /// The partner is asked for its page. The version is older than its reply.
+    Listing(Page, Version),
+    /// The files are stored once their report is. The key ends the page.
+    Reporting(Vec<Change>, Option<Key>),
+    Storing(Option<Key>),
+}
+
+#[derive(Debug)]
+struct Comparison {
+    number: u64,
+    partner: Id,
+    /// Neither store has lost records, so an old file that one of them lacks was removed there.
+    are_intact: bool,
+    after: Key,
+    step: Step,
+}
+
+/// The comparison in progress.
+#[derive(Debug, Default)]
+pub(in crate::board) struct Rescue(Option<Comparison>);
+
+impl Pair {
+    /// Returns whether files need a comparison before they are exchanged, and the board for it.
+    fn rescue_partner(&self, cx: &Context) -> Option<Option<Id>> {
+        let other = cx.pair.written_without?;
+        if cx.pair.is_compared || !Rule::FileBeatsRemoval.is_enforced() {
+            return None;
+        } else if cx.is_rejoining() {
+            // A ring that has removed this board counts as having written.
+            let mut linked = cx.linked_peers().into_iter();
+            return Some(linked.find(|id| cx.standing_of(id) == Some(Standing::Member)));
+        } else if self.peer != Some(other) || !cx.is_linked(&other) {
+            return None;
+        } else if !has_statuses(cx, &other) {
+            // The peer was rolled back, and cannot tell.
+            return self.stored.mark.map(|_| Some(other));
+        }
+        let Some(theirs) = self.statuses.of(cx, &other) else {
+            return Some(None);
+        };
+        // One comparison at a time, so that each file is written and reported once.
+        let is_turn =
+            !(theirs.is_guarded && other < cx.me) && self.present_status(cx, other).is_some();
+        theirs.has_written.then_some(is_turn.then_some(other))
+    }
+
+    pub(super) fn advance_rescue(&mut self, cx: &mut Context) {
+        if cx.pair.is_compared && cx.is_rejoining() {
+            self.stored.save(cx, None, None);
+        }
+        let needed = self.rescue_partner(cx);
+        match (
+            std::mem::replace(&mut cx.pair.is_guarded, needed.is_some()),
+            needed,
+        ) {
+            (false, Some(_)) => {
+                self.sync = None;
+                cx.notify(Notice::HandoffAborted);
+            }
+            (true, None) => {
+                cx.notify(Notice::Restored);
+                cx.notify(Notice::HandoffUrgent);
+            }
+            _ => {}
+        }
+        let is_ready = |_: &Id| cx.phase == Phase::Joined && !cx.awaits_rollback_check();
+        let partner = needed.flatten().filter(is_ready);
+        self.rescue.0.take_if(|it| Some(it.partner) != partner);
+        let Some(partner) = partner else { return };
+        let is_partner_intact = match self.statuses.of(cx, &partner) {
+            Some(theirs) => theirs.is_intact,
+            None if has_statuses(cx, &partner) => return self.statuses.send(cx, &partner),
+            None => false,
+        };
+        let comparison = self.rescue.0.get_or_insert_with(|| Comparison {
+            number: cx.out.next_id(),
+            partner,
+            are_intact: is_partner_intact && is_intact(cx),
+            after: key::before(key::OBJECTS),
+            step: Step::Due(cx.now.time),
+        });
+        comparison.advance(cx);
+    }
+}
+
+impl Comparison {
+    fn advance(&mut self, cx: &mut Context) {
+        match &mut self.step {
+            Step::Due(at) if *at <= cx.now.time => {
+                let load = Load::Page {
+                    after: Some(self.after.clone()),
+                    prefix: key::OBJECTS.to_owned(),
+                    which: ItemFilter::Own,
+                    items_max: limit::PAGE_ITEMS_MAX,
+                    bytes_max: limit::PAGE_BYTES_MAX,
+                };
+                cx.load(load, LoadPurpose::Rescue(self.number));
+                self.step = Step::Loading;
+            }
+            Step::Reporting(changes, end) => {
+                let batch = Batch {
+                    changes: std::mem::take(changes),
+                    high_water: Some(cx.clock.high_water()),
+                    patient: false,
+                };
+                cx.store(batch, StorePurpose::Rescue(self.number));
+                self.step = Step::Storing(end.take());
+            }
+            _ => {}
+        }
+    }
+
+    fn end_page(&mut self, cx: &mut Context, end: Option<Key>) {
+        match end {
+            Some(after) => (self.after, self.step) = (after, Step::Due(cx.now.time)),
+            None => cx.pair.is_compared = true,
+        }
+    }
+
+    /// Returns the record that brings a file back, if the other store has removed it.
+    fn revive(
+        &self,
+        cx: &Context,
+        (kept, other): (&Record, Option<&Record>),
+        drawn: Version,
+    ) -> Option<Record> {
+        let object = Head::from_value(kept.value.as_ref()?)?.into_object()?;
+        let is_removed = match other.map(|it| (it.version, &it.value)) {
+            Some((version, None)) => version > kept.version,
+            // A client has deleted exactly this version.
+            Some((version, Some(value))) => {
+                Head::is_lookup(value) && VersionId::of(version) == VersionId::of(kept.version)
+            }
+            // The tombstone was collected.
+            None => self.are_intact && kept.version.stamp <= cx.known_until(),
+        };
+        let stamp = drawn.stamp.max(other.unwrap_or(kept).version.stamp.next());
+        is_removed.then(|| Record {
+            version: Version { stamp, ..drawn },
+            value: Some(object.to_value()),
+        })
+    }
+}
+
+/// Returns whether a file is a lock of restic, which would block its repository if it came back.
+fn is_lock(key: &Key) -> bool {
+    let name = key.as_str().rsplit_once("/locks/").map(|it| it.1);
+    name.is_some_and(|it| it.len() == 64 && it.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
+impl Rescue {
+    /// Takes the step of a running comparison, which then repeats its page unless it is told more.
+    fn take_step(&mut self, cx: &Context, number: u64) -> Option<(&mut Comparison, Step)> {
+        let comparison = self.0.as_mut().filter(|it| it.number == number)?;
+        let step = std::mem::replace(&mut comparison.step, Step::Due(cx.now.time + RETRY_TIME));
+        Some((comparison, step))
+    }
+
+    pub(in crate::board) fn on_loaded(
+        &mut self,
+        cx: &mut Context,
+        number: u64,
+        result: Result<Loaded, StoreError>,
+    ) {
+        if let (Some((it, _)), Ok(Loaded::Page { items, next })) =
+            (self.take_step(cx, number), result)
+        {
+            it.step = Step::Listing((items, next), cx.next_version());
+            let call = RingCall::List {
+                prefix: key::OBJECTS.to_owned(),
+                after: Some(it.after.clone()),
+                limit: limit::PAGE_ITEMS_MAX as u32,
+            };
+            cx.call(&it.partner, call, CallPurpose::Rescue(number));
+        }
+    }
+
+    pub(in crate::board) fn on_listed(
+        &mut self,
+        cx: &mut Context,
+        number: u64,
+        reply: Option<RingReply>,
+    ) {
+        let (
+            Some((it, Step::Listing((mine, next), drawn))),
+            Some(RingReply::Items { items, more }),
+        ) = (self.take_step(cx, number), reply)
+        else {
+            return;
+        };
+        let last = items.last().filter(|_| more).map(|it| it.key.clone());
+        let end = next.into_iter().chain(last).min();
+        let [mine, theirs] = [mine, items].map(|page| {
+            let within = page
+                .into_iter()
+                .filter(|it| end.as_ref().is_none_or(|end| it.key <= *end));
+            BTreeMap::from_iter(within.map(|it| (it.key, it.record)))
+        });
+        let mut changes = Vec::new();
+        for (one, other) in [(&mine, &theirs), (&theirs, &mine)] {
+            changes.extend(
+                one.iter()
+                    .filter(|it| !is_lock(it.0))
+                    .filter_map(|(key, kept)| {
+                        let (key, record) =
+                            (key.clone(), it.revive(cx, (kept, other.get(key)), drawn)?);
+                        Some(Change::Merge(Item { key, record }))
+                    }),
+            );
+        }
+        if changes.is_empty() {
+            it.end_page(cx, end);
+        } else {
+            cx.notify(Notice::Data(DataEvent::Revived(changes.len() as u64)));
+            it.step = Step::Reporting(changes, end);
+        }
+        cx.notify(Notice::Pair);
+    }
+
+    pub(in crate::board) fn on_stored(&mut self, cx: &mut Context, number: u64, is_durable: bool) {
+        if let (Some((it, Step::Storing(end))), true) = (self.take_step(cx, number), is_durable) {
+            it.end_page(cx, end);
+            cx.notify(Notice::Pair);
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Chosen faults of a pair.
+
+use super::*;
+use crate::object::folder::{Lock, Refused};
+use roundel_base::pair::Front;
+
+fn with_file(seed: u64) -> Home {
+    let mut home = Home::new(seed, seed % 2 == 1);
+    home.put(0, "old", 1).unwrap();
+    home
+}
+
+/// Asserts that a board lists, writes and removes files, and knows which do not exist.
+fn assert_serves(home: &mut Home, at: usize) {
+    home.put(at, "new", 2).unwrap();
+    assert_eq!(home.list(at), Some(["new".into(), "old".into()].into()));
+    assert_eq!(home.get(at, "old"), Ok(1));
+    home.remove(at, "new").unwrap();
+    assert_eq!(home.get(at, "new"), Err(ObjectError::NoSuchKey));
+}
+
+fn forget(home: &mut Home, at: usize, other: usize) {
+    let id = home.world.nodes[other].id;
+    home.world.request(at, Call::Forget { id }).unwrap();
+    home.wait(1);
+}
+
+#[test]
+fn healthy_pair_probes_no_router_and_stores_nothing() {
+    let mut home = with_file(0);
+    home.wait(300);
+    let counts = |it: &World| (it.commits, it.sent[&INTEGRITY_FRAME]);
+    let before = counts(&home.world);
+    home.wait(300);
+    assert_eq!(counts(&home.world), before);
+    assert!(home.world.nodes.iter().all(|it| it.router_probes == 0));
+}
+
+#[test]
+fn survivor_serves_after_a_stop_or_a_death_and_keeps_its_mark_without_the_router() {
+    for (at, cause) in [
+        (0, MarkCause::Resigned),
+        (1, MarkCause::Resigned),
+        (0, MarkCause::Silent),
+        (1, MarkCause::Silent),
+    ] {
+        let mut home = with_file(at as u64);
+        match cause {
+            MarkCause::Resigned => home.stop(1 - at),
+            _ => {
+                home.world.kill(1 - at);
+                home.wait(14);
+                assert_eq!((home.state(at), home.list(at)), (PairState::Deciding, None));
+                assert_eq!(home.get(at, "old"), Ok(1));
+                home.wait(2);
+            }
+        }
+        assert_serves(&mut home, at);
+        home.world.kill(at);
+        home.unplug(at);
+        home.world.start(at);
+        home.wait(3);
+        assert_eq!(home.state(at), PairState::Marked(cause));
+        assert_serves(&mut home, at);
+        home.reunite();
+        assert!(!home.reports_returns());
+    }
+}
+
+#[test]
+fn board_that_starts_alone_waits_for_the_owner() {
+    let mut home = with_file(1);
+    assert!(!home.carry_on(0));
+    (0..2).for_each(|at| home.world.kill(at));
+    home.world.start(0);
+    home.wait(60);
+    assert!(matches!(
+        home.state(0),
+        PairState::Waiting { synced_ms: Some(_) }
+    ));
+    assert_eq!(
+        (home.list(0), home.world.board(0).front()),
+        (None, Front::Yielding)
+    );
+    home.put(0, "new", 3).unwrap();
+    assert!(home.carry_on(0));
+    assert_serves(&mut home, 0);
+    assert_eq!(home.world.board(0).front(), Front::Serving);
+}
+
+#[test]
+fn mark_ends_with_damage_an_older_release_or_the_setting() {
+    let faults: [fn(&mut World); 3] = [
+        |world| world.lose_table(0),
+        |world| world.refuses_alone = true,
+        |world| {
+            // The stand-in for an older release knows the mark, so it is put back.
+            let mark = world.nodes[0].storage.metas[META_MARK].clone();
+            world.nodes[0].lacks_reports = true;
+            world.start(0);
+            world.run_for(SECOND);
+            world.kill(0);
+            world.nodes[0].lacks_reports = false;
+            world.nodes[0].storage.metas.insert(META_MARK, mark);
+        },
+    ];
+    for fault in faults {
+        let mut home = with_file(0);
+        home.stop(1);
+        home.world.kill(0);
+        fault(&mut home.world);
+        home.world.start(0);
+        home.wait(20);
+        assert!(home.list(0).is_none() && !home.has_meta(0, META_MARK));
+    }
+}
+
+#[test]
+fn hung_disk_is_left_out_after_30_seconds_and_used_again() {
+    for (at, seconds) in [(0, 20), (0, 60), (1, 60)] {
+        let mut home = with_file(at as u64);
+        home.world.nodes[at].hung_until = home.world.now + SECOND * seconds;
+        home.world.put(at, "key", "v").unwrap_err();
+        for _ in 0..28 {
+            home.wait(1);
+            assert!(seconds > 20 || home.is_paired());
+        }
+        let mut problems = home.world.overview(1 - at).health.troubles.into_iter();
+        let is_named = problems.any(|it| {
+            matches!(
+                it,
+                HealthProblem::Data {
+                    finding: Finding::DiskFailed(_),
+                    ..
+                }
+            )
+        });
+        assert_eq!(is_named, seconds > 20);
+        for through in [0, 1] {
+            assert_serves(&mut home, through);
+            home.world.put(through, "key", "v").unwrap();
+        }
+        home.reunite();
+    }
+}
+
+#[test]
+fn diskless_board_serves_through_the_survivor_and_leaves_no_entry() {
+    let mut home = with_file(1);
+    home.stop(1);
+    (home.world.nodes[2].diskless, home.world.nodes[2].endpoint) =
+        (true, home.world.nodes[1].endpoint);
+    home.world.start(2);
+    home.wait(5);
+    assert_serves(&mut home, 2);
+    home.world.put(2, "key", "v").unwrap();
+    assert_eq!(
+        [0, 2].map(|at| home.world.board(at).front()),
+        [Front::Serving, Front::Other]
+    );
+    home.world.kill(2);
+    home.reunite();
+    home.wait(5);
+    assert_eq!(home.world.overview(0).members.len(), 2);
+}
+
+#[test]
+fn replacement_may_join_before_or_after_the_dead_board_is_removed() {
+    for removal in [0, 10] {
+        let mut home = with_file(0);
+        home.stop(1);
+        home.wait(5);
+        for second in 0..20 {
+            if second == removal {
+                forget(&mut home, 0, 1);
+            } else if second == 3 {
+                home.world.start(2);
+            }
+            assert_serves(&mut home, 0);
+            home.world.put(0, "key", "v").unwrap();
+            if second > 5 {
+                assert_serves(&mut home, 2);
+            }
+            home.wait(1);
+        }
+        home.stop(0);
+        assert_serves(&mut home, 2);
+    }
+}
+
+#[test]
+fn ring_of_three_becomes_a_pair_and_survives_a_second_loss() {
+    let mut home = with_file(0);
+    home.world.start(2);
+    home.wait(10);
+    home.world.kill(0);
+    home.wait(620);
+    home.world.kill(1);
+    home.wait(16);
+    assert_serves(&mut home, 2);
+}
+
+#[test]
+fn last_board_of_three_serves_keys_after_a_restart() {
+    let mut home = with_file(0);
+    home.world.start(2);
+    home.world.put(0, "key", "v").unwrap();
+    home.wait(10);
+    (0..3).for_each(|at| home.world.kill(at));
+    home.world.start(0);
+    home.wait(10);
+    assert_eq!(home.world.get(0, "key").unwrap(), "\"v\"");
+    assert!(home.world.get(0, "other").unwrap_err().is_unavailable());
+}
+
+/// Has board 0 add a file and board 1 remove one, each alone, with or without removing the other.
+fn diverged(seed: u64, forgets: [bool; 2]) -> Home {
+    let mut home = with_file(seed);
+    home.world.put(0, "strong/key", "v").unwrap();
+    home.wait(6);
+    for at in [0, 1] {
+        (0..2).for_each(|it| home.world.kill(it));
+        home.world.start(at);
+        home.wait(8);
+        match forgets[at] {
+            true => forget(&mut home, at, 1 - at),
+            false => assert!(home.carry_on(at)),
+        }
+        home.put(at, &format!("own{at}"), 5).unwrap();
+        if at == 1 {
+            home.remove(1, "old").unwrap();
+            // A board without a peer collects its tombstones and frees the blocks.
+            home.wait(if seed % 4 < 2 { 0 } else { 120 });
+        }
+    }
+    home
+}
+
+fn assert_has_union(home: &mut Home) {
+    home.reunite();
+    for at in [0, 1] {
+        assert_eq!(
+            ["old", "own0", "own1"].map(|it| home.get(at, it)),
+            [Ok(1), Ok(5), Ok(5)]
+        );
+    }
+    assert!(home.reports_returns());
+}
+
+#[test]
+fn boards_that_have_removed_each_other_rejoin_with_the_files_of_both() {
+    for seed in 0..8 {
+        for forgets in [[true, true], [true, false], [false, true]] {
+            println!("{seed} {forgets:?}");
+            let mut home = diverged(seed, forgets);
+            assert_has_union(&mut home);
+            home.wait(10);
+            home.world.put(0, "strong/key", "w").unwrap();
+            assert_eq!(home.world.get(1, "strong/key").unwrap(), "\"w\"");
+        }
+    }
+}
+
+#[test]
+fn power_cut_at_any_step_of_a_reunion_loses_no_file() {
+    for (seed, forgets) in [
+        (0, [false; 2]),
+        (1, [false; 2]),
+        (0, [true; 2]),
+        (3, [true; 2]),
+        (2, [false, true]),
+    ] {
+        let is_complete = (0..1_000).any(|number| {
+            println!("{seed} {forgets:?}, step {number}");
+            let mut home = diverged(seed, forgets);
+            home.start_both();
+            let _ = (0..number / 3).all(|_| home.step());
+            let is_last = home.is_paired();
+            [&[0][..], &[1], &[0, 1]][number % 3]
+                .iter()
+                .for_each(|at| home.world.kill(*at));
+            assert_has_union(&mut home);
+            is_last
+        });
+        assert!(is_complete);
+    }
+}
+
+#[test]
+fn comparison_covers_many_pages_and_leaves_locks_of_restic_out() {
+    let (mut home, lock) = (with_file(0), format!("locks/{}", "a".repeat(64)));
+    let names = Vec::from_iter((0..2_100).map(|it| format!("f{it}")).chain([lock.clone()]));
+    for key in names.iter().map(|it| name(it)) {
+        home.run(0, async move |it| {
+            it.put_empty(&key, 0, &Condition::None).await
+        })
+        .unwrap();
+    }
+    home.world.partition(&[&[0], &[1]]);
+    home.wait(17);
+    for (number, key) in names.iter().enumerate() {
+        home.remove(number % 2, key).unwrap();
+        home.put(0, &format!("e{}", number % 50), 3).unwrap();
+    }
+    home.reunite();
+    for key in names {
+        assert_eq!(home.get(1, &key).is_ok(), key != lock, "{key}");
+    }
+}
+
+#[test]
+fn locks_and_own_claims_work_without_the_tie_breaker_and_those_of_clients_do_not() {
+    let mut home = with_file(0);
+    home.world.put(0, "strong/key", "v").unwrap();
+    home.wait(10);
+    let first = home.world.overview(0).strong.voters[0];
+    let at = usize::from(home.world.nodes[0].id == first);
+    home.world.kill(1 - at);
+    home.wait(17);
+    home.run(at, async |it| {
+        let (name, absent) = (name("claimed"), Condition::Absent);
+        assert!(matches!(
+            it.put_empty(&name, 0, &absent).await,
+            Err(ObjectError::Ring(_))
+        ));
+        let own = it.with_local_claims();
+        own.put_empty(&name, 0, &absent).await.unwrap();
+        assert_eq!(
+            own.put_empty(&name, 0, &absent).await,
+            Err(ObjectError::PreconditionFailed)
+        );
+        let mut lock = Lock {
+            id: [0; 16],
+            bucket: "album".into(),
+            key: "old".into(),
+            is_deep: false,
+            is_shared: false,
+            holder: String::new(),
+            owner: String::new(),
+            timeout_s: 600,
+        };
+        assert_eq!(own.lock(&mut lock).await, Ok(Ok(())));
+        assert_eq!(own.lock(&mut lock).await, Ok(Err(Refused::Conflict)));
+    });
+    home.reunite();
+    assert_eq!(home.run(at, async |it| it.locks(None).await), Ok(vec![]));
+}

@@ -1,0 +1,104 @@
+//! Tells a dead peer from a pulled cable, by asking the router while the peer is silent.
+//!
+//! Two boards that both reach their router are assumed to reach each other. So the one that is cut
+//! off gives up its right to the mark after seconds, long before the other takes it.
+
+use std::time::Duration;
+
+use crate::board::context::{Context, Rule};
+use roundel_base::endpoint::IpAddr;
+use roundel_base::id::Id;
+use roundel_base::pair::{RouterQuery, RouterReply};
+use roundel_base::time::Time;
+
+/// The silence after which the router is probed, and the interval of the probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A board that has heard neither peer nor router for this long has missed three probes.
+const CUT_OFF_TIME: Duration = Duration::from_secs(4);
+/// The silence after which the peer counts as dead.
+const DEAD_TIME: Duration = Duration::from_secs(15);
+/// The interval at which the routing table is read, which sends nothing.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The meaning of the peer's silence so far.
+pub(super) enum Verdict {
+    Open,
+    CutOff,
+    Dead,
+}
+
+/// The last signs of life of the peer and the router.
+#[derive(Debug, Default)]
+pub(in crate::board) struct Watch {
+    peer_heard: Time,
+    router_heard: Time,
+    pub(super) gateway: Option<IpAddr>,
+    /// The gateway that the peer has last reported.
+    peer_gateway: Option<IpAddr>,
+    asked: Option<Time>,
+    /// The query that the driver has yet to take.
+    pub(in crate::board) query: Option<RouterQuery>,
+}
+
+impl Watch {
+    pub(super) fn new(peer_heard: Time) -> Self {
+        Watch {
+            peer_heard,
+            ..Watch::default()
+        }
+    }
+
+    pub(super) fn hear_peer(&mut self, now: Time) {
+        self.peer_heard = now;
+    }
+
+    pub(in crate::board) fn on_reply(&mut self, now: Time, reply: RouterReply) {
+        self.gateway = reply.gateway;
+        if reply.has_answered && self.has_router() {
+            self.router_heard = now;
+        }
+    }
+
+    /// Returns whether both boards have the same router.
+    pub(super) fn has_router(&self) -> bool {
+        self.gateway.is_some() && self.gateway == self.peer_gateway
+    }
+
+    pub(super) fn is_silent(&self, now: Time) -> bool {
+        now.since(self.peer_heard) >= PROBE_INTERVAL
+    }
+
+    /// Asks about the router if that is due. `reported` is the gateway in the peer's status.
+    pub(super) fn advance(
+        &mut self,
+        cx: &Context,
+        peer: Id,
+        reported: Option<Option<IpAddr>>,
+        is_paired: bool,
+    ) -> Verdict {
+        let now = cx.now.time;
+        self.peer_gateway = reported.unwrap_or(self.peer_gateway);
+        let is_probe = is_paired && self.is_silent(now) && self.peer_gateway.is_some();
+        let is_urgent = is_probe || (reported.is_some() && self.gateway != self.peer_gateway);
+        let interval = if is_urgent {
+            PROBE_INTERVAL
+        } else {
+            LOOKUP_INTERVAL
+        };
+        if self.asked.is_none_or(|at| now.since(at) >= interval) {
+            let address = cx.roster_contact(&peer).map(|it| it.endpoint.ip());
+            self.query = address.map(|peer| RouterQuery { peer, is_probe });
+            self.asked = Some(now);
+        }
+        let is_unreachable = !cx.is_online(&peer) && !cx.is_linked(&peer);
+        if now.since(self.peer_heard.max(self.router_heard)) >= CUT_OFF_TIME
+            && Rule::MarkNeedsRouter.is_enforced()
+        {
+            Verdict::CutOff
+        } else if now.since(self.peer_heard) >= DEAD_TIME && is_unreachable {
+            Verdict::Dead
+        } else {
+            Verdict::Open
+        }
+    }
+}
