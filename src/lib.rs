@@ -109,6 +109,7 @@
 //! | counters, sets and maps: the join; changes | `base/merge/`; `proto/board/bucket/mutate` |
 //! | handoff, anti-entropy, tombstone collection | `proto/board/repair/` |
 //! | witnesses, disk probes, the scrub, evidence of health | `proto/board/integrity/` |
+//! | one board of two alone; the ring's address | `proto/board/pair/`; `service/failover/` |
 //! | the list of problems, and the verdict | `service/health/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
@@ -160,6 +161,8 @@
 //!   once, unless a put or remove of its key ends the value.
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
 //!   board has shown that no record and no transfer refers to it.
+//! - One board of two lists files alone only with the mark. At most one has it, if boards that
+//!   reach their router reach each other. If both have written alone, a file beats its removal.
 //! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
 //!   of the old objects or the history, where it stays for its days.
 //! - In a bucket with history, a write is logged before it is visible. Its entry leaves the log

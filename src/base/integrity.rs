@@ -11,7 +11,7 @@ use crate::call::StrongCall;
 use crate::id::Id;
 use crate::item::Key;
 use crate::object::{Usage, key};
-use crate::pair::PairState;
+use crate::pair::{FailoverChange, PairState};
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";
@@ -183,6 +183,8 @@ pub enum CheckCall {
     Pair,
     /// Gives the waiting board of two the mark.
     CarryOn,
+    /// The service executes this. Answered by [`CheckReply::Failover`].
+    Failover(Box<FailoverChange>),
     /// A call on claims or locks of files, which a marked board may execute by itself. Answered
     /// like `Call::Strong`.
     Claims {
@@ -205,6 +207,8 @@ pub enum CheckReply {
     Replicas(Box<FileReplicas>),
     /// The availability of the files in a ring of two.
     Pair(PairState),
+    /// The settings and the state of the failover, as JSON.
+    Failover(String),
 }
 
 /// How many replicas the files have. The figures follow from the space that each board uses.

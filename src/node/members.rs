@@ -68,8 +68,8 @@ impl Members {
 pub struct MdnsElection(Arc<AtomicBool>);
 
 impl MdnsElection {
-    /// Repeats the election after [`REFRESH_DELAY`]. The online board with the lowest id wins,
-    /// unless it waits to join another ring.
+    /// Applies the ring's election after [`REFRESH_DELAY`], unless this board waits to join another
+    /// ring.
     pub fn refresh(&self, handle: Handle, mdns: Mdns, service: Service<Handle>) {
         if self.0.swap(true, Ordering::Relaxed) {
             return;
@@ -79,13 +79,9 @@ impl MdnsElection {
             tokio::time::sleep(REFRESH_DELAY).await;
             refreshing.store(false, Ordering::Relaxed);
             if let Ok(Reply::Overview(overview)) = handle.call(Call::Overview).await {
-                let alive = overview.members.iter().filter(|member| member.alive);
-                let is_lowest = alive
-                    .map(|it| it.id)
-                    .min()
-                    .is_none_or(|it| it == overview.id);
+                let is_elected = *handle.front().borrow() != roundel_base::pair::Front::Other;
                 mdns.set_private(overview.is_private);
-                mdns.set_speaker(is_lowest && !awaits_admission(service.env(), &overview));
+                mdns.set_speaker(is_elected && !awaits_admission(service.env(), &overview));
             }
         });
     }

@@ -11,6 +11,7 @@ mod access;
 mod bind;
 mod environment;
 mod event;
+mod failover;
 mod failure;
 pub mod key_file;
 mod media;
@@ -316,6 +317,7 @@ impl Node {
         tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());
         issuer.terminator().follow(service.imported_certificate());
+        issuer.terminator().follow_ring(service.failover_state());
         options.tls = Some(issuer.terminator().clone());
         options.zmq = config.zmq;
         options.zre = channels.zre.as_ref().map(|channels| channels.heard.clone());
@@ -375,7 +377,14 @@ impl Node {
         let (service, targets) = (node.service.clone(), process.targets.clone());
         let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
         let histories = tokio::spawn(node.keep_histories());
+        let host = failover::Host {
+            address_file: process.address_file.clone(),
+            has_mdns: node.config.mdns,
+            credential: node.owner.changes(),
+        };
+        let upkeep = host.start(node.service.clone(), &node.handle);
         let result = node.serve(process, signals).await;
+        host.stop(&upkeep);
         media_server.abort();
         histories.abort();
         notifier.abort();
@@ -469,7 +478,10 @@ impl Node {
         let ready_deadline = tokio::time::sleep(READY_TIME_MAX);
         tokio::pin!(ready_deadline);
         let (mut belongs, mut keys) = (self.is_in_ring().await, self.handle.keys());
-        let service = self.service.clone();
+        let (service, mut front) = (self.service.clone(), self.handle.front());
+        // A board that resumes alone has no event.
+        self.elect();
+        self.members.refresh(self.handle.clone());
         tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
         loop {
             if waiting && belongs && !self.is_fingerprint_pending().await {
@@ -500,6 +512,7 @@ impl Node {
                     self.elect();
                 }
                 Ok(()) = keys.changed() => self.elect(),
+                Ok(()) = front.changed() => self.elect(),
                 Some(notice) = self.notices.recv() => self.handle_notice(notice),
                 () = signals.next() => {
                     if stopping || !self.config.leaves() {

@@ -27,8 +27,8 @@ pub(super) struct Process {
     pub(super) failed_disk: Option<RunError>,
     pub(super) targets: roundel_service::notify::FallbackTargets,
     bound: Option<Bound>,
-    /// The file that is still to receive the address.
-    address_file: Option<PathBuf>,
+    /// The file that receives the address.
+    pub(super) address_file: Option<PathBuf>,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
 }
@@ -43,12 +43,13 @@ impl Process {
         &mut self,
         config: &Config,
     ) -> Result<(SocketAddr, Vec<TcpListener>, Udp), RunError> {
+        let is_first = self.bound.is_none();
         let bound = match self.bound.take() {
             Some(bound) => bound,
             None => bind::bind(config)?,
         };
         let bound = self.bound.insert(bound);
-        if let Some(path) = self.address_file.take() {
+        if let Some(path) = self.address_file.as_ref().filter(|_| is_first) {
             // Written in place, because the directory may be the supervisor's.
             let line = format!("{} {}\n", bound.endpoint.ip(), bound.endpoint.port());
             std::fs::write(path, line).map_err(system("cannot write the --address-file"))?;

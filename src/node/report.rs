@@ -56,6 +56,9 @@ impl Node {
         let (name, board) = self.service.record_event(self.clock.now(), &event);
         let service = self.service.clone();
         tokio::spawn(async move { service.raise_event(name, board, 0).await });
+        if let Event::NodeUp(_) = event {
+            self.service.failover_state().on_member_online();
+        }
         match event {
             Event::ClonedCard {
                 endpoint,

@@ -1,5 +1,5 @@
-//! The board's TLS certificate on disk. It is reused while its names are valid, so that a browser
-//! exception survives restarts, and is reissued when the board's addresses change.
+//! The board's TLS certificate on disk. Clients that have accepted it refuse any other, so it is
+//! reissued only when a client uses a name or an address of the board that it lacks.
 //!
 //! ```text
 //! certificate.der   X.509, self-signed by identity.pk8
@@ -8,10 +8,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use super::datadir::write_atomically;
 use super::tls::{Terminator, TlsError};
 use roundel_base::endpoint::IpAddr;
+use roundel_base::sync::lock;
 use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
 use roundel_security::identity::Identity;
 
@@ -20,10 +22,33 @@ const CERTIFICATE_BYTES_MAX: u64 = 64 * 1_024;
 
 /// Issues the certificates of one board, and presents the latest to TLS clients.
 pub struct Issuer {
+    names: Arc<Mutex<Names>>,
+    terminator: Terminator,
+}
+
+struct Names {
     identity: Identity,
     path: PathBuf,
+    /// The names that the board has now.
     subject: Subject,
-    terminator: Terminator,
+    certificate: Vec<u8>,
+}
+
+impl Names {
+    fn renew_for(&mut self, name: Option<&str>, local: IpAddr) -> Option<Vec<u8>> {
+        let is_own = match name {
+            Some(name) => self
+                .subject
+                .hosts
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name)),
+            None => self.subject.addresses.contains(&local),
+        };
+        (is_own && !certificate::lists(&self.certificate, name, local)).then(|| {
+            self.certificate = issue(&self.identity, &self.subject, &self.path);
+            self.certificate.clone()
+        })
+    }
 }
 
 impl Issuer {
@@ -39,15 +64,20 @@ impl Issuer {
         subject: Subject,
     ) -> Result<Self, TlsError> {
         let path = directory.join("certificate.der");
-        let stored = read(&path).filter(|it| certificate::fits(it, &identity, &subject));
-        let der = stored.unwrap_or_else(|| issue(&identity, &subject, &path));
-        let terminator = Terminator::new(document, der)?;
-        Ok(Issuer {
+        let stored = read(&path).filter(|it| certificate::is_signed_by(it, &identity));
+        let certificate = stored.unwrap_or_else(|| issue(&identity, &subject, &path));
+        let terminator = Terminator::new(document, certificate.clone())?;
+        let names = Arc::new(Mutex::new(Names {
             identity,
             path,
             subject,
-            terminator,
-        })
+            certificate,
+        }));
+        let shared = names.clone();
+        terminator.renew_with(Box::new(move |name, local| {
+            lock(&shared).renew_for(name, local)
+        }));
+        Ok(Issuer { names, terminator })
     }
 
     /// Returns the TLS terminator that presents the current certificate.
@@ -55,14 +85,9 @@ impl Issuer {
         &self.terminator
     }
 
-    /// Reissues the certificate if the board's addresses have changed.
+    /// Records the board's addresses, for the next certificate.
     pub fn set_addresses(&mut self, addresses: BTreeSet<IpAddr>) {
-        if addresses == self.subject.addresses {
-            return;
-        }
-        self.subject.addresses = addresses;
-        let der = issue(&self.identity, &self.subject, &self.path);
-        self.terminator.set_certificate(der);
+        lock(&self.names).subject.addresses = addresses;
     }
 }
 
@@ -105,16 +130,27 @@ mod tests {
     }
 
     #[test]
-    fn certificate_is_reused_until_key_or_addresses_change() {
+    fn certificate_is_reused_until_the_key_changes_or_a_client_uses_a_new_address() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("certificate.der");
         let document = Identity::generate().unwrap();
         let mut first = issuer(&document, temp.path(), "192.0.2.1");
         let stored = fs::read(&path).unwrap();
-        first.set_addresses(["192.0.2.1".parse().unwrap()].into());
-        issuer(&document, temp.path(), "192.0.2.1");
+        let [old, new, foreign] =
+            ["192.0.2.1", "2001:db8::1", "192.0.2.9"].map(|it| it.parse().unwrap());
+        first.set_addresses([old, new].into());
+        issuer(&document, temp.path(), "169.254.1.1");
+        for (name, local) in [
+            (None, old),
+            (Some("LOCALHOST"), new),
+            (Some("other"), new),
+            (None, foreign),
+        ] {
+            assert_eq!(lock(&first.names).renew_for(name, local), None);
+        }
         assert_eq!(fs::read(&path).unwrap(), stored);
-        first.set_addresses(["192.0.2.2".parse().unwrap()].into());
+        lock(&first.names).renew_for(None, new).unwrap();
+        assert_eq!(lock(&first.names).renew_for(None, new), None);
         let moved = fs::read(&path).unwrap();
         assert_ne!(moved, stored);
         issuer(&document, temp.path(), "192.0.2.2");

@@ -23,6 +23,9 @@ use roundel_proto::ssdp::link::{Group, LinkKey, Prefix};
 /// Discovery uses these only if they are configured by name.
 const SKIPPED_PREFIXES: [&str; 6] = ["docker", "veth", "br-", "tun", "tap", "virbr"];
 
+/// The end of the label of the ring's address, which moves between boards and is none's own.
+const RING_LABEL: &str = ":ring";
+
 /// A network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interface {
@@ -84,7 +87,7 @@ pub fn list() -> io::Result<Vec<Interface>> {
             None if address.is_ipv4() => 32,
             None => 128,
         };
-        if !unusable.contains(&address) {
+        if !unusable.contains(&address) && !entry.interface_name.ends_with(RING_LABEL) {
             interface.addresses.push(Prefix { address, bits });
         }
     }

@@ -14,6 +14,7 @@ pub mod discovery;
 pub mod door;
 pub mod driver;
 pub mod executable;
+mod gateway;
 pub mod gena;
 pub mod http;
 pub mod httpmu;

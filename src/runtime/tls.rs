@@ -6,8 +6,8 @@
 //! Sessions are not resumed, so no state is kept for a disconnected client. On a CPU without AES
 //! instructions ChaCha20 is preferred, which is several times faster there.
 //!
-//! A client that asks for a name of the owner's imported certificate gets that one instead. The
-//! command line sends no name.
+//! A client that asks for a name of the owner's imported certificate gets that one instead, and
+//! one that uses the ring's address gets the ring's. The command line always gets the board's.
 //!
 //! Source: RFC 8446; RFC 7469 §2.4 (the form `sha256//…` of a pin, as curl writes it).
 
@@ -32,11 +32,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use roundel_base::endpoint::SocketAddr;
+use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_security::cipher::has_aes_instructions;
 use roundel_service::certificate::Imported;
+use roundel_service::failover::FailoverState;
 
 use super::opening::Opened;
 
@@ -63,15 +64,28 @@ pub struct TlsError(#[from] rustls::Error);
 /// The server side of TLS on a board. Clones share the certificate.
 #[derive(Clone)]
 pub struct Terminator {
-    acceptor: TlsAcceptor,
+    config: Arc<ServerConfig>,
     own: Arc<ServerIdentity>,
 }
 
-#[derive(Debug)]
+/// Issues a certificate if the current one lacks a name, or else an address, that the board has.
+type Renewal = Box<dyn Fn(Option<&str>, IpAddr) -> Option<Vec<u8>> + Send + Sync>;
+
 struct ServerIdentity {
     key: Arc<dyn rustls::sign::SigningKey>,
     certified: RwLock<Arc<CertifiedKey>>,
     imported: OnceLock<Arc<Imported>>,
+    ring: OnceLock<Arc<FailoverState>>,
+    renewal: OnceLock<Renewal>,
+}
+
+/// Chooses the certificate for a connection to this address.
+struct Resolver(Arc<ServerIdentity>, IpAddr);
+
+impl std::fmt::Debug for Resolver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.1.fmt(f)
+    }
 }
 
 impl Terminator {
@@ -85,13 +99,12 @@ impl Terminator {
         let own = Arc::new(ServerIdentity {
             certified: RwLock::new(certified(&key, certificate)),
             imported: OnceLock::new(),
+            ring: OnceLock::new(),
+            renewal: OnceLock::new(),
             key,
         });
         Ok(Terminator {
-            acceptor: TlsAcceptor::from(Arc::new(server_config(
-                own.clone(),
-                has_aes_instructions(),
-            )?)),
+            config: Arc::new(server_config(own.clone(), has_aes_instructions())?),
             own,
         })
     }
@@ -108,25 +121,48 @@ impl Terminator {
         self.own.imported.get_or_init(|| imported.clone());
     }
 
+    /// Presents the ring's certificate at the ring's address.
+    #[doc(hidden)]
+    pub fn follow_ring(&self, ring: &Arc<FailoverState>) {
+        self.own.ring.get_or_init(|| ring.clone());
+    }
+
+    pub(crate) fn renew_with(&self, renewal: Renewal) {
+        self.own.renewal.get_or_init(|| renewal);
+    }
+
     /// Performs the handshake. The caller applies the timeout.
     ///
     /// # Errors
     /// Fails if the client disconnects, lacks TLS 1.3, or offers neither `http/1.1` nor `h2`.
     pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<EstablishedTls> {
-        let mut stream = self.acceptor.accept(stream).await?;
+        let (mut config, local) = ((*self.config).clone(), stream.get_ref().local_addr()?);
+        config.cert_resolver = Arc::new(Resolver(self.own.clone(), local.ip().to_canonical()));
+        let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
         let (_, connection) = stream.get_mut();
         connection.set_buffer_limit(Some(SEND_BUFFER_BYTES_MAX));
         Ok(stream.into())
     }
 }
 
-impl ResolvesServerCert for ServerIdentity {
+impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let imported = (hello.server_name()).and_then(|it| self.imported.get()?.for_host(it));
-        Some(match imported {
-            Some(chain) => chain.certified().clone(),
-            None => read_lock(&self.certified).clone(),
-        })
+        let (Resolver(own, local), name) = (self, hello.server_name());
+        // The command line of every release sends no name, and offers only this scheme.
+        if name.is_some() || hello.signature_schemes() != [SignatureScheme::ECDSA_NISTP256_SHA256] {
+            if let Some(chain) = name.and_then(|it| own.imported.get()?.for_host(it)) {
+                return Some(chain.certified().clone());
+            } else if let Some(ring) = own
+                .ring
+                .get()
+                .and_then(|it| it.certificate_for(name, *local))
+            {
+                return Some(ring);
+            } else if let Some(renewed) = own.renewal.get().and_then(|it| it(name, *local)) {
+                *write_lock(&own.certified) = certified(&own.key, renewed);
+            }
+        }
+        Some(read_lock(&own.certified).clone())
     }
 }
 
@@ -142,7 +178,7 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
-        .with_cert_resolver(own);
+        .with_cert_resolver(Arc::new(Resolver(own, [0; 4].into())));
     config.ignore_client_order = !has_aes;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

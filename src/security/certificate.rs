@@ -77,6 +77,27 @@ pub fn fits(certificate: &[u8], signer: &dyn Signer, subject: &Subject) -> bool 
     })
 }
 
+/// Returns whether [`make`] created this certificate for this key.
+#[doc(hidden)]
+pub fn is_signed_by(certificate: &[u8], signer: &dyn Signer) -> bool {
+    read(certificate).is_some_and(|(_, signed, signature)| {
+        identity::verify(signer.public_key(), signed, signature)
+    })
+}
+
+/// Returns whether a certificate from [`make`] lists a host name or, without one, an address.
+#[doc(hidden)]
+pub fn lists(certificate: &[u8], host: Option<&str>, address: IpAddr) -> bool {
+    let name = match (host, address) {
+        (Some(host), _) if host.len() > 253 => return false,
+        (Some(host), _) => der(DNS_NAME, host.as_bytes()),
+        (None, IpAddr::V4(v4)) => der(ADDRESS, &v4.octets()),
+        (None, IpAddr::V6(v6)) => der(ADDRESS, &v6.octets()),
+    };
+    let is_equal = |it: &[u8]| it == name || (host.is_some() && it.eq_ignore_ascii_case(&name));
+    certificate.windows(name.len()).any(is_equal)
+}
+
 /// Splits a certificate into its serial number, signed part and signature.
 fn read(certificate: &[u8]) -> Option<([u8; SERIAL_BYTES], &[u8], &[u8])> {
     let (inner, rest) = split_element(certificate, SEQUENCE)?;

@@ -28,6 +28,7 @@
 //! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
+//! | `failover` | the address, certificate and sessions that move between boards |
 //! | `certificate` | the TLS certificate that the owner has imported |
 //! | [`update`] | the interface to the installer of image updates |
 //! | [`machine`] | the interface to the image's scripts: hardware, disks and power |
@@ -61,6 +62,8 @@ mod dry_run;
 pub mod duplex;
 mod etcd;
 pub mod exchange;
+#[doc(hidden)]
+pub mod failover;
 mod failure;
 mod file;
 mod health;
@@ -236,6 +239,7 @@ struct Shared {
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
     certificate: Arc<certificate::Imported>,
+    failover: Arc<failover::FailoverState>,
     files: file::FileState,
     sites: site::SiteState,
     council: council::CouncilState,
@@ -266,6 +270,7 @@ impl<B: Backend> Service<B> {
                 retries: Mutex::default(),
                 scripts: program::ScriptState::default(),
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
+                failover: Arc::new(failover::FailoverState::new(env.program.clone())),
                 files: file::FileState::default(),
                 sites: Default::default(),
                 council: Default::default(),
@@ -299,6 +304,12 @@ impl<B: Backend> Service<B> {
     #[doc(hidden)]
     pub fn imported_certificate(&self) -> &Arc<certificate::Imported> {
         &self.shared.certificate
+    }
+
+    /// Returns the state of the failover, for the TLS server and the node.
+    #[doc(hidden)]
+    pub fn failover_state(&self) -> &Arc<failover::FailoverState> {
+        &self.shared.failover
     }
 
     /// Returns the method table.
@@ -336,6 +347,10 @@ impl<B: Backend> Service<B> {
 
     fn health(&self) -> health::Health<'_, B> {
         health::Health::new(self, &self.shared.health)
+    }
+
+    fn failover(&self) -> failover::Failover<'_, B> {
+        failover::Failover::new(self)
     }
 
     fn settings(&self) -> setting::Settings<'_, B> {

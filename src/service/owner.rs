@@ -179,8 +179,9 @@ struct Change {
 impl<B: Backend> Service<B> {
     /// Returns whether the request belongs to a session of the owner.
     pub(super) fn is_owner(&self, request: &Request, fields: &Fields) -> bool {
-        let token = self.session_token(request, fields);
-        token.is_some_and(|token| self.env().owner.is_in_session(&token))
+        let is_live =
+            |it| self.env().owner.is_in_session(&it) || self.failover().is_in_session(&it);
+        session_tokens(request, fields).into_iter().any(is_live)
     }
 
     /// Handles one of the owner's paths. Returns `None` for any other path.
@@ -225,8 +226,9 @@ impl<B: Backend> Service<B> {
         }
         let ask = match name {
             "logout" => {
-                if let Some(token) = self.session_token(request, fields) {
+                for token in session_tokens(request, fields) {
                     self.env().owner.log_out(&token);
+                    Box::pin(self.failover().log_out(&token)).await;
                 }
                 let expired = format!("{}=; Max-Age=0", self.cookie_name());
                 let view = self.session_view(request, fields, false);
@@ -258,14 +260,27 @@ impl<B: Backend> Service<B> {
                 }
             }
         };
-        match self.env().owner.clone().ask(request.from.ip(), ask).await {
-            Err(error) => refused(error),
-            Ok(token) => {
-                let pair = format!("{}={}", self.cookie_name(), URL_SAFE_NO_PAD.encode(token));
-                let view = self.session_view(request, fields, true);
-                Ok(view.with("Set-Cookie", cookie(request, &pair)))
-            }
+        Box::pin(self.begin_session(request, fields, ask)).await
+    }
+
+    async fn begin_session(
+        &self,
+        request: &Request,
+        fields: &Fields,
+        ask: OwnerRequest,
+    ) -> Result<Answer, Refusal> {
+        let owner = self.env().owner.clone();
+        let was_claimed = owner.is_claimed();
+        let token = owner.ask(request.from.ip(), ask).await.or_else(refused)?;
+        if !was_claimed {
+            self.failover().on_first_claim().await;
         }
+        let host = fields.host.iter().flat_map(|it| it.split(':')).next();
+        self.failover()
+            .adopt_session(host.unwrap_or_default(), &token);
+        let pair = format!("{}={}", self.cookie_name(), URL_SAFE_NO_PAD.encode(token));
+        let view = self.session_view(request, fields, true);
+        Ok(view.with("Set-Cookie", cookie(request, &pair)))
     }
 
     /// Reveals the code only to a local caller with the admin scope. A local address alone is not
@@ -342,17 +357,19 @@ impl<B: Backend> Service<B> {
     fn cookie_name(&self) -> String {
         format!("roundel-{}", self.env().id.short())
     }
+}
 
-    /// Returns the session token, if the connection is confidential enough to accept it.
-    fn session_token(&self, request: &Request, fields: &Fields) -> Option<Token> {
-        if !is_confidential(request) {
-            return None;
-        }
-        let mut pairs = fields.cookie.as_deref()?.split(';').map(str::trim);
-        let name = self.cookie_name();
-        let value = pairs.find_map(|pair| pair.strip_prefix(&name)?.strip_prefix('='))?;
+/// Returns the session tokens of all boards, if the connection is confidential enough for them.
+fn session_tokens(request: &Request, fields: &Fields) -> Vec<Token> {
+    let token = |pair: &str| {
+        let (_, value) = pair.trim().strip_prefix("roundel-")?.split_once('=')?;
         URL_SAFE_NO_PAD.decode(value).ok()?.try_into().ok()
-    }
+    };
+    let cookies = fields.cookie.iter().filter(|_| is_confidential(request));
+    cookies
+        .flat_map(|it| it.split(';'))
+        .filter_map(token)
+        .collect()
 }
 
 fn refused<T>(error: OwnerError) -> Result<T, Refusal> {

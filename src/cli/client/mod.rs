@@ -8,6 +8,7 @@
 //! | `login` | the stored boards and token |
 //! | [`shape`], [`pages`] | the types of results; pagination |
 
+pub(crate) mod address;
 pub mod args;
 pub mod credential;
 pub(crate) mod feed;

@@ -1,16 +1,16 @@
 //! `roundel share`: makes a link to one file, or makes a bucket public or private.
 
 use std::io::Write;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::location::Location;
 use super::session::failure_of;
+use crate::client::address;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
-use crate::client::shape::{self, ClusterState, NodeState};
+use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
@@ -129,25 +129,6 @@ async fn end_all(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
 /// Returns the scheme, host and port at which other machines reach the board.
 async fn origin_for_others(client: &mut Client) -> Result<String, Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-    let address = address_for_others(client).await?;
-    Ok(origin(address, state.cluster.private))
-}
-
-/// Returns the board's address, or the one that it announces if the client uses loopback.
-pub(crate) async fn address_for_others(client: &mut Client) -> Result<SocketAddr, Failure> {
-    let mut address = client.address();
-    if address.ip().is_loopback() {
-        let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
-        let announced = shape::address(node.addr.as_deref(), node.port);
-        address = announced.and_then(|it| it.parse().ok()).unwrap_or(address);
-    }
-    Ok(address)
-}
-
-/// Returns the start of a board's URLs. A private ring serves other machines only over TLS.
-pub(crate) fn origin(address: SocketAddr, is_private: bool) -> String {
-    match is_private && !address.ip().to_canonical().is_loopback() {
-        true => format!("https://{address}"),
-        false => format!("http://{address}"),
-    }
+    let address = address::for_others(client).await?;
+    Ok(address::origin(&address, state.cluster.private))
 }

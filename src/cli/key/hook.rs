@@ -4,10 +4,10 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
+use crate::client::address;
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::file::share::address_for_others;
 use crate::output::out::{Out, escaped, note, table};
 
 /// The members of a webhook that name its target, and the words for them in the list.
@@ -64,7 +64,6 @@ pub(super) struct Args {
 /// Fails if no board is found or a call fails.
 pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let address = address_for_others(&mut client).await?;
     let (method, params) = match &args.name {
         None => ("_get_credentials", json!({})),
         Some(name) if args.remove => ("_revoke_hook", json!({"name": name})),
@@ -78,8 +77,13 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         return list(&result["hooks"], args.client.json, out);
     }
     // Webhooks work without TLS, also in a private ring.
-    let path = result["path"].as_str();
-    let url = path.map(|path| format!("http://{address}{path}"));
+    let url = match result["path"].as_str() {
+        Some(path) => Some(format!(
+            "http://{}{path}",
+            address::for_others(&mut client).await?
+        )),
+        None => None,
+    };
     if let Some(url) = &url {
         result["url"] = json!(url);
     }

@@ -135,6 +135,35 @@ impl KeyRequest<'_> {
         }
     }
 
+    /// Returns the notes that follow the result.
+    async fn advice(&self, board: &mut rpc::Client) -> Vec<String> {
+        let mut advice = Vec::new();
+        if let KeyRequest::Revoke(_) = self {
+            advice.extend(site::revocation_advice(board).await);
+            advice.extend(crate::certificate::revocation_advice(board).await);
+        }
+        if matches!(self, KeyRequest::Revoke(_) | KeyRequest::Rotate(_))
+            && crate::client::address::failover(board).await["fingerprint"].is_string()
+        {
+            let text = "the ring's certificate gets a new key, so browsers and apps that had \
+                        accepted it must accept it again";
+            advice.push(text.into());
+        } else if let KeyRequest::Accept(_) = self
+            && let Ok(state) = board
+                .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
+                .await
+        {
+            advice.extend(state.cluster.nodes.iter().filter(|it| !it.alive).map(|it| {
+                format!(
+                    "{} is offline. If the new board replaces it, run `roundel nodes --forget {}`",
+                    escaped(&it.label()),
+                    crate::client::shape::short(&it.hash)
+                )
+            }));
+        }
+        advice
+    }
+
     /// Builds the parameters of one call for each named board.
     async fn params(&self, board: &mut rpc::Client) -> Result<Vec<Value>, Failure> {
         let ids = match self {
@@ -184,13 +213,7 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         }
     }
     // Asked first, because a revocation replaces the key that this client may be using.
-    let advice = match request {
-        KeyRequest::Revoke(_) => [
-            site::revocation_advice(&mut board).await,
-            crate::certificate::revocation_advice(&mut board).await,
-        ],
-        _ => [None, None],
-    };
+    let advice = request.advice(&mut board).await;
     let result = board.call(method, &params).await?;
     if let Some(previous_state) = previous_state
         .filter(|previous_state| previous_state.access == "provisional" && !client.json)
@@ -203,7 +226,7 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
-    for advice in advice.into_iter().flatten() {
+    for advice in advice {
         out.flush()?;
         note(&advice);
     }

@@ -8,13 +8,13 @@ use std::io::Write;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::client::address;
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::file::session::{check_support, failure_of};
-use crate::file::share::origin;
 use crate::output::out::{Out, escaped, note, table};
 
 /// The region that clients are given. Boards accept any.
@@ -125,7 +125,12 @@ async fn create(client: &mut Client, args: &Args, out: &mut Out) -> Result<(), F
         recommend_history(client, bucket).await;
     }
     // This address has just worked from here, which the one that the board announces may not.
-    let endpoint = origin(client.address(), state.cluster.private);
+    let board = client.address();
+    let host = match args.restore {
+        true => board.to_string(),
+        false => address::of_ring_or(client, board).await,
+    };
+    let endpoint = address::origin(&host, state.cluster.private);
     if endpoint.starts_with("https:") {
         note(
             "the ring is private, so S3 needs TLS; the board's certificate is self-signed, and \

@@ -3,7 +3,7 @@
 //! Source: UPnP WANIPConnection:1 §2.4.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use tokio::time::timeout;
@@ -34,7 +34,10 @@ pub(crate) struct Mapping {
 impl Router {
     /// Finds the router, if `is_on_link` accepts its address.
     pub(crate) async fn find(is_on_link: &(dyn Fn(IpAddr) -> bool + Sync)) -> Result<Self, String> {
-        let route = default_route().filter(|(_, gateway, _)| is_on_link(*gateway));
+        let route = crate::gateway::default_routes()
+            .into_iter()
+            .next()
+            .filter(|(_, gateway, _)| is_on_link(*gateway));
         let (interface, gateway, own) = route.ok_or("this board has no IPv4 router")?;
         let found = upnp::search(&[interface], Until::Deadline, |_, host| host == gateway).await?;
         let mut reason = "it does not answer to UPnP";
@@ -140,26 +143,4 @@ impl Router {
         let silent = |_| Err(DeviceError::Unanswered("no response".into()));
         timeout(TIME_MAX, call).await.unwrap_or_else(silent)
     }
-}
-
-/// Returns the interface, the gateway and this board's address of the preferred default route.
-fn default_route() -> Option<(String, IpAddr, IpAddr)> {
-    let table = std::fs::read_to_string("/proc/net/route").ok()?;
-    table.lines().find_map(|line| {
-        let [interface, "00000000", gateway, ..] = line.split('\t').collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        let gateway = u32::from_str_radix(gateway, 16)
-            .ok()
-            .filter(|it| *it != 0)?;
-        let gateway = IpAddr::from(gateway.to_ne_bytes());
-        // Connecting sends nothing.
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-        socket.connect((gateway, 1)).ok()?;
-        Some((
-            interface.to_owned(),
-            gateway,
-            socket.local_addr().ok()?.ip(),
-        ))
-    })
 }

@@ -11,6 +11,7 @@ use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::Hint;
 use roundel_base::owner::Credential;
+use roundel_base::pair::{Front, RouterReply};
 use roundel_base::program::Program;
 use roundel_service::http::caller::Keys;
 
@@ -22,6 +23,7 @@ pub struct Handle {
     pub(super) hints: mpsc::Sender<Hint>,
     pub(super) changes: watch::Receiver<()>,
     pub(super) raised: watch::Receiver<bool>,
+    pub(super) front: watch::Receiver<Front>,
     pub(super) history: watch::Receiver<bool>,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) program: watch::Receiver<Arc<Program>>,
@@ -33,6 +35,7 @@ pub(super) enum Command {
     Owner(Credential),
     ForwardedReply(u64, Option<Bytes>),
     TrialEnded,
+    Router(RouterReply),
     Stop(Duration),
 }
 
@@ -69,6 +72,12 @@ impl Handle {
     #[doc(hidden)]
     pub fn history(&self) -> watch::Receiver<bool> {
         self.history.clone()
+    }
+
+    /// Subscribes to this board's part in serving the ring's name and address.
+    #[doc(hidden)]
+    pub fn front(&self) -> watch::Receiver<Front> {
+        self.front.clone()
     }
 
     /// Subscribes to the cluster keys.

@@ -9,6 +9,7 @@
 //! All other code reaches the board through its [`Handle`].
 
 mod credential;
+mod failover;
 mod handle;
 mod health;
 mod link;
@@ -161,6 +162,7 @@ pub struct Driver {
     /// The remaining memory budget for HTTPU messages, in KiB.
     httpu: Arc<Semaphore>,
     pool_trimmed: Time,
+    failover: failover::Failover,
     next_incoming: u64,
     next_call: u64,
     waiting: BTreeMap<CallId, PendingCall>,
@@ -241,6 +243,7 @@ impl Driver {
         owner.set_generation(parts.board.keys().generation());
         let (keyrings, keyrings_written) =
             keyring::writer_with_owner(parts.keyring, Some(owner.clone()));
+        let (failover, front) = failover::Failover::new(&commands_in);
         let driver = Driver {
             board: parts.board,
             clock: parts.clock,
@@ -268,6 +271,7 @@ impl Driver {
             gate: parts.gate,
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
             pool_trimmed: Time::ZERO,
+            failover,
             next_incoming: 0,
             next_call: 0,
             waiting: BTreeMap::new(),
@@ -284,6 +288,7 @@ impl Driver {
                 changes,
                 raised,
                 history,
+                front,
                 keys,
                 program,
             },
@@ -376,6 +381,7 @@ impl Driver {
                 block_pool::POOL.trim();
             }
         }
+        self.advance_failover(now.time);
     }
 
     fn on_store_reply(&mut self, now: Now, reply: StoreReply) {
@@ -443,6 +449,7 @@ impl Driver {
             Command::Owner(credential) if !self.owner.holds(&credential) => {}
             Command::Owner(credential) => self.board.handle_owner(now, credential),
             Command::ForwardedReply(token, answer) => self.board.handle_relayed(now, token, answer),
+            Command::Router(reply) => self.board.handle_router(now, reply),
             Command::TrialEnded => self.board.handle_trial_end(),
             Command::Stop(time_max) => self.board.handle_stop(now, time_max),
         }
@@ -462,11 +469,11 @@ impl Driver {
             let mut idle = true;
             while let Some((id, batch)) = self.board.poll_store() {
                 self.storing.insert(id);
-                self.store.commit(id, batch);
+                self.commit(id, batch);
                 idle = false;
             }
             while let Some((id, load)) = self.board.poll_load() {
-                self.store.load(id, load);
+                self.load(id, load);
                 idle = false;
             }
             let mut closing = Vec::new();

@@ -309,6 +309,11 @@ impl Store {
         self.shared.tree().total()
     }
 
+    /// Answers a request in the store's place.
+    pub(crate) fn reply(&self, reply: StoreReply) {
+        let _ = self.replies.send(reply);
+    }
+
     /// Commits the queued batches, closes the database and joins the threads. Blocks for one or two
     /// fsyncs, so do not call it on an async thread. Dropping the handle does the same.
     pub fn close(self) {

@@ -1,18 +1,23 @@
 //! Reads files from a board that is the only one left of its ring.
 //!
-//! Such a board serves every file that it has. But the others may only be cut off, and still accept
-//! writes, so its listings and its "not found" may omit an acknowledged file. A sync program would
-//! then delete its own copy. Only clients that ask for those answers get them.
+//! Such a board serves every file that it has. But unless it has the mark (`proto/board/pair`), the
+//! others may still accept writes, so its listings and its "not found" may omit a file. A sync
+//! program would then delete its own copy. Only clients that ask for those answers get them.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
 use roundel_base::integrity::{CheckCall, CheckReply};
 use roundel_base::item::Key;
 use roundel_base::object::key;
+use roundel_base::pair::PairState;
 
 use super::ServiceRing;
 use crate::Backend;
+
+/// A call waits this often, and this long each time, for one board of two to take over.
+const DECISION_POLLS: (u32, Duration) = (100, Duration::from_millis(200));
 
 /// What a reader accepts from this board alone when too few others answer.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +42,13 @@ impl Fallback {
     }
 }
 
+fn is_short_of_boards(result: &Result<Reply, CallError>) -> bool {
+    match result {
+        Ok(reply) => matches!(reply, Reply::Page { degraded: true, .. }),
+        Err(error) => error.is_unavailable(),
+    }
+}
+
 impl<B: Backend> ServiceRing<B> {
     /// Executes a call of a procedure on files.
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
@@ -49,7 +61,12 @@ impl<B: Backend> ServiceRing<B> {
             }
             _ => None,
         };
-        let mut result = self.0.board.call(call).await;
+        let mut result = self.0.board.call(call.clone()).await;
+        if is_short_of_boards(&result) && !matches!(call, Call::Check(_)) {
+            result = Box::pin(self.repeat_when_decided(call))
+                .await
+                .unwrap_or(result);
+        }
         match (&mut result, record, fallback) {
             (Ok(Reply::Page { degraded: true, .. }), _, Fallback::Degraded(_)) => {}
             (Err(error), Some(key), _) if error.is_unavailable() => {
@@ -67,6 +84,24 @@ impl<B: Backend> ServiceRing<B> {
             *degraded = false;
         }
         result
+    }
+
+    /// Repeats a call that has failed because one board of two has just died or returned.
+    async fn repeat_when_decided(&self, call: Call) -> Option<Result<Reply, CallError>> {
+        let board = &self.0.board;
+        for poll in 0..DECISION_POLLS.0 {
+            let Ok(Reply::Check(CheckReply::Pair(state))) =
+                board.call(Call::Check(CheckCall::Pair)).await
+            else {
+                break;
+            };
+            match state {
+                PairState::Deciding | PairState::Comparing => board.sleep(DECISION_POLLS.1).await,
+                PairState::Ordinary | PairState::Waiting { .. } if poll == 0 => break,
+                _ => return Some(board.call(call).await),
+            }
+        }
+        None
     }
 
     async fn survivor_ms(&self) -> Option<u64> {

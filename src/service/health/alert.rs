@@ -12,6 +12,10 @@ pub(crate) enum AlertKind {
     /// The ring has lost a board, and with it a replica.
     BoardRemoved,
     BoardReplaced,
+    /// One board of two waits for the other, or for the owner's word.
+    BackupsStopped,
+    /// The ring's address has changed, or cannot be used.
+    RingAddress,
     /// No space is freed while a removed board may return.
     BoardAwaited,
     ReplicasMissing,

@@ -5,6 +5,7 @@
 //! | `alert`, `report` | one problem; all of them, with the verdict |
 //! | `board` | converts the problems of the state machine and the store |
 //! | `text`, `data` | describe those, with their remedies |
+//! | `outage` | whether backups go on while boards are offline |
 //! | `room` | when the room for files is low |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
 //!
@@ -13,6 +14,7 @@
 mod alert;
 mod board;
 mod data;
+mod outage;
 mod report;
 mod room;
 mod survey;
@@ -33,6 +35,7 @@ use roundel_base::time::Time;
 pub(crate) use alert::{Alert, AlertKind, Severity, Subject};
 pub(crate) use board::{OUTAGE, name_of, prefix_of, unwritable_voters};
 pub(crate) use data::{describe_finding, outage_remedy, replicated};
+pub(crate) use outage::reassurance;
 pub(crate) use report::{Report, VERDICTS, problems, room_mib, verdict};
 pub(crate) use text::{describe_problem, unplug_caveat, unplug_reason};
 
@@ -111,6 +114,10 @@ impl<'a, B: Backend> Health<'a, B> {
             Call::Check(CheckCall::Survey(Action::Dismiss(Dismissal::Update))) => {
                 self.state().is_update_dismissed = true;
             }
+            Call::Check(CheckCall::CarryOn) => return self.service.failover().carry_on().await,
+            Call::Check(CheckCall::Failover(change)) => {
+                return self.service.failover().change(*change).await;
+            }
             _ => {}
         }
         let reply = self.service.board.call(call).await;
@@ -131,6 +138,8 @@ impl<'a, B: Backend> Health<'a, B> {
         report.alerts.extend(self.failed_update(&report.overview));
         self.add_peer_problems(&mut report);
         add_removed_boards(&mut report);
+        outage::add_alerts(&mut report);
+        service.failover().add_alerts(&mut report);
         add_room(&mut report, service.histories().is_used());
         service.sites().add_alerts(&mut report);
         service.notifier().add_alerts(&mut report);

@@ -158,7 +158,7 @@ fn mib_or_free(room_bytes: Option<u64>, overview: &Overview) -> u32 {
     u32::try_from(bytes.unwrap_or(0) >> 20).unwrap_or(u32::MAX)
 }
 
-fn counter(overview: &Overview, name: &str) -> Option<u64> {
+pub(super) fn counter(overview: &Overview, name: &str) -> Option<u64> {
     overview
         .counters
         .iter()

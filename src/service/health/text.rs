@@ -271,10 +271,7 @@ fn boards_offline(
     holders: usize,
 ) -> String {
     let alone = match alone {
-        true => {
-            " Until it is back, new writes have only one replica. Backup programs cannot list \
-             files, and so fail, until it is back or removed."
-        }
+        true => " Until it is back, new writes have only one replica.",
         false => "",
     };
     let removal = match first {

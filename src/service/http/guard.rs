@@ -26,10 +26,10 @@ pub(crate) fn check_head<'r>(
     })
 }
 
-/// Returns whether the imported certificate is for `host`.
+/// Returns whether `host` is the ring's address, or a name of the imported certificate.
 fn is_certified(service: &Service<impl Backend>, host: &str) -> bool {
-    let imported = service.imported_certificate();
-    imported.for_host(without_port(host)).is_some()
+    let (imported, host) = (service.imported_certificate(), without_port(host));
+    imported.for_host(host).is_some() || service.failover_state().is_ring_address(host)
 }
 
 /// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket,

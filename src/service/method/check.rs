@@ -43,7 +43,7 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional(
                 "action",
                 "\"list\" (the default), \"scrub\", \"accept\", \"aside\", \"restore\", \
-                 \"resume\", \"file_replicas\" or \"dismiss\"",
+                 \"resume\", \"carry_on\", \"file_replicas\" or \"dismiss\"",
             ),
             Param::optional(
                 "prefix",
@@ -54,8 +54,8 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("report", "for dismiss: board, records, files or update"),
         ]),
         result: "as get_data_state, with files?: [{name, lost}]; for aside {records, next}",
-        doc: "Lists damaged files, starts a scrub, decides about records that are set aside, or \
-              accepts two replicas for files.",
+        doc: "Lists damaged files, starts a scrub, decides about records that are set aside, \
+              accepts two replicas for files, or lets one board of two carry on.",
         run: Run::Board { call, result },
     },
 ];
@@ -88,6 +88,7 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
                 return Err(Failure::params(reason));
             }
         },
+        "carry_on" => CheckCall::CarryOn,
         "resume" => CheckCall::Resume,
         "file_replicas" => match args.number("replicas", 2_u8, 3)? {
             Some(count) => CheckCall::Survey(Action::AcceptTwoReplicas(count == 2)),
@@ -95,8 +96,8 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
         },
         _ => {
             return Err(Failure::params(
-                "parameter 'action' must be list, scrub, dismiss, accept, aside, restore, resume \
-                 or file_replicas",
+                "parameter 'action' must be list, scrub, dismiss, accept, aside, restore, \
+                 resume, carry_on or file_replicas",
             ));
         }
     }))

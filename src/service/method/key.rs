@@ -298,9 +298,7 @@ fn defined_before(env: &Environment, newest: &KeyName) -> Vec<String> {
     let all = program.definitions();
     let older = all.filter(|(_, it, _)| hex::encode(&it.author.key) != newest.kid);
     let names = older.map(|(slot, ..)| slot.name.clone());
-    names
-        .filter(|it| it != roundel_base::program::CERTIFICATE)
-        .collect()
+    names.filter(|it| !it.starts_with("token//")).collect()
 }
 
 fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {

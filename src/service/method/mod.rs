@@ -11,6 +11,7 @@ mod bucket;
 mod check;
 mod council;
 mod credential;
+mod failover;
 mod file;
 mod history;
 mod key;
@@ -218,6 +219,7 @@ impl Table {
             update::METHODS,
             machine::METHODS,
             check::METHODS,
+            failover::METHODS,
             notify::METHODS,
             peer::METHODS,
             message::METHODS,

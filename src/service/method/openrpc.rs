@@ -12,10 +12,10 @@ use super::{Method, Param, Run, Scope, Table, Takes};
 const TYPES: [(&str, &str); 9] = [
     (
         "string",
-        "access_key action admit after allow as at base64 bucket bytes_base64 certificate code \
-         cond consistency count delimiter dest disk dismiss enc encoding event fingerprint grant \
-         group head_base64 id invitation key kind label lang language method mode name node origin \
-         password path peer pem prefix report scope secret service share site split \
+        "access_key action address admit after allow as at base64 bucket bytes_base64 certificate \
+         code cond consistency count delimiter dest disk dismiss enc encoding event fingerprint \
+         grant group head_base64 id invitation key kind label lang language method mode name node \
+         origin password path peer pem prefix report scope secret service share site split \
          sponsoring_node src store text through to type unshare url user usn value_base64 version \
          zone",
     ),

@@ -159,9 +159,7 @@ impl<B: Backend> Notifier<'_, B> {
             counted(left, "replica")
         );
         text += &format!(" {}", outage_remedy(&name_of(member)));
-        if left * 2 <= wanted {
-            text += " Backup programs fail until it is back or removed.";
-        }
+        text += crate::health::reassurance(overview);
         if overview.strong.trouble(Id::short).is_some() {
             text += " Strong keys and locks are unavailable until it is back.";
         }

@@ -76,6 +76,8 @@ pub(super) const ADDED: &[&str] = &[
     "list_versions",
     "undo_objects",
     "purge_history",
+    "get_failover",
+    "set_failover",
     "set_certificate",
     "get_certificate",
     "remove_certificate",

@@ -222,6 +222,9 @@ impl<B: Backend> Service<B> {
         if let Some(answer) = self.council().answer_council_request(&request) {
             return Some(answer);
         }
+        if let Some(answer) = self.failover().answer(&request) {
+            return Some(answer);
+        }
         if let Some(answer) = self.health().answer(&request).await {
             return Some(answer);
         }

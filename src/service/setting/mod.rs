@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use roundel_base::call::{Call, CallError};
-use roundel_base::program::{self, Definition, Kind, Namespace, Program, Slot};
+use roundel_base::program::{self, Author, Definition, Kind, Namespace, Program, Slot};
 use roundel_base::version::Version;
 
 use crate::context::CallContext;
@@ -21,6 +21,11 @@ impl Table {
     pub(crate) const TOKENS: Table = Table(Kind::Token, "token/");
     pub(crate) const CERTIFICATE: Table = Table(Kind::Token, program::CERTIFICATE);
     pub(crate) const SHARE_SALT: Table = Table(Kind::Token, program::SHARE_SALT);
+    pub(crate) const NO_FAILOVER: Table = Table(Kind::Token, roundel_base::pair::NO_FAILOVER);
+    pub(crate) const ADDRESS: Table = Table(Kind::Token, "token//address");
+    pub(crate) const LEASE: Table = Table(Kind::Token, "token//lease");
+    pub(crate) const RING_CERTIFICATE: Table = Table(Kind::Token, "token//ring-certificate");
+    pub(crate) const LOCAL_CERTIFICATE: Table = Table(Kind::Token, "token//local-certificate");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
@@ -56,6 +61,15 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
     }
 }
 
+fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, CallError> {
+    Ok(Definition {
+        kind: T::TABLE.0,
+        author,
+        text: serde_json::to_string(value).map_err(|it| CallError::Internal(it.to_string()))?,
+        duty: None,
+    })
+}
+
 /// The settings of a service's ring.
 pub(crate) struct Settings<'a, B>(pub(crate) &'a Service<B>);
 
@@ -89,13 +103,27 @@ impl<B: Backend> Settings<'_, B> {
         self.0.check_confirmed()?;
         let slot = T::TABLE.slot(name);
         let slot = slot.ok_or_else(|| Failure::params("a name has no '/'; choose another one"))?;
-        let definition = Definition {
-            kind: T::TABLE.0,
-            author: self.0.author(context)?,
-            text: serde_json::to_string(value).map_err(|it| CallError::Internal(it.to_string()))?,
-            duty: None,
-        };
+        let definition = definition_of(value, self.0.author(context)?)?;
         self.0.define(vec![(slot, Some(definition))], context).await
+    }
+
+    /// Sets or removes a setting that a ring has only once. The caller has checked the rights.
+    pub(crate) async fn replace<T: Setting>(
+        &self,
+        value: Option<T>,
+        author: Author,
+    ) -> Result<(), CallError> {
+        let definition = value.map(|it| definition_of(&it, author)).transpose()?;
+        if let Some(slot) = T::TABLE
+            .slot("")
+            .filter(|_| definition.is_some() || self.has::<T>(""))
+        {
+            self.0
+                .board
+                .call(Call::Define(vec![(slot, definition)]))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Removes a setting, and returns whether it existed. A dry run changes nothing.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
+use roundel_base::pair::{MarkCause, PairState};
 use roundel_base::site::{CALL_TIME_MAX, Share, SiteName};
 use roundel_proto::site::collection::Collection;
 use roundel_wire::jsonrpc::{Code, Dest, Json, Message, Request as RpcRequest, Response};
@@ -209,7 +210,10 @@ impl<B: Backend> Sites<'_, B> {
             objects: &self.host.objects(),
             share: &share.ok_or(Refusal::NotShared)?,
         };
-        let began = self.host.now().time;
+        let is_stale =
+            async || collection.objects.pair_state().await == PairState::Marked(MarkCause::Owner);
+        let is_listing = matches!(request, Request::Compare { .. });
+        let (began, was_stale) = (self.host.now().time, is_listing && is_stale().await);
         let response = collection
             .respond(request, self.host.write_time_ms().await)
             .await;
@@ -219,9 +223,12 @@ impl<B: Backend> Sites<'_, B> {
         {
             self.host.sleep(self.host.now().time.since(began)).await;
         }
-        match is_public && matches!(request, Request::Compare { .. }) {
-            true => response.map(|it| Comparison::mark_public(&it)),
-            false => response,
+        match is_listing {
+            true if was_stale || is_stale().await => {
+                response.map(|it| Comparison::mark_stale(&it, is_public))
+            }
+            true if is_public => response.map(|it| Comparison::mark_public(&it)),
+            _ => response,
         }
     }
 

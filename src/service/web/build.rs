@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 const SOURCES: &str = "web/assets";
 /// The JavaScript modules. Each comes after those that it imports.
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
-    health.js owner.js key.js space.js check.js machine.js board.js cards.js \
+    health.js owner.js failover.js key.js space.js check.js machine.js board.js cards.js \
     image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js bucket.js \
     privacy.js notify.js retention.js access.js setup.js object.js total.js summary.js listing.js \
     viewer.js job.js upload.js change.js earlier.js drive.js file.js site-form.js site.js \

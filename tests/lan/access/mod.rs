@@ -71,7 +71,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
-         get_machine get_data_state get_health sum_objects",
+         get_machine get_data_state get_health get_failover sum_objects",
     ),
     (
         Scope::Write,
@@ -95,7 +95,7 @@ const NEEDS: [(Scope, &str); 3] = [
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
-         purge_history set_certificate get_certificate remove_certificate",
+         purge_history set_failover set_certificate get_certificate remove_certificate",
     ),
 ];
 /// Methods that run only over a connection that cannot be eavesdropped on.

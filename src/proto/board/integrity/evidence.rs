@@ -91,6 +91,11 @@ impl Integrity {
         cx.data.unwritable.dedup();
         let has_failed = self.reports.fault.is_some() || self.is_hung().contains(&true);
         if std::mem::replace(&mut cx.data.has_failed, has_failed) != has_failed {
+            // The other board of two writes without this one, although it is online.
+            if has_failed && self.end_all_horizons(cx.clock.high_water()) {
+                self.save(cx);
+                self.broadcast(cx);
+            }
             cx.notify(Notice::Pair);
         }
         let offline = cx

@@ -131,7 +131,7 @@ impl Integrity {
     /// Handles a peer's confirmation that this board has all of its records.
     pub(super) fn on_synced(&mut self, cx: &mut Context, from: Id, inherited: Vec<(Id, Stamp)>) {
         // A confirmation that does not follow this board's own request may predate its restart.
-        let is_current = cx.is_online(&from) && !cx.unsynced.contains(&from);
+        let is_current = cx.is_online(&from) && !cx.unsynced.contains(&from) && !cx.data.has_failed;
         if !is_current || cx.phase != Phase::Joined || cx.is_partial() || cx.is_discarding {
             return;
         }

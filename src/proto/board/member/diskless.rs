@@ -71,14 +71,14 @@ impl Member {
         }
     }
 
-    /// Removes the offline diskless members at whose address another one answers: a board that
+    /// Removes the offline diskless members whose address or name an online one has: a board that
     /// starts with its disk again, or with yet another temporary identity.
     pub(in crate::board) fn remove_former_identities(&mut self, cx: &mut Context) {
         let members = || cx.roster.iter().flat_map(Roster::members);
         let is_replaced = |old: &Contact| {
             let online = members().filter(|it| cx.is_online(&it.id));
             let mut contacts = online.filter_map(|it| cx.roster_contact(&it.id));
-            contacts.any(|it| it.endpoint == old.endpoint)
+            contacts.any(|it| it.endpoint == old.endpoint || it.name == old.name)
         };
         let offline =
             members().filter(|it| it.standing == Standing::Diskless && !cx.is_online(&it.id));

@@ -13,7 +13,7 @@ use roundel_base::pair::{self, Front, PairState, PairStatus};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::IntegrityMessage;
 
-/// The last status from each board of the roster, and this board's own.
+/// The last status from each other board, and this board's own.
 #[derive(Debug, Default)]
 pub(super) struct Statuses {
     received: BTreeMap<Id, (IncarnationId, u64, PairStatus)>,
@@ -61,10 +61,11 @@ impl Pair {
             .get(&from)
             .filter(|it| it.0 == life)
             .copied();
-        if !is_current || cx.roster_entry(&from).is_none() || last.is_some_and(|it| it.1 >= number)
-        {
+        if !is_current || last.is_some_and(|it| it.1 >= number) {
             return;
         }
+        // A joiner may get a status before its roster.
+        (self.statuses.received).retain(|id, _| cx.is_member(id) || cx.is_linked(id));
         self.statuses.received.insert(from, (life, number, status));
         self.note_heard(cx, &from);
         self.advance(cx);

@@ -71,12 +71,14 @@ impl<B: Backend> DavCall<B> {
         service.admit(&request, is_known).await?;
         let fallback = match access_key.as_ref().and_then(|it| service.restore_key(it)) {
             Some(_) => Fallback::Degraded(std::sync::Arc::default()),
-            None if matches!(request.head.method.as_str(), "GET" | "HEAD") => Fallback::Found,
+            None if matches!(request.head.method.as_str(), "GET" | "HEAD" | "PROPFIND") => {
+                Fallback::Found
+            }
             None => Fallback::Nothing,
         };
         Ok(DavCall {
             place: Place::parse(&request.head.target)?.1.unwrap_or_default(),
-            objects: service.objects_with(fallback),
+            objects: service.objects_with(fallback).with_local_claims(),
             service: service.clone(),
             request,
             access_key,
@@ -120,10 +122,19 @@ impl<B: Backend> DavCall<B> {
 
     /// Finds a file or a folder, which must exist.
     pub(super) async fn existing(&self, name: &ObjectName) -> Result<Resource, Rejection> {
-        self.objects
-            .resource(name)
-            .await?
-            .map_or_else(|| refused(404, MISSING), Ok)
+        let found = match self.objects.resource(name).await {
+            // Without a listing, a file that can be read can still be described.
+            Err(ObjectError::ListIncomplete) if self.request.head.method == "PROPFIND" => {
+                let file = self
+                    .objects
+                    .get(name)
+                    .await
+                    .or(Err(ObjectError::ListIncomplete))?;
+                Some(Resource::File(file))
+            }
+            found => found?,
+        };
+        found.map_or_else(|| refused(404, MISSING), Ok)
     }
 
     /// Checks that the folder around a new name exists.

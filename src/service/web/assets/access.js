@@ -4,6 +4,7 @@ import { Failure, call, poll } from './wire.js';
 import { ago, keyText, make, moment } from './word.js';
 import { button, byId, copyable, download, render, report } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
+import * as failover from './failover.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
@@ -41,7 +42,9 @@ export function show({ hash, addr, port }) {
 }
 
 /** Returns the start of URLs for other programs. Plain HTTP spares them the self-signed certificate. */
-export const origin = () => `${isPrivateRing() ? 'https' : 'http'}://${address}`;
+export const origin = () => `${isPrivateRing() ? 'https' : 'http'}://${host()}`;
+
+const host = () => failover.address() ?? address;
 
 const isPrivateRing = () => /** @type {{private_ring?: boolean}} */ (owner.current()).private_ring === true;
 
@@ -134,7 +137,7 @@ export function newS3Key(proposed) {
       reveal(isKeyed ? `S3 key ${name}` : 'Connect a backup program', [
         isKeyed ? 'Copy what you need now. The secret is not shown again.' : 'These commands work until the ring gets a cluster key.',
         ...s3Commands(key, bucket ?? (program === 'restic' ? 'backup' : 'files'), scope === 'read', program),
-        'Reserve this board’s address in your router, so that the commands keep working.']);
+        failover.advice()]);
       load();
     },
   });
@@ -183,7 +186,7 @@ export function newToken() {
       const path = bucket ? `files/${bucket}/lamp` : `kv/${encodeURIComponent(key).replaceAll('%2F', '/').replace(/[!'()*]/g, '\\$&')}`;
       reveal(`Token ${name}`, ['Copy it now. It is not shown again.', copyable(token),
         'With the command line:', copyable(`roundel ${command} --node ${address} --tls ${id} --token ${token}`),
-        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${address}/${path}`),
+        'With curl:', copyable(`curl -k ${isRead ? '' : '-X PUT -d on '}-H "Authorization: Bearer ${token}" https://${host()}/${path}`),
         'To use the command line without these options:', copyable(`roundel login --node ${address} --tls ${id} --token ${token}`)]);
       load();
     },
@@ -206,14 +209,14 @@ async function newHook() {
       { name: 'method', label: 'Script', options: methods.map((it) => [it.name, it.name]), when: only('method') }],
     async submit(values) {
       const { name, path } = await call('_create_hook', { name: values.name.trim(), [values.kind]: values[values.kind] });
-      const url = `http://${address}${path}`;
+      const url = `http://${host()}${path}`;
       const example = values.kind === 'count' ? '' : `${values.kind === 'prefix' ? '/temp' : ''}?value=21.5`;
       // A device shows nobody its errors, so the page checks that the ring can count.
       const warnings = values.kind !== 'count' ? [] : await call('_add_count', { key: values.count, by: 0 })
         .then(() => [], (error) => [make('p', { class: 'fault' }, `The webhook cannot count yet. ${error.message}`)]);
       reveal(`Webhook ${name}`, [...warnings, 'Copy this URL into the device now. It is not shown again.', copyable(url),
         'To try it:', copyable(`curl "${url}${example}"`),
-        'Reserve this board’s address in your router, so that the URL keeps working.']);
+        failover.advice()]);
       load();
     },
   });

@@ -4,6 +4,7 @@ import { call } from './wire.js';
 import { copyable } from './dom.js';
 import { edit, reveal } from './dialog.js';
 import * as access from './access.js';
+import * as failover from './failover.js';
 import * as owner from './owner.js';
 
 const SYSTEMS = [['windows', 'Windows'], ['mac', 'macOS'], ['linux', 'Linux'], ['app', 'An app, Home Assistant or rclone']];
@@ -43,8 +44,8 @@ export function connect() {
       reveal('Connect a drive', [STEPS[system], copyable(url),
         ...(key ? ['User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key)]
           : ['No password is needed until the ring gets a cluster key.']),
-        ...(/^(https|davs):/.test(url) ? ['The board’s certificate is self-signed, so tell the program to accept it.'] : []),
-        'Reserve this board’s address in your router, so that the drive keeps working.']);
+        ...(/^(https|davs):/.test(url) ? ['The certificate is self-signed, so tell the program to accept it.'] : []),
+        failover.advice()]);
     },
   });
 }

@@ -3,7 +3,7 @@
 
 import { call, poll } from './wire.js';
 import { called, many } from './word.js';
-import { ask } from './dialog.js';
+import { ask, choose } from './dialog.js';
 import * as owner from './owner.js';
 import * as ring from './ring.js';
 
@@ -123,7 +123,16 @@ function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its console and its own page show the same. It gets the `
       + 'cluster key and the same rights as the other boards.',
-  ], 'Accept', () => call('accept_node', { node: board.id }));
+  ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }));
+}
+
+/** Asks whether a new board replaces the one that is offline. */
+async function offerRemoval() {
+  const [dead, other] = ((await poll('get_cluster_state'))?.cluster.nodes ?? []).filter((it) => !it.alive && it.standing === 'member');
+  if (dead && !other && await choose(`Does the new board replace ${called(dead)}?`, [
+    'That board is offline. If it has died and is unplugged, remove it now. Backups go on meanwhile.'], 'Remove')) {
+    await call('remove_node', { node: dead.hash }).then(() => removed.add(dead.hash), () => forget(dead));
+  }
 }
 
 /** @param {{id: string, name: string}[]} boards */

@@ -8,6 +8,7 @@ import * as backup from './backup.js';
 import * as board from './board.js';
 import * as bucket from './bucket.js';
 import * as cards from './cards.js';
+import * as failover from './failover.js';
 import * as file from './file.js';
 import * as health from './health.js';
 import * as image from './image.js';
@@ -33,7 +34,7 @@ const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
   overview: () => [setup, summary, notify].map((it) => it.load()), files: file.load, data: bucket.load,
   automations: script.load, boards: board.ask, sites: site.load,
-  access: access.load, settings: () => [zone, notify].map((it) => it.load()),
+  access: access.load, settings: () => [zone, notify, failover].map((it) => it.load()),
 };
 const state = { node: null, cluster: null, stats: null, health: null };
 let clusterAt = 0;
@@ -78,7 +79,7 @@ if (!owner.isLocked) {
   check.start();
   space.start(showAll);
   notify.start(summary.show);
-  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary]) part.start();
+  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary, failover]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

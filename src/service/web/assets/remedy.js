@@ -4,6 +4,7 @@ import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
 import { ask, edit } from './dialog.js';
 import { purge } from './earlier.js';
+import * as failover from './failover.js';
 import * as key from './key.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
@@ -62,6 +63,8 @@ const makeRoom = () => [show('files'), ['Empty a trash…', chooseTrash], ...spa
 const REMEDIES = {
   board_offline: (it) => [show('boards'), ...remove(it)],
   board_removed: (it) => [...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  backups_stopped: () => [['Continue with this board…', failover.carryOn]],
+  ring_address: () => [['Confirm or change the address…', failover.change]],
   board_replaced: remove,
   board_awaited: remove,
   ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],

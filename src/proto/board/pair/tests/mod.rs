@@ -132,9 +132,7 @@ impl Home {
             (
                 it.commits,
                 [0, 1].map(|at| it.nodes[at].loads),
-                it.sent
-                    .get(&INTEGRITY_FRAME)
-                    .copied(),
+                it.sent.get(&INTEGRITY_FRAME).copied(),
             )
         };
         let (before, deadline) = (count(&self.world), self.world.now + SECOND * 10);

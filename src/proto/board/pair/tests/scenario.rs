@@ -263,6 +263,11 @@ fn boards_that_have_removed_each_other_rejoin_with_the_files_of_both() {
 
 #[test]
 fn power_cut_at_any_step_of_a_reunion_loses_no_file() {
+    let stride = if std::env::var_os("ROUNDEL_LONG").is_some() {
+        1
+    } else {
+        7
+    };
     for (seed, forgets) in [
         (0, [false; 2]),
         (1, [false; 2]),
@@ -270,7 +275,7 @@ fn power_cut_at_any_step_of_a_reunion_loses_no_file() {
         (3, [true; 2]),
         (2, [false, true]),
     ] {
-        let is_complete = (0..1_000).any(|number| {
+        let is_complete = (0..1_000).step_by(stride).any(|number| {
             println!("{seed} {forgets:?}, step {number}");
             let mut home = diverged(seed, forgets);
             home.start_both();

@@ -1,5 +1,7 @@
 //! `roundel nodes`: lists the boards of the ring; `--forget` removes one.
 
+mod failover;
+
 use std::io::Write;
 
 use serde_json::{Value, json};
@@ -30,6 +32,8 @@ pub struct Args {
     #[arg(long, value_name = "ID|NAME")]
     forget: Option<String>,
     #[command(flatten)]
+    failover: failover::Options,
+    #[command(flatten)]
     pub(super) client: ClientArgs,
 }
 
@@ -58,8 +62,20 @@ async fn find_awaited(client: &mut Client, query: &str) -> Result<String, Failur
 /// unknown.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
+    if args
+        .failover
+        .run(&mut client, args.client.json, out)
+        .await?
+    {
+        return Ok(());
+    }
     if let Some(query) = &args.forget {
-        let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+        let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
+        // A board that runs without its disk, or a replacement, may have the offline one's name.
+        let is_meant = |it: &Node| !it.alive && it.name.as_ref() == Some(query);
+        if state.cluster.nodes.iter().any(is_meant) {
+            state.cluster.nodes.retain(is_meant);
+        }
         let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
             Err(unknown) if unknown.kind() == Kind::NotFound => {
                 match find_removed_voter(&mut client, query).await {

@@ -1,0 +1,62 @@
+//! Chooses the address that is handed out to other programs.
+
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use super::rpc::Client;
+use super::shape::{self, ClusterState, NodeState};
+use crate::failure::Failure;
+use crate::output::out::{escaped, note};
+
+/// Returns the result of `get_failover`, which is null for an older board or a limited token.
+pub(crate) async fn failover(client: &mut Client) -> Value {
+    client
+        .call_as("_get_failover", &json!({}))
+        .await
+        .unwrap_or_default()
+}
+
+/// Returns the ring's host and port. Without those it returns `board`, and says what that means.
+pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String {
+    let state = failover(client).await;
+    if let Some(address) = state["address"].as_str() {
+        return escaped(address);
+    }
+    let ring = client
+        .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
+        .await;
+    if !board.ip().is_loopback() && ring.is_ok_and(|it| it.cluster.nodes.len() > 1) {
+        let name = state["name"]
+            .as_str()
+            .map(|it| format!("use {} where it resolves, or ", escaped(it)));
+        note(&format!(
+            "{board} is one board, and fails when that does; {}give the ring an address with \
+             `roundel nodes --address`",
+            name.unwrap_or_default()
+        ));
+    }
+    board.to_string()
+}
+
+/// Returns the host and port at which other machines reach the ring.
+pub(crate) async fn for_others(client: &mut Client) -> Result<String, Failure> {
+    let mut address = client.address();
+    if address.ip().is_loopback() {
+        let node: NodeState = client.call_as("get_node_state", &json!({})).await?;
+        let announced = shape::address(node.addr.as_deref(), node.port);
+        address = announced.and_then(|it| it.parse().ok()).unwrap_or(address);
+    }
+    Ok(of_ring_or(client, address).await)
+}
+
+/// Returns the start of a ring's URLs. A private ring serves other machines only over TLS.
+pub(crate) fn origin(address: &str, is_private: bool) -> String {
+    let is_local = address
+        .parse()
+        .is_ok_and(|it: SocketAddr| it.ip().to_canonical().is_loopback());
+    format!(
+        "http{}://{address}",
+        if is_private && !is_local { "s" } else { "" }
+    )
+}

@@ -1,0 +1,75 @@
+//! Connects the failover to the card's script `ring-address`, which is root and holds the ring's
+//! address. Its files are beside the `--address-file`.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+use roundel_base::owner::Credential;
+use roundel_runtime::driver::Handle;
+use roundel_security::identity::Identity;
+use roundel_service::Service;
+use roundel_service::failover::{System, run};
+
+const FIFO: &str = "ring-address.fifo";
+
+/// The system of a running board.
+#[derive(Clone)]
+pub(super) struct Host {
+    pub(super) address_file: Option<PathBuf>,
+    pub(super) has_mdns: bool,
+    pub(super) credential: watch::Receiver<Option<Credential>>,
+}
+
+impl Host {
+    /// Starts the upkeep. It holds the service, so it must be stopped before the store can close.
+    pub(super) fn start(&self, service: Service<Handle>, handle: &Handle) -> AbortHandle {
+        tokio::spawn(run(service, Box::new(self.clone()), handle.front())).abort_handle()
+    }
+
+    /// Stops the upkeep, and frees the address for another board.
+    pub(super) fn stop(&self, upkeep: &AbortHandle) {
+        upkeep.abort();
+        self.direct("off - -");
+    }
+
+    fn fifo(&self) -> Option<PathBuf> {
+        Some(self.address_file.as_ref()?.with_file_name(FIFO)).filter(|it| it.exists())
+    }
+}
+
+impl System for Host {
+    fn has_mdns(&self) -> bool {
+        self.has_mdns
+    }
+
+    fn direct(&self, line: &str) -> bool {
+        let Some(path) = self.fifo() else {
+            return false;
+        };
+        let fifo = File::options()
+            .write(true)
+            .custom_flags(nix::libc::O_NONBLOCK)
+            .open(path);
+        // A line that is lost is repeated, and the script drops the address without any.
+        let _ = fifo.and_then(|mut it| it.write_all(format!("{line}\n").as_bytes()));
+        true
+    }
+
+    fn offer(&self) -> Option<String> {
+        let text = fs::read_to_string(self.fifo()?.with_file_name("ring-offer"));
+        Some(text.unwrap_or_default().trim().to_owned())
+    }
+
+    fn generate_key(&self) -> Option<Vec<u8>> {
+        Identity::generate().ok()
+    }
+
+    fn credential(&self) -> Option<Credential> {
+        self.credential.borrow().clone()
+    }
+}

@@ -1,0 +1,124 @@
+//! `get_failover`, `set_failover`, and the action `carry_on` of `check_data`.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde_json::json;
+
+use roundel_base::access::Access;
+use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::id::Id;
+use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::pair::{FailoverChange, PairState};
+
+use super::setting::{Certificate, Chosen, Lease, LocalCertificate, NoFailover, ring_host};
+use super::{Failover, LOCAL_NAME};
+use crate::Backend;
+use crate::setting::Setting;
+
+/// The owner waits this often, and this long each time, for the mark to be stored.
+const POLLS: (u32, Duration) = (80, Duration::from_millis(50));
+
+impl<B: Backend> Failover<'_, B> {
+    /// Gives the waiting board the mark, and returns once it serves.
+    pub(crate) async fn carry_on(&self) -> Result<Reply, CallError> {
+        self.service
+            .board
+            .call(Call::Check(CheckCall::CarryOn))
+            .await?;
+        for _ in 0..POLLS.0 {
+            if let PairState::Marked(_) = self.service.objects().pair_state().await {
+                return Ok(Reply::Done);
+            }
+            self.service.sleep(POLLS.1).await;
+        }
+        Err(CallError::unavailable(
+            "the board could not store the decision yet; see `roundel status`",
+        ))
+    }
+
+    /// Applies the changes, and describes the result.
+    pub(crate) async fn change(&self, change: FailoverChange) -> Result<Reply, CallError> {
+        match change.address.as_deref() {
+            None => {}
+            Some("auto") => {
+                self.store::<Chosen>(None).await?;
+                let lease = Lease::get(&self.state.program(), "");
+                self.store(lease.map(|it| Lease {
+                    previous: None,
+                    ..it
+                }))
+                .await?;
+            }
+            Some("none") => self.store(Some(Chosen { host: None })).await?,
+            Some(text) => {
+                let host = Some(self.check_host(text).await?);
+                self.store(Some(Chosen { host })).await?;
+            }
+        }
+        if let Some(is_on) = change.is_on {
+            self.store((!is_on).then_some(NoFailover {})).await?;
+        }
+        if let Some(is_local) = change.is_local {
+            self.store(is_local.then_some(LocalCertificate {})).await?;
+        }
+        Ok(Reply::Check(CheckReply::Failover(self.describe().await)))
+    }
+
+    async fn check_host(&self, text: &str) -> Result<String, CallError> {
+        let host = text.trim().trim_end_matches('.').to_ascii_lowercase();
+        let overview = self.service.overview().await?;
+        let mut own = overview.members.iter().filter_map(|it| it.endpoint);
+        let is_label = |it: &str| {
+            let is_legal = |it: u8| it.is_ascii_alphanumeric() || it == b'-';
+            (1..=63).contains(&it.len()) && it.bytes().all(is_legal) && !it.starts_with('-')
+        };
+        let is_valid = match host.parse::<Ipv4Addr>() {
+            Ok(it) => (1..224).contains(&it.octets()[0]) && !it.is_loopback(),
+            Err(_) => {
+                let last = host.rsplit('.').next().unwrap_or_default();
+                let is_name = last.starts_with(|it: char| it.is_ascii_alphabetic());
+                is_name && host.len() <= 253 && host.split('.').all(is_label) && host != "localhost"
+            }
+        };
+        let reason = if !is_valid || matches!(host.as_str(), "on" | "off" | "auto" | "none") {
+            "the ring's address must be an IPv4 address of your network or a host name, without \
+             http:// and a port; or give auto or none"
+        } else if own.any(|it| it.ip().to_string() == host) {
+            "that is the address of one board; choose one that no device has, and that your router \
+             does not hand out"
+        } else if self.service.keys().access == Access::Provisional {
+            "confirm the ring first, with `roundel key confirm`: until then anybody could send its \
+             clients elsewhere"
+        } else {
+            return Ok(host);
+        };
+        Err(CallError::Invalid(reason.into()))
+    }
+
+    async fn describe(&self) -> String {
+        let (state, synced_ms) = match self.service.objects().pair_state().await {
+            PairState::Ordinary => ("ordinary", None),
+            PairState::Deciding => ("deciding", None),
+            PairState::Comparing => ("comparing", None),
+            PairState::Marked(_) => ("alone", None),
+            PairState::Waiting { synced_ms } => ("waiting", synced_ms),
+        };
+        let (program, port) = (self.state.program(), self.service.env().endpoint.port());
+        let certified = Certificate::get(&program, "").and_then(|it| it.certified());
+        let source = match self.offer() {
+            _ if Chosen::get(&program, "").is_some() => "owner",
+            _ if ring_host(&program).is_some() => "router",
+            Some(offer) if offer.ends_with(" own") => "refused",
+            Some(_) => "pending",
+            None => "manual",
+        };
+        let view = json!({"on": NoFailover::get(&program, "").is_none(), "state": state,
+            "synced_ms": synced_ms, "source": source,
+            "address": ring_host(&program).map(|it| format!("{it}:{port}")),
+            "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
+            "local": LocalCertificate::get(&program, "").is_some(),
+            "fingerprint": certified.and_then(|it| Some(Id::of(it.cert.first()?)))});
+        view.to_string()
+    }
+}

@@ -1,0 +1,241 @@
+//! Keeps clients working when a board dies: one address, one certificate and one login for the
+//! ring. `proto/board/pair` elects the board that serves them.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `setting` | the stored settings |
+//! | `method` | `get_failover` and `set_failover` |
+//! | `upkeep` | directs the script that holds the address, and issues the certificate |
+//! | `session` | the owner's sessions at the ring's name or address |
+
+mod method;
+mod session;
+mod setting;
+mod upkeep;
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use bytes::Bytes;
+use rustls::sign::CertifiedKey;
+use tokio::sync::{Notify, watch};
+
+use roundel_base::call::{Call, CallError, Overview, Reply};
+use roundel_base::owner::Credential;
+use roundel_base::program::{Author, Authority, Program};
+use roundel_base::sync::lock;
+use roundel_base::version::Version;
+
+pub use upkeep::run;
+
+use self::setting::{Certificate, Lease, LocalCertificate, ring_host};
+use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::setting::Setting;
+use crate::{Backend, Service};
+
+/// The ring's name in mDNS.
+const LOCAL_NAME: &str = "roundel.local";
+/// The first byte of a relayed request for the address that the router has offered.
+const ASK_OFFER: u8 = 3;
+/// The first byte of a relayed list of sessions.
+const SESSIONS: u8 = 4;
+/// The boards that get those requests. Only the lowest ids serve the ring's address.
+const BOARDS_MAX: usize = 8;
+
+/// The parts of the node that the failover needs.
+pub trait System: Send + Sync {
+    /// Returns whether the board answers for `roundel.local`.
+    fn has_mdns(&self) -> bool;
+    /// Sends a line to the card's script `ring-address`. Returns false if there is no such script.
+    fn direct(&self, line: &str) -> bool;
+    /// Returns the last result of that script, or `None` if there is no such script.
+    fn offer(&self) -> Option<String>;
+    /// Generates a private key, as a PKCS#8 document.
+    fn generate_key(&self) -> Option<Vec<u8>>;
+    /// Returns the owner's current credential.
+    fn credential(&self) -> Option<Credential>;
+}
+
+/// The state of the failover on one board.
+pub struct FailoverState {
+    program: watch::Receiver<Arc<Program>>,
+    system: OnceLock<Box<dyn System>>,
+    certified: Mutex<Option<(Version, Arc<CertifiedKey>)>>,
+    sessions: Mutex<session::Sessions>,
+    /// Wakes the upkeep.
+    changed: Notify,
+}
+
+impl FailoverState {
+    pub(crate) fn new(program: watch::Receiver<Arc<Program>>) -> Self {
+        FailoverState {
+            program,
+            system: OnceLock::new(),
+            certified: Mutex::default(),
+            sessions: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    fn program(&self) -> Arc<Program> {
+        self.program.borrow().clone()
+    }
+
+    fn has_mdns(&self) -> bool {
+        self.system.get().is_some_and(|it| it.has_mdns())
+    }
+
+    /// Returns whether a host without a port is the ring's address.
+    pub(crate) fn is_ring_address(&self, host: &str) -> bool {
+        ring_host(&self.program()).is_some_and(|it| is_same_host(host, &it))
+    }
+
+    /// Returns the ring's certificate, if it is for the name that a client has asked for, or else
+    /// for the address to which it has connected.
+    pub fn certificate_for(&self, name: Option<&str>, local: IpAddr) -> Option<Arc<CertifiedKey>> {
+        let program = self.program();
+        let version = Certificate::version(&program, "")?;
+        let is_wanted = match name {
+            Some(name) if is_same_host(name, LOCAL_NAME) => {
+                LocalCertificate::get(&program, "").is_some()
+            }
+            Some(name) => self.is_ring_address(name),
+            None => self.is_ring_address(&local.to_string()),
+        };
+        let mut certified = lock(&self.certified);
+        if is_wanted && certified.as_ref().is_none_or(|it| it.0 != version) {
+            *certified = Some((
+                version,
+                Arc::new(Certificate::get(&program, "")?.certified()?),
+            ));
+        }
+        certified
+            .as_ref()
+            .filter(|_| is_wanted)
+            .map(|it| it.1.clone())
+    }
+
+    /// Handles a member that has come online.
+    pub fn on_member_online(&self) {
+        lock(&self.sessions).on_member_online();
+        self.changed.notify_one();
+    }
+}
+
+fn is_same_host(sent: &str, known: &str) -> bool {
+    sent.strip_suffix('.')
+        .unwrap_or(sent)
+        .eq_ignore_ascii_case(known)
+}
+
+/// The failover of a service's ring.
+pub(crate) struct Failover<'a, B> {
+    service: &'a Service<B>,
+    state: &'a FailoverState,
+}
+
+impl<'a, B: Backend> Failover<'a, B> {
+    pub(crate) fn new(service: &'a Service<B>) -> Self {
+        let state = service.failover_state();
+        Failover { service, state }
+    }
+
+    /// Answers a relayed request, if it is one of this module.
+    pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        match request {
+            [ASK_OFFER] => Some(self.offer().unwrap_or_default().into()),
+            [SESSIONS, list @ ..] => {
+                let list = serde_json::from_slice(list).ok()?;
+                lock(&self.state.sessions).merge(self.service.now().time, list);
+                Some(Bytes::new())
+            }
+            _ => None,
+        }
+    }
+
+    fn offer(&self) -> Option<String> {
+        self.state.system.get()?.offer()
+    }
+
+    /// Sends a request to the other online members, and returns their answers.
+    async fn ask_members(&self, overview: &Overview, request: Bytes) -> Vec<Bytes> {
+        let others = overview
+            .members
+            .iter()
+            .filter(|it| it.alive && it.id != overview.id);
+        let calls = others.take(BOARDS_MAX).map(|it| Call::Relay {
+            dest: it.id,
+            request: request.clone(),
+        });
+        let calls = Vec::from_iter(calls.map(|it| self.service.board.call(it)));
+        let replies = crate::rpc::join_all(calls.into_iter()).await.into_iter();
+        let answer = |reply| match reply {
+            Ok(Reply::Relayed(answer)) => answer,
+            _ => None,
+        };
+        replies.filter_map(answer).collect()
+    }
+
+    /// Stores or removes a setting in the board's own name.
+    async fn store<T: Setting>(&self, value: Option<T>) -> Result<(), CallError> {
+        let author = Author {
+            by: Authority::Key,
+            key: self
+                .service
+                .keys()
+                .keyring
+                .as_ref()
+                .map_or([0; 8], |it| it.current.kid().0),
+            board: self.service.env().id,
+        };
+        self.service.settings().replace(value, author).await
+    }
+
+    /// Gives `roundel.local` the ring's certificate at the first claim. In a ring that was claimed
+    /// by an older release, clients may have pinned a board's key there.
+    pub(crate) async fn on_first_claim(&self) {
+        if self.state.has_mdns()
+            && self
+                .service
+                .overview()
+                .await
+                .is_ok_and(|it| it.outdated.is_empty())
+        {
+            // Without it, the name keeps the certificates of the boards.
+            let _ = self.store(Some(LocalCertificate {})).await;
+        }
+    }
+
+    /// Adds the alert of an address that has changed, or that this board cannot take.
+    pub(crate) fn add_alerts(&self, report: &mut Report) {
+        let program = self.state.program();
+        let Some(host) = ring_host(&program) else {
+            return;
+        };
+        let lease = Lease::get(&program, "").filter(|it| it.address.to_string() == host);
+        let text = if let Some(previous) = lease.and_then(|it| it.previous) {
+            format!(
+                "The router has changed the ring's address from {previous} to {host}. Backup \
+                 programs and drives fail until you enter the new one in them. Then run `roundel \
+                 nodes --address auto`."
+            )
+        } else if self
+            .offer()
+            .is_some_and(|it| it == format!("{host} unusable"))
+        {
+            format!(
+                "No board can take the ring's address {host}: another device has it, or it is not \
+                 in this network. Choose a free one with `roundel nodes --address ADDRESS`, and \
+                 enter it in your backup programs and drives."
+            )
+        } else {
+            return;
+        };
+        report.alerts.push(Alert::new(
+            AlertKind::RingAddress,
+            Subject::Ring,
+            "address".into(),
+            text,
+        ));
+    }
+}

@@ -1,0 +1,65 @@
+//! Says whether the ring still serves its files while boards are offline.
+
+use roundel_base::call::{NodeState, Overview};
+use roundel_base::member::Standing;
+use roundel_base::pair::{COUNTER_COMPARING, COUNTER_DECIDING, COUNTER_MARKED, COUNTER_WAITING};
+
+use super::alert::{Alert, AlertKind, Severity, Subject};
+use super::board::{name_of, own_name, prefix_of};
+use super::report::{Report, counter};
+
+const KEY: &str = "backups";
+const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
+
+/// Returns the sentence that follows the outage of a board, if the other one has taken over.
+pub(crate) fn reassurance(overview: &Overview) -> &'static str {
+    counter(overview, COUNTER_MARKED).map_or("", |_| " Backups go on with the other board.")
+}
+
+/// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
+pub(super) fn add_alerts(report: &mut Report) {
+    let overview = &report.overview;
+    for alert in report
+        .alerts
+        .iter_mut()
+        .filter(|it| it.kind == AlertKind::BoardOffline)
+    {
+        alert.text += reassurance(overview);
+    }
+    let holders = overview
+        .members
+        .iter()
+        .filter(|it| matches!(it.standing, Standing::Member | Standing::Leaving));
+    let offline = Vec::from_iter(holders.clone().filter(|it| !it.alive).map(name_of));
+    let (count, has) = (holders.count(), |name| counter(overview, name).is_some());
+    let of_ring = |kind, text| Alert::new(kind, Subject::Ring, KEY.into(), text);
+    let is_running = overview.cluster.is_some() && overview.state != NodeState::Stop;
+    report.alerts.push(if is_running && offline.len() == count {
+        let (me, names) = (own_name(overview), offline.join(", "));
+        let text = format!(
+            "This board serves nothing, because no board with the ring's data is online. Switch on \
+             one of these: {names}. If they are lost, erase no disk, and get the files from one \
+             with `roundel extract`."
+        );
+        Alert::new(AlertKind::Membership, Subject::Board(me.clone()), prefix_of(&me) + "NoData", text)
+    } else if has(COUNTER_WAITING) {
+        of_ring(AlertKind::BackupsStopped, format!(
+            "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
+             the other board working, or choose Continue with this board on the web page, or run \
+             `roundel nodes --carry-on`."
+        ))
+    } else if has(COUNTER_COMPARING) {
+        let text = "Both boards have changed files alone, and are comparing them. Files are \
+                    unavailable meanwhile. If this lasts for an hour, switch one board off.";
+        Alert { severity: Severity::Degraded, ..of_ring(AlertKind::Repairing, text.into()) }
+    } else if has(COUNTER_MARKED) || has(COUNTER_DECIDING) || offline.len() <= usize::from(count > 2) {
+        return;
+    } else if report.room.bytes().is_some() {
+        of_ring(AlertKind::Membership, format!(
+            "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
+             remove those that have died with `roundel nodes --forget NAME`."
+        ))
+    } else {
+        return;
+    });
+}

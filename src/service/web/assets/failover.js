@@ -1,0 +1,82 @@
+// The ring's address, and one board of two that carries on alone.
+
+import { call, poll } from './wire.js';
+import { moment, say } from './word.js';
+import { button, byId, render } from './dom.js';
+import { ask, edit } from './dialog.js';
+import * as owner from './owner.js';
+
+/**
+ * @typedef {object} Failover The result of `get_failover`.
+ * @property {boolean} on
+ * @property {?number} synced_ms
+ * @property {?string} address
+ * @property {string} source
+ * @property {?string} name
+ * @property {boolean} local
+ * @property {?string} fingerprint
+ */
+
+const REFRESH_MS = 4000;
+/** @type {Record<string, string>} */
+const WITHOUT_ADDRESS = {
+  pending: 'It gets one from your router once it has two boards.',
+  refused: 'Your router gives it none, so enter one.',
+  manual: 'If you have a name or an address that moves between the boards, enter it.',
+};
+/** @type {?Failover} */
+let state = null;
+
+export function start() {
+  load();
+  setInterval(() => document.hidden || load(), REFRESH_MS);
+}
+
+/** Returns the ring's host and port, if it has them. */
+export const address = () => state?.address;
+
+/** Returns the sentence that goes with an address that is handed out. */
+export const advice = () => (state?.address ? 'This is the ring’s address. It keeps working when a board fails.'
+  : 'This is the address of one board, so reserve it in your router. It stops working when that board fails: '
+    + `${state?.name ? `use ${state.name} instead if your program finds that name, or ` : ''}give the ring an address under Settings.`);
+
+/** @type {(it: Failover) => ?string} The ring's certificate, if this page is served with it. */
+const certificateOf = (it) => (location.protocol === 'https:'
+  && [it.address, it.local && it.name].includes(location.host) ? it.fingerprint : null);
+
+export async function load() {
+  /** @type {?Failover} */
+  const next = await poll('_get_failover');
+  if (!next) return;
+  if (state && certificateOf(state) !== certificateOf(next)) {
+    ask('The ring has a new certificate', ['Your browser will warn you once more. Accept the certificate as you did before.'],
+      'Reload', async () => location.reload());
+  }
+  state = next;
+  say(byId('failover-state'), `${next.on ? 'If one board of two fails, backups go on with the other.' : 'Failover is off: if one board of two fails, backups stop.'} ${
+    next.address ? `The ring’s address is ${next.address}.` : `The ring has no address of its own. ${WITHOUT_ADDRESS[next.source] ?? ''}`}`);
+  render(byId('failover-actions'), owner.rules(), () => [owner.rules() && button('Change…', change)]);
+}
+
+export function change() {
+  const chosen = state?.source === 'owner' ? state.address?.replace(/:\d+$/, '') ?? 'none' : '';
+  edit({
+    title: 'When a board fails',
+    fields: [{ name: 'address', label: 'The ring’s address', value: chosen, isOptional: true,
+      hint: 'Leave this empty to use the one from your router. Otherwise enter one of your network that no device has, and that the router does not hand out.' },
+    { name: 'on', label: 'One board of two', value: String(state?.on), options: [['true', 'Carries on alone'], ['false', 'Waits for the other']] },
+    { name: 'local', label: 'Certificate for roundel.local', value: String(state?.local), when: () => Boolean(state?.name),
+      options: [['true', 'The same on all boards'], ['false', 'Each board’s own']] }],
+    submit: (values) => call('_set_failover', {
+      address: values.address.trim() || 'auto', on: values.on === 'true', local: state?.name ? values.local === 'true' : undefined,
+    }).then(load),
+  });
+}
+
+export async function carryOn() {
+  await load();
+  ask('Continue with this board?', [`The boards were last in sync at ${state?.synced_ms ? moment(state.synced_ms) : 'an unknown time'}.`,
+    'Has the other board run alone since then? If so, its newer files are missing here until it is back, and a program that syncs from the ring may delete its own copies of them.',
+    'If both went off together, as in a power cut, it is safe to continue. The other board stays a member.'],
+  'Continue', () => call('_check_data', { action: 'carry_on' }));
+}
