@@ -52,6 +52,7 @@ rclone rclone
 s3cmd s3cmd
 litmus litmus
 cadaver cadaver
+keepalived keepalived
 etcdctl etcd-client
 LIST
 [ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"

@@ -99,6 +99,19 @@ impl Card {
         run("mount", &["-o", "remount,abort", &text(&self.path())]);
     }
 
+    /// Makes all writes hang, as a disk does that no longer answers.
+    pub fn freeze(&self) {
+        run("fsfreeze", &["--freeze", &text(&self.path())]);
+    }
+
+    /// Lets the writes continue, if they hang. Until then their process cannot be killed.
+    pub fn thaw(&self) {
+        let _ = Command::new("fsfreeze")
+            .arg("--unfreeze")
+            .arg(self.path())
+            .output();
+    }
+
     /// A process that another thread is starting holds this process's open files until its exec.
     fn unmount(&self) {
         until("the card is unmounted", Duration::from_secs(10), || {

@@ -111,6 +111,12 @@ impl Dhcp {
         Dhcp::spawn(lab, third, &["--port=0"])
     }
 
+    /// Starts a server that gives each hardware address one lease, whatever its client id.
+    pub fn start_ignoring_client_ids(lab: &Lab) -> Self {
+        guest::hub_ip(lab, "addr add 10.77.255.1/16 dev br0\n");
+        Dhcp::spawn(lab, 200, &["--port=0", "--dhcp-ignore-clid"])
+    }
+
     /// Starts a server that also sends two search domains and serves DNS. Only names in
     /// `search.example` resolve, all to the loopback address.
     fn start_with_dns(lab: &Lab) -> Self {

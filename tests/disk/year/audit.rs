@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use super::Year;
 use super::family::{make_s3_key, restic_environment};
-use super::house::{TIME_MAX, shell};
 use crate::home::{extract, files_below};
+use crate::house::{TIME_MAX, shell};
 
 /// The last replica of a write may follow its acknowledgement by this much.
 const REPLICA_DELAY: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use roundel_test_support::client::Client;
 use roundel_test_support::lab::Board;
 use serde_json::Value;
 
-use super::house::{House, shell};
+use crate::house::{House, shell};
 
 /// A photo is one block, and large enough to be a file of its own on the disk.
 const PHOTO_BYTES: usize = 70_000;

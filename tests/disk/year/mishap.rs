@@ -14,8 +14,8 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::Year;
-use super::house::Defect;
 use crate::home::files_below;
+use crate::house::Defect;
 
 /// Free bytes that leave room for keys, and none for files.
 const SMALL_DISK_FREE_BYTES: u64 = 200 << 20;

@@ -15,7 +15,6 @@
 
 mod audit;
 mod family;
-mod house;
 mod mishap;
 mod owner;
 
@@ -38,9 +37,9 @@ use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::wait::poll;
 
 use self::family::Family;
-use self::house::{GRACE_TIME, House, TIME_MAX};
 use self::mishap::{MISHAPS, Mishap};
 use crate::ROUNDEL;
+use crate::house::{GRACE_TIME, House, TIME_MAX};
 
 const PREVIOUS_RELEASE: &str = "9736fbc";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

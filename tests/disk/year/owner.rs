@@ -6,10 +6,13 @@ use std::fs;
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use super::house::{Defect, House};
+use crate::house::{Defect, House};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 6] = [
+const INFORMATION: [&str; 8] = [
+    "are comparing them",
+    // Each of those boards has a message of its own.
+    "Switch the offline ones on",
     // The relative's board is on, and another board takes the link over.
     "has no link",
     // It ends at the first pass after the owner's `undo`.
@@ -54,6 +57,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.enlarge_disk(at);
             house.machines[at].defect = None;
         }
+        _ if says("nodes --carry-on") => run_quoted(house, problem, "nodes --carry-on"),
         _ if says("has taken the place of") || says("may return") => {
             run_quoted(house, problem, "nodes --forget")
         }
@@ -89,7 +93,11 @@ fn run_quoted(house: &House, problem: &str, verb: &str) {
         .filter_map(|it| it.strip_prefix("roundel "));
     let command = quoted.find(|it| it.starts_with(verb));
     let command = command.unwrap_or_else(|| panic!("no `roundel {verb}` in: {problem}"));
-    let consent = if verb == "undo" { " --yes" } else { "" };
+    let consent = if matches!(verb, "undo" | "nodes --carry-on") {
+        " --yes"
+    } else {
+        ""
+    };
     let output = house.try_command(house.working(), &format!("{command}{consent}"));
     // A message may arrive after its problem has ended. If it has not, the month never ends.
     super::say(&format!("the owner runs `{command}`: {output:?}"));

@@ -9,7 +9,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use roundel_base::call::{HealthProblem, Reply};
+use roundel_base::owner::Credential;
 use roundel_base::problem::Problem;
+use roundel_service::failover::System;
 use roundel_service::machine::{Machine, Report, Request};
 use roundel_service::update::{Image, Installer, LastUpdate, ProgressFuture, UpdateRequest};
 use serde_json::{Value, json};
@@ -89,6 +91,36 @@ impl Machine for Board {
     }
 }
 
+impl System for Board {
+    fn has_mdns(&self) -> bool {
+        false
+    }
+
+    fn direct(&self, _: &str) -> bool {
+        false
+    }
+
+    fn offer(&self) -> Option<String> {
+        Some("10.0.0.200 unusable".into())
+    }
+
+    fn generate_key(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn credential(&self) -> Option<Credential> {
+        None
+    }
+}
+
+fn set_router(answers: bool) {
+    FIRST.with_ring(|ring| {
+        ring.nodes
+            .iter_mut()
+            .for_each(|it| it.reaches_router = Some(answers))
+    });
+}
+
 fn in_ring(size: usize, workload: impl AsyncFnOnce() + Send + 'static) {
     let run = move || {
         world::run(size as u64, 4, async move {
@@ -106,6 +138,7 @@ fn in_ring(size: usize, workload: impl AsyncFnOnce() + Send + 'static) {
                 });
             });
             add_ring(size).await;
+            set_router(true);
             insist(
                 0,
                 "add_notification",
@@ -233,8 +266,9 @@ async fn check(row: &Row) {
 fn every_problem_reaches_every_reader() {
     let mut failed = Vec::new();
     let cases = table::ROWS.iter().flat_map(|it| [(it, 2), (it, 3)]);
-    // A ring of two removes no board by itself.
-    for (row, size) in cases.filter(|it| (it.0.kind, it.1) != ("board_awaited", 2)) {
+    // A ring of two removes no board by itself, and one of three needs no router.
+    let impossible = [("board_awaited", 2), ("backups_stopped", 3)];
+    for (row, size) in cases.filter(|it| !impossible.contains(&(it.0.kind, it.1))) {
         println!("{} in a ring of {size}", row.kind);
         let result = std::panic::catch_unwind(|| in_ring(size, async || check(row).await));
         failed.extend(result.err().map(|_| (row.kind, size)));

@@ -8,7 +8,7 @@ use roundel_base::integrity::Finding;
 use roundel_base::object::key::is_block;
 use serde_json::{Value, json};
 
-use super::{FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, read, settle};
+use super::{FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, read, set_router, settle};
 use crate::client::{self, http, insist};
 use crate::executor::sleep;
 use crate::line;
@@ -61,6 +61,10 @@ macro_rules! injected {
 pub(super) const ROWS: &[Row] = &[
     row!(board_offline, degraded, ["offline since", "back online. The ring keeps"],
         SECOND_BOARD.kill(), SECOND_BOARD.start()),
+    row!(backups_stopped, needs_you, ["Backups have stopped", "Resolved: Backups"],
+        { set_router(false); SECOND_BOARD.kill() }, SECOND_BOARD.start()),
+    own(row!(ring_address, needs_you, ["another device has it", "Resolved"],
+        choose_used_address().await, call("set_failover", json!({"address": "none"})).await)),
     row!(board_removed, needs_you, ["was removed, so", "of the ring. The ring keeps"],
         { SECOND_BOARD.kill(); forget().await }, dismiss("board").await),
     row!(board_awaited, degraded, ["is not freed", "no longer part"],
@@ -166,6 +170,12 @@ async fn await_board() {
         json!({"url": "http://phone/", "after_s": 16}),
     )
     .await;
+}
+
+async fn choose_used_address() {
+    let fronts = tokio::sync::watch::channel(Default::default()).1;
+    drop(FIRST.spawn(async |it| roundel_service::failover::run(it, Box::new(FIRST), fronts).await));
+    call("set_failover", json!({"address": "10.0.0.200"})).await;
 }
 
 fn set_capacity(bytes: u64) {

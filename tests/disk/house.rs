@@ -21,6 +21,10 @@ pub const GRACE_TIME: Duration = Duration::from_secs(30);
 const TOMBSTONE_AGE_S: u32 = 30;
 const NAMES: [&str; 3] = ["attic", "cellar", "shed"];
 const DISK_MIB: u64 = 640;
+const RING_ADDRESS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/board/common/root/lib/roundel/ring-address"
+);
 
 /// A hardware fault of a board.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,6 +44,17 @@ pub struct Machine {
     pub daemon: Option<Daemon>,
     pub defect: Option<Defect>,
     pub program: PathBuf,
+    /// The card's script that holds the ring's address.
+    script: Option<Process>,
+}
+
+impl Machine {
+    fn stop_script(&mut self) {
+        if let Some(mut script) = self.script.take() {
+            script.signal(Signal::SIGTERM);
+            script.wait_exit(TIME_MAX);
+        }
+    }
 }
 
 /// The hosts of the lab are the boards, then a laptop, then the router.
@@ -48,6 +63,7 @@ pub struct House<'a> {
     pub machines: Vec<Machine>,
     /// The boards' addresses, as the router has assigned them.
     pub addresses: Arc<Mutex<Vec<Ipv4Addr>>>,
+    has_cards: bool,
 }
 
 /// Runs a script on a host. Returns its output, as an error if the script fails.
@@ -65,13 +81,23 @@ pub fn shell(host: &Board, directory: &Path, script: &str) -> Result<String, Str
 }
 
 impl<'a> House<'a> {
+    /// Starts plain programs with short timers.
     pub fn new(lab: &'a Lab, boards: usize, program: &Path, key_byte: &str) -> Self {
+        Self::start(lab, boards, program, key_byte, false)
+    }
+
+    /// Starts boards with the settings of a card, and with its script `ring-address`.
+    pub fn of_cards(lab: &'a Lab, boards: usize, program: &Path) -> Self {
+        Self::start(lab, boards, program, "01", true)
+    }
+
+    fn start(lab: &'a Lab, boards: usize, program: &Path, key_byte: &str, has_cards: bool) -> Self {
         let key = format!("roundel-key-1 0 {}\n", key_byte.repeat(32));
         fs::write(lab.directory().join("cluster.key"), key).unwrap();
-        let settings = format!(
-            "on_terminate = 'stop'\ngrace_time_s = {}\ntombstone_age_s = {TOMBSTONE_AGE_S}\n",
-            GRACE_TIME.as_secs()
-        );
+        let grace_s = GRACE_TIME.as_secs();
+        let timers = format!("grace_time_s = {grace_s}\ntombstone_age_s = {TOMBSTONE_AGE_S}\n");
+        let settings = if has_cards { "mdns = true\n" } else { &timers };
+        let settings = format!("on_terminate = 'stop'\n{settings}");
         fs::write(lab.directory().join("roundel.toml"), settings).unwrap();
         let machine = |name: &&'static str| Machine {
             name,
@@ -79,12 +105,14 @@ impl<'a> House<'a> {
             daemon: None,
             defect: None,
             program: program.to_owned(),
+            script: None,
         };
         let addresses = (0..boards).map(|at| lab.board(at).address()).collect();
         let mut house = House {
             lab,
             machines: NAMES[..boards].iter().map(machine).collect(),
             addresses: Arc::new(Mutex::new(addresses)),
+            has_cards,
         };
         (0..boards).for_each(|at| house.power_on(at));
         house
@@ -114,11 +142,25 @@ impl<'a> House<'a> {
             "mount",
             &[&options[..], &[memory.to_str().unwrap()]].concat(),
         );
+        if self.has_cards {
+            namespace::run(
+                "mkfifo",
+                &[memory.join("ring-address.fifo").to_str().unwrap()],
+            );
+            let mut command = bound_command("busybox");
+            command.args(["sh", RING_ADDRESS]).arg(&memory);
+            let spawn = move || Process::spawn(&mut command);
+            machine.script = Some(self.lab.board(at).agent().run(spawn));
+        }
         let mut command = Launch::new(&machine.program, machine.disk.data())
             .name(machine.name)
             .interface("eth0")
             .option("--key-file", directory.join("cluster.key"))
             .option("--config", directory.join("roundel.toml"))
+            .optional(
+                "--address-file",
+                self.has_cards.then(|| memory.join("address")),
+            )
             .command();
         command.env("XDG_RUNTIME_DIR", memory);
         let spawn = move || Process::spawn_with_files(&mut command, &output, &log);
@@ -136,6 +178,7 @@ impl<'a> House<'a> {
         assert!(daemon.is_running(), "{} has exited", machine.name);
         daemon.signal(signal);
         daemon.wait_exit(TIME_MAX);
+        machine.stop_script();
         machine.disk.cut_power();
         machine.disk.remount();
         let memory = self.lab.directory().join(format!("{}.run", machine.name));
@@ -185,6 +228,8 @@ impl<'a> House<'a> {
 impl Drop for House<'_> {
     fn drop(&mut self) {
         for machine in &mut self.machines {
+            machine.disk.thaw();
+            machine.stop_script();
             machine.daemon = None;
             let memory = self.lab.directory().join(format!("{}.run", machine.name));
             let _ = bound_command("umount").arg("-l").arg(memory).output();

@@ -1,0 +1,88 @@
+//! The ring's address when the router changes it, and when keepalived moves it.
+
+use std::fs;
+
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use roundel_test_support::lab::router::Internet;
+use roundel_test_support::lab::{Lab, node};
+use roundel_test_support::namespace::isolated;
+use roundel_test_support::process::{Process, bound_command};
+
+use super::home::{eventually, holder, serve_dhcp, wait_until_safe};
+use crate::ROUNDEL;
+use crate::house::{House, shell};
+
+fn behind_router(test: impl FnOnce(&Lab) + Send) {
+    isolated(|| {
+        let (internet, lab) = (
+            Internet::new(ROUNDEL, "address"),
+            Lab::new(ROUNDEL, "address", 4),
+        );
+        internet.connect(&lab, 1);
+        test(&lab);
+    });
+}
+
+fn wait_for_problem(house: &House, at: usize, text: &str) {
+    eventually(|| {
+        let problems = house.status(at)["problems"].to_string();
+        problems.contains(text).then_some(()).ok_or(problems)
+    });
+}
+
+#[test]
+#[ignore = "takes a minute: ./tests/run --long"]
+fn address_that_changes_or_is_in_use_is_a_problem() {
+    behind_router(|lab| {
+        let dhcp = serve_dhcp(lab.board(3), 200);
+        let mut house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
+        wait_until_safe(&house);
+        let at = holder(&house);
+        drop(dhcp);
+        let _dhcp = serve_dhcp(lab.board(3), 201);
+        house.power_off(at, SIGTERM);
+        wait_for_problem(&house, 1 - at, "to 10.77.201.");
+        house.command("nodes --address auto | grep -F 10.77.201.");
+        assert!(!house.status(1 - at).to_string().contains("has changed"));
+        house.command(&format!("nodes --address {}", house.laptop().address()));
+        wait_for_problem(&house, 1 - at, "another device has it");
+        house.command("nodes --address 10.77.9.9");
+        let ask = "curl -fsS -m 2 10.77.9.9:38400/description.xml";
+        eventually(|| shell(house.laptop(), lab.directory(), ask));
+    });
+}
+
+#[test]
+fn keepalived_moves_the_address_as_the_manual_says() {
+    let manual = include_str!("../../../docs/failover.md");
+    let recipe = manual
+        .split("```")
+        .find_map(|it| it.strip_prefix("text\nglobal_defs"));
+    let recipe = format!("global_defs{}", recipe.unwrap()).replace("192.168.1.250", "10.77.9.9");
+    behind_router(|lab| {
+        let mut house = House::new(lab, 2, node::binary(ROUNDEL).as_ref(), "01");
+        fs::write(lab.directory().join("keepalived.conf"), recipe).unwrap();
+        let _keepalived = [0, 1].map(|at| {
+            let mut command = bound_command("keepalived");
+            let path = |name: &str| lab.directory().join(name);
+            command.args(["-nlPG", "-f"]).arg(path("keepalived.conf"));
+            command.arg("-p").arg(path(&format!("{at}.pid")));
+            command.arg("-r").arg(path(&format!("{at}.vrrp")));
+            lab.board(at)
+                .agent()
+                .run(move || Process::spawn(&mut command))
+        });
+        wait_until_safe(&house);
+        house.command("nodes --address 10.77.9.9");
+        let rclone = house.command("key s3 2>/dev/null")
+            + "export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_CONTIMEOUT=2s
+               rclone --s3-endpoint $AWS_ENDPOINT_URL ";
+        let run = |words: &str| shell(lab.board(2), lab.directory(), &format!("{rclone}{words}"));
+        let at = holder(&house);
+        run("copy roundel.toml :s3:papers").unwrap();
+        assert!(!house.command("nodes").contains("10.77.9.9"));
+        house.power_off(at, SIGKILL);
+        eventually(|| run("ls :s3:papers | grep roundel.toml"));
+        assert_eq!(holder(&house), 1 - at);
+    });
+}
