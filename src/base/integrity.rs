@@ -184,7 +184,7 @@ pub enum CheckCall {
     /// Gives the waiting board of two the mark.
     CarryOn,
     /// The service executes this. Answered by [`CheckReply::Failover`].
-    Failover(Box<FailoverChange>),
+    Failover(Option<Box<FailoverChange>>),
     /// A call on claims or locks of files, which a marked board may execute by itself. Answered
     /// like `Call::Strong`.
     Claims {

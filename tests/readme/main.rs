@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 38] = [
+const PAGES: [(&str, &str); 39] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -55,6 +55,7 @@ const PAGES: [(&str, &str); 38] = [
     page!("drive"),
     page!("s3"),
     page!("recovery"),
+    page!("failover"),
     page!("notifications"),
     page!("sites"),
     page!("council"),

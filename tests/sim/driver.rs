@@ -10,6 +10,7 @@ use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::merge::Merged;
+use roundel_base::pair::META_WRITTEN;
 use roundel_base::store::{Batch, Change, Load, LoadId, META_DAMAGE, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -64,7 +65,12 @@ impl World {
                 Output::Event(Event::OwnerChanged(owner)) => {
                     self.on_password_changed(index, &owner)
                 }
-                Output::Event(event) => self.on_event(index, event),
+                Output::Event(event) => {
+                    let stores = self.nodes.iter().flat_map(|it| &it.store);
+                    let flags = stores.filter_map(|it| it.meta(META_WRITTEN));
+                    self.both_wrote_alone |= flags.count() > 1;
+                    self.on_event(index, event);
+                }
                 Output::Program(program) => running.program = program,
                 // Only methods are defined here. The scheduler's tests have their own simulation.
                 Output::Due(firing) => panic!("{firing:?} is due"),

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use roundel_base::call::{Call, Reply, StrongCall};
+use roundel_base::integrity::CheckCall;
 use roundel_base::item::{Key, Record, Value};
 use roundel_base::object::history::{HistoryCall, LOG};
 use roundel_base::object::{
@@ -231,10 +232,12 @@ fn strike(world: &mut World) {
 fn mutate(mutant: Mutant, mut call: Call) -> Call {
     match (mutant, &mut call) {
         (Mutant::HoldsIgnored, Call::File(FileCall::Hold { last, .. })) => *last = None,
-        (Mutant::ClaimRemovedBlindly, Call::Strong(StrongCall::Transact(transaction)))
-            if matches!(transaction.then[..], [Step::Remove(_)]) =>
-        {
-            transaction.conditions.clear();
+        (Mutant::ClaimRemovedBlindly, Call::Check(CheckCall::Claims { call, .. })) => {
+            if let StrongCall::Transact(transaction) = &mut **call
+                && matches!(transaction.then[..], [Step::Remove(_)])
+            {
+                transaction.conditions.clear();
+            }
         }
         _ => {}
     }
@@ -516,9 +519,11 @@ fn check_objects(world: &mut World, history: &Shared) {
             (Some(version), Some(last)) => version >= last || is_ahead(world, last),
             _ => true,
         };
+        let may_be_removed = writes.iter().any(|it| it.id.is_none() && may_stand(it));
+        let may_be_back = world.both_wrote_alone && may_be_removed;
         let is_written = writes
             .iter()
-            .any(|write| write.id == found && may_stand(write));
+            .any(|write| write.id == found && (may_stand(write) || may_be_back));
         let may_be_absent = last.is_none_or(|last| is_ahead(world, last));
         assert!(
             is_written || found.is_none() && may_be_absent,

@@ -96,6 +96,8 @@ pub struct World {
     pub wrote_alone: bool,
     /// The board whose storage was damaged, and whether the loss is permanent.
     pub damaged: Option<(usize, bool)>,
+    /// Two boards have met after both had written files alone, so a file may beat its removal.
+    pub both_wrote_alone: bool,
     /// Whether "safe to unplug" is checked. A separate generator picks the board.
     pub checks_unplug: bool,
     pub check_rng: SimRng,
@@ -147,6 +149,7 @@ impl World {
             checks_zave: false,
             wrote_alone: false,
             damaged: None,
+            both_wrote_alone: false,
             checks_unplug: false,
             check_rng: SimRng::new(seed),
             last_data_loss: Time::ZERO,

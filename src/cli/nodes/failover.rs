@@ -94,7 +94,9 @@ fn describe(state: &Value) -> String {
     let address = match (state["address"].as_str(), state["source"].as_str()) {
         (Some(address), Some("router")) => format!("{}, from the router", escaped(address)),
         (Some(address), _) => escaped(address),
-        (None, Some("pending")) => "none yet; it needs two boards and a router".into(),
+        (None, Some("pending")) => {
+            "none yet; it needs two boards and a router, or --address".into()
+        }
         (None, Some("refused")) => {
             "none, because the router gives no second one; choose one with --address".into()
         }

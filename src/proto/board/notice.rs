@@ -92,6 +92,7 @@ impl Board {
                 self.repair.resync(&mut self.cx, id);
                 self.pair.on_sync_started();
             }
+            Notice::LoneChanged => self.strong.handle_membership_change(&mut self.cx),
             Notice::Pair => self.pair.advance(&mut self.cx),
             Notice::LookUp { operation, key } => {
                 if !self.look_up_coordinator(operation, &key) {

@@ -52,6 +52,10 @@ use roundel_base::version::Version;
 
 /// The board on which the procedures run.
 pub trait Ring: Clone + Send + Sync + 'static {
+    /// The board knows [`CheckCall::Claims`]. Otherwise claims and locks are plain strong calls.
+    #[doc(hidden)]
+    const HAS_CLAIMS: bool = false;
+
     /// Executes a call on the board.
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send;
 
@@ -141,10 +145,13 @@ impl<R: Ring> Objects<R> {
 
     /// Executes a call on claims or locks.
     async fn claims_call(&self, call: StrongCall, is_strict: bool) -> Result<Reply, CallError> {
-        let call = Call::Check(CheckCall::Claims {
-            call: Box::new(call),
-            is_strict,
-        });
+        let call = match R::HAS_CLAIMS {
+            true => Call::Check(CheckCall::Claims {
+                call: Box::new(call),
+                is_strict,
+            }),
+            false => Call::Strong(call),
+        };
         self.ring.call(call).await
     }
 

@@ -38,6 +38,8 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
         Call::Check(CheckCall::Survey(Action::Probe)) => "get_data_state",
+        Call::Check(CheckCall::Failover(None)) => "get_failover",
+        Call::Check(CheckCall::Failover(Some(_))) => "set_failover",
         Call::Check(_) => "check_data",
         Call::Pause
         | Call::File(_)

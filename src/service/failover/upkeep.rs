@@ -60,8 +60,10 @@ pub async fn run<B: Backend>(
         let is_settled = now.since(last.1) >= SETTLE_TIME && overview.outdated.is_empty();
         let work = async {
             failover.share_sessions().await;
-            if front == Front::Serving && is_settled {
+            if front != Front::Other && is_settled {
                 failover.update_lease(&overview).await;
+            }
+            if front == Front::Serving && is_settled {
                 failover.update_certificate(system).await;
             }
         };

@@ -90,6 +90,8 @@ pub(crate) struct FileState {
 pub(crate) struct ServiceRing<B>(Service<B>, Fallback);
 
 impl<B: Backend> Ring for ServiceRing<B> {
+    const HAS_CLAIMS: bool = true;
+
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
         self.call_or_fall_back(call)
     }

@@ -116,7 +116,11 @@ impl<'a, B: Backend> Health<'a, B> {
             }
             Call::Check(CheckCall::CarryOn) => return self.service.failover().carry_on().await,
             Call::Check(CheckCall::Failover(change)) => {
-                return self.service.failover().change(*change).await;
+                return self
+                    .service
+                    .failover()
+                    .change(*change.unwrap_or_default())
+                    .await;
             }
             _ => {}
         }

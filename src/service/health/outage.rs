@@ -19,13 +19,6 @@ pub(crate) fn reassurance(overview: &Overview) -> &'static str {
 /// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
 pub(super) fn add_alerts(report: &mut Report) {
     let overview = &report.overview;
-    for alert in report
-        .alerts
-        .iter_mut()
-        .filter(|it| it.kind == AlertKind::BoardOffline)
-    {
-        alert.text += reassurance(overview);
-    }
     let holders = overview
         .members
         .iter()

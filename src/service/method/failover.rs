@@ -23,7 +23,7 @@ pub(super) const METHODS: &[Method] = &[
         result: RESULT,
         doc: "Reports the ring's address, and whether one board of two serves the files alone.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(CheckCall::Failover(Box::default()))),
+            call: |_| Ok(Call::Check(CheckCall::Failover(None))),
             result,
         },
     },
@@ -55,11 +55,13 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
         let given = args.raw(name).filter(|it| !it.is_null());
         given.map(|it| it.as_bool().ok_or_else(wrong)).transpose()
     };
-    Ok(Call::Check(CheckCall::Failover(Box::new(FailoverChange {
-        is_on: flag("on")?,
-        address: args.text_of("address")?.map(Into::into),
-        is_local: flag("local")?,
-    }))))
+    Ok(Call::Check(CheckCall::Failover(Some(Box::new(
+        FailoverChange {
+            is_on: flag("on")?,
+            address: args.text_of("address")?.map(Into::into),
+            is_local: flag("local")?,
+        },
+    )))))
 }
 
 fn result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {

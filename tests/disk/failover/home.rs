@@ -31,14 +31,15 @@ const PROGRAMS: [&str; 7] = [
     "restic backup papers",
     "restic forget --keep-last 1 --prune
      rm -rf restored && restic restore latest --target restored && diff -r papers restored/papers",
-    "rclone sync --s3-upload-cutoff 0 papers :s3:photos && rclone check --download papers :s3:photos",
+    "rclone sync --s3-upload-cutoff 0 papers :s3:photos
+     rclone check --download papers :s3:photos",
     r#"printf '%s\n' "put papers/$ROUND new" 'lock new' 'unlock new' "move new $ROUND.jpg" ls |
          cadaver $AWS_ENDPOINT_URL/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
-    r#"media walk $(media search | jq -r .location) | grep -F "$ROUND""#,
+    "media walk $(media search | jq -r .location) >walked && grep -F $ROUND walked",
     r#"page rpc --json '{"jsonrpc": "2.0", "id": 1, "method": "_list_objects", "params": ["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
-    "roundel rm ring:photos/$ROUND && roundel undo ring:photos/$ROUND --yes
+    "roundel rm ring:photos/$ROUND; roundel undo ring:photos/$ROUND --yes
      roundel cp ring:photos/$ROUND - | cmp - papers/$ROUND",
 ];
 
@@ -176,7 +177,7 @@ impl Home<'_> {
     /// Runs each program once, without a second try.
     pub fn run_programs(&mut self) {
         self.rounds += 1;
-        self.laptop("head -c 300000 /dev/urandom >papers/$ROUND")
+        self.laptop("head -c 100000 /dev/urandom | base64 >papers/$ROUND")
             .unwrap();
         for script in PROGRAMS {
             self.laptop(script).unwrap();

@@ -63,8 +63,9 @@ const SLOW_TIME: Duration = Duration::from_secs(2);
 /// After this long, all readers treat the board as down too, so a hint may count as its
 /// acknowledgement.
 const DOWN_EVERYWHERE_TIME: Duration = Duration::from_secs(1);
-/// After a split has healed, a board finds all members within this time of the previous one.
-const RECONNECT_TIME: Duration = Duration::from_secs(2);
+/// After a split has healed, a board finds all members within this time of the previous one. It
+/// dials an offline member at least every eight seconds.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
 /// One replica of each write may delay its fsync to share it with other writes. That role moves to
 /// another replica after this period.
 const DEFER_TURN_MS: u64 = 1_000;

@@ -115,6 +115,8 @@ pub(in crate::board) enum Notice {
     Resync(Id),
     /// Something has changed on which the `pair` part depends.
     Pair,
+    /// One board of two has begun or ceased to write alone.
+    LoneChanged,
     /// Look up the coordinator of this operation.
     LookUp { operation: u64, key: Key },
     /// Other boards refuse the local item under this key because of its future timestamp.

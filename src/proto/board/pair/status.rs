@@ -1,17 +1,20 @@
 //! Exchanges statuses with the other boards, and publishes the result to the other parts.
 //!
 //! The peer gets every change. Other members get those that concern lone writes, and then send
-//! their requests to the survivor.
+//! their requests to the survivor. They also learn of a stop, so that the ring's address moves.
 
 use std::collections::BTreeMap;
 
 use super::{Pair, has_statuses, is_intact};
-use crate::board::context::{ALONE_TIME, Context, Lone, Phase};
+use crate::board::context::{ALONE_TIME, Context, Lone, Notice, Phase};
 use roundel_base::id::Id;
 use roundel_base::member::{IncarnationId, Standing};
 use roundel_base::pair::{self, Front, PairState, PairStatus};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::IntegrityMessage;
+
+/// The other members that get a status. In a large ring, only the lowest ids are ever elected.
+const INFORMED_MAX: usize = 16;
 
 /// The last status from each other board, and this board's own.
 #[derive(Debug, Default)]
@@ -157,7 +160,7 @@ impl Pair {
             is_paired: self.is_paired,
             has_mark: self.stored.may_be_on_disk,
             has_written: self.peer.is_some() && cx.pair.written_without == self.peer,
-            has_resigned: self.has_resigned && self.peer.is_some(),
+            has_resigned: self.is_stopping || (self.has_resigned && self.peer.is_some()),
             is_guarded: cx.pair.is_guarded,
             is_intact: is_intact(cx) && cx.is_fully_replicated(),
             gateway: self.watch.gateway,
@@ -168,13 +171,14 @@ impl Pair {
         if let Some(peer) = self.peer.filter(|_| before != own) {
             self.statuses.send(cx, &peer);
         }
-        if (before.absent, before.state) != (own.absent, own.state) {
-            for id in cx
+        let public = |it: PairStatus| (it.absent, it.state, it.has_resigned);
+        if public(before) != public(own) {
+            let others = cx
                 .online_peers()
-                .iter()
-                .filter(|it| Some(**it) != self.peer)
-            {
-                self.statuses.send(cx, id);
+                .into_iter()
+                .filter(|it| Some(*it) != self.peer);
+            for id in others.take(INFORMED_MAX) {
+                self.statuses.send(cx, &id);
             }
         }
         let boards = cx.pair_boards().into_iter().flatten();
@@ -192,7 +196,9 @@ impl Pair {
         let has_complete_replica = self.peer.is_some() && all.map(|it| it.1).any(is_complete);
         cx.pair.has_complete_replica = has_complete_replica;
         cx.pair.state = lone.map(|it| it.1).or(pending).unwrap_or_default();
-        cx.pair.lone = lone.map(|it| it.0);
+        if std::mem::replace(&mut cx.pair.lone, lone.map(|it| it.0)).is_some() != lone.is_some() {
+            cx.notify(Notice::LoneChanged);
+        }
         if cx.marked_survivor().is_none() {
             self.claims.clear();
         }
@@ -217,7 +223,9 @@ impl Pair {
             .flat_map(|it| it.members())
             .filter(|it| cx.is_online(&it.id));
         let best = online.min_by_key(|it| {
+            let status = self.statuses.of(cx, &it.id);
             (
+                status.map_or(it.id == cx.me && self.is_stopping, |it| it.has_resigned),
                 it.standing != Standing::Member,
                 cx.data.unwritable.contains(&it.id),
                 it.id,

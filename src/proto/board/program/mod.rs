@@ -292,7 +292,7 @@ impl ProgramReplica {
     /// Returns whether this board is that member, and every other one has the same entries and
     /// applies floors.
     fn may_collect(&self, cx: &Context) -> bool {
-        if self.collector(cx) != Some(cx.me) {
+        if self.collector(cx) != Some(cx.me) || !cx.my_contact().lists_protocol(VERSION_FLOORS) {
             return false;
         }
         let own = self.definitions.digest();

@@ -350,3 +350,18 @@ fn locks_and_own_claims_work_without_the_tie_breaker_and_those_of_clients_do_not
     home.reunite();
     assert_eq!(home.run(at, async |it| it.locks(None).await), Ok(vec![]));
 }
+
+#[test]
+fn tie_breaker_commits_strong_keys_while_the_other_disk_hangs() {
+    let mut home = with_file(0);
+    home.world.put(0, "strong/key", "v").unwrap();
+    home.wait(10);
+    let first = home.world.overview(0).strong.voters[0];
+    let at = usize::from(home.world.nodes[0].id != first);
+    home.world.nodes[1 - at].hung_until = home.world.now + SECOND * 60;
+    home.world.put(at, "key", "v").unwrap_err();
+    home.wait(30);
+    home.world.put(at, "strong/key", "w").unwrap();
+    home.wait(100);
+    assert_eq!(home.world.overview(at).strong.voters.len(), 2);
+}

@@ -193,6 +193,8 @@ fn step_towards(cx: &Context, group: &mut Group, target: &[Id]) -> bool {
 /// Returns how long a board has been offline, or `None` if it is online.
 fn offline_for(cx: &Context, id: &Id) -> Option<Duration> {
     let since = cx.counters.since.get(id).copied();
-    let is_offline = !cx.is_online(id) && *id != cx.me;
+    // One board of two whose disk hangs is online, but would hold up every commit.
+    let is_absent = cx.pair.lone.is_some_and(|it| it.absent == *id);
+    let is_offline = (!cx.is_online(id) || is_absent) && *id != cx.me;
     is_offline.then(|| cx.now.time.since(since.unwrap_or(cx.started)))
 }

@@ -7,6 +7,8 @@ use proptest::prelude::*;
 use super::{id, text};
 use crate::peer::integrity::{IntegrityMessage, Report};
 use roundel_base::integrity::{Action, DamagedFile, DataState, Finding};
+use roundel_base::member::IncarnationId;
+use roundel_base::pair::{PairState, PairStatus};
 use roundel_base::version::Stamp;
 
 pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
@@ -40,7 +42,19 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         files,
         ..Report::default()
     });
+    let status = (any::<(u64, Option<u64>, bool)>(), option::of(id()));
+    let status = status.prop_map(|((round, synced_ms, has_mark), absent)| PairStatus {
+        round,
+        has_mark,
+        absent,
+        state: PairState::Waiting { synced_ms },
+        ..PairStatus::default()
+    });
     prop_oneof![
+        Just(IntegrityMessage::CarryOn),
+        (any::<[u8; 16]>(), any::<u64>(), status).prop_map(|(life, number, status)| {
+            IntegrityMessage::Pair(IncarnationId(life), number, Box::new(status))
+        }),
         (any::<u64>(), action)
             .prop_map(|(request, action)| IntegrityMessage::Ask { request, action }),
         report.prop_map(|report| IntegrityMessage::Report(Box::new(report))),
