@@ -7,11 +7,11 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::StrongCall;
 use crate::id::Id;
 use crate::item::Key;
 use crate::object::{Usage, key};
 use crate::pair::{FailoverChange, PairState};
+use crate::strong::operation::StrongCall;
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";

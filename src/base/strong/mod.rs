@@ -6,6 +6,7 @@
 pub mod bounds;
 pub mod capacity;
 pub mod etcd;
+pub(crate) mod operation;
 pub mod request;
 mod revision;
 

@@ -179,6 +179,10 @@ async fn remove_original(
     let etag = etag.map_err(|_| Failure::failed("the board sent an invalid entity tag"))?;
     let mut delete = request(Method::DELETE, name);
     delete.headers_mut().insert(IF_MATCH, etag);
+    // One board of two that serves alone may then check the condition by itself.
+    delete
+        .headers_mut()
+        .insert("x-roundel-moved", HeaderValue::from_static("1"));
     let removed = timeout(STALL_TIMEOUT, session.send(delete)).await;
     let removed = removed.unwrap_or_else(|_| Err(session.stalled()));
     removed

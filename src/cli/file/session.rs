@@ -286,7 +286,7 @@ impl Session {
              boards have received since then are not included",
             WallTime(*synced_ms)
         );
-        let next = "if those boards are lost, remove them with `roundel nodes --forget NAME`";
+        let next = "`roundel status` says how to carry on without them";
         Err(Failure::new(Kind::Unavailable, what, next))
     }
 

@@ -298,6 +298,14 @@ impl Roster {
             .filter(|entry| entry.standing.is_storage_member())
     }
 
+    /// Returns the number of boards that were removed while they were offline.
+    pub(crate) fn forgotten_count(&self) -> usize {
+        self.entries
+            .values()
+            .filter(|it| it.standing == Standing::Forgotten)
+            .count()
+    }
+
     /// Returns whether a board is a storage member.
     pub fn is_holder(&self, id: &Id) -> bool {
         self.entry(id)

@@ -14,6 +14,7 @@ mod setting;
 mod upkeep;
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
@@ -62,6 +63,7 @@ pub struct FailoverState {
     system: OnceLock<Box<dyn System>>,
     certified: Mutex<Option<(Version, Arc<CertifiedKey>)>>,
     sessions: Mutex<session::Sessions>,
+    is_diskless: AtomicBool,
     /// Wakes the upkeep.
     changed: Notify,
 }
@@ -73,12 +75,22 @@ impl FailoverState {
             system: OnceLock::new(),
             certified: Mutex::default(),
             sessions: Mutex::default(),
+            is_diskless: AtomicBool::default(),
             changed: Notify::new(),
         }
     }
 
     fn program(&self) -> Arc<Program> {
         self.program.borrow().clone()
+    }
+
+    /// Returns the reason why this board cannot tell whether an S3 key exists. Clients repeat a
+    /// request after that, but not after a refusal.
+    pub(crate) fn why_keys_are_unknown(&self) -> Option<&'static str> {
+        (self.is_diskless.load(Ordering::Relaxed) && self.program().entries.is_empty()).then_some(
+            "this board has no working disk, and no other has sent it any S3 key yet; try again, \
+             or see `roundel status`",
+        )
     }
 
     fn has_mdns(&self) -> bool {

@@ -7,6 +7,7 @@
 //! when they stop, and reports `CLIENT ADDRESS`, `CLIENT own` or `ADDRESS unusable`.
 
 use std::net::Ipv4Addr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine;
@@ -55,6 +56,9 @@ pub async fn run<B: Backend>(
         let Ok(overview) = service.overview().await else {
             return;
         };
+        state
+            .is_diskless
+            .store(overview.health.store == "diskless", Ordering::Relaxed);
         let order = failover.order(front, &overview);
         let mut is_busy = system.direct(order.as_deref().unwrap_or("off - -")) && order.is_some();
         let is_settled = now.since(last.1) >= SETTLE_TIME && overview.outdated.is_empty();

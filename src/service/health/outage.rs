@@ -27,32 +27,46 @@ pub(super) fn add_alerts(report: &mut Report) {
     let (count, has) = (holders.count(), |name| counter(overview, name).is_some());
     let of_ring = |kind, text| Alert::new(kind, Subject::Ring, KEY.into(), text);
     let is_running = overview.cluster.is_some() && overview.state != NodeState::Stop;
-    report.alerts.push(if is_running && offline.len() == count {
+    let is_serving =
+        has(COUNTER_MARKED) || has(COUNTER_DECIDING) || offline.len() <= usize::from(count > 2);
+    let alert = if is_running && offline.len() == count {
         let (me, names) = (own_name(overview), offline.join(", "));
         let text = format!(
-            "This board serves nothing, because no board with the ring's data is online. Switch on \
-             one of these: {names}. If they are lost, erase no disk, and get the files from one \
-             with `roundel extract`."
+            "No board with all of the ring's data is online, so this one cannot serve it. Switch \
+             on one of these: {names}. If they are lost, erase no disk, and get the files from \
+             one with `roundel extract`."
         );
-        Alert::new(AlertKind::Membership, Subject::Board(me.clone()), prefix_of(&me) + "NoData", text)
+        let key = prefix_of(&me) + "NoData";
+        Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
     } else if has(COUNTER_WAITING) {
-        of_ring(AlertKind::BackupsStopped, format!(
-            "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
+        of_ring(
+            AlertKind::BackupsStopped,
+            format!(
+                "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
              the other board working, or choose Continue with this board on the web page, or run \
              `roundel nodes --carry-on`."
-        ))
+            ),
+        )
     } else if has(COUNTER_COMPARING) {
         let text = "Both boards have changed files alone, and are comparing them. Files are \
                     unavailable meanwhile. If this lasts for an hour, switch one board off.";
-        Alert { severity: Severity::Degraded, ..of_ring(AlertKind::Repairing, text.into()) }
-    } else if has(COUNTER_MARKED) || has(COUNTER_DECIDING) || offline.len() <= usize::from(count > 2) {
+        Alert {
+            severity: Severity::Degraded,
+            ..of_ring(AlertKind::Repairing, text.into())
+        }
+    } else if is_serving {
         return;
     } else if report.room.bytes().is_some() {
-        of_ring(AlertKind::Membership, format!(
-            "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
+        of_ring(
+            AlertKind::Membership,
+            format!(
+                "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
              remove those that have died with `roundel nodes --forget NAME`."
-        ))
+            ),
+        )
     } else {
         return;
-    });
+    };
+    // Its remedy is gentler than that of the offline board, so it comes first.
+    report.alerts.insert(0, alert);
 }

@@ -360,7 +360,11 @@ impl<B: Backend> Service<B> {
         request: &StreamRequest,
         name: &ObjectName,
     ) -> Result<StreamAnswer, Rejection> {
-        let (objects, condition) = (self.objects(), write_condition(&request.headers)?);
+        let condition = write_condition(&request.headers)?;
+        let objects = match request.headers.get("x-roundel-moved") {
+            Some(_) => self.objects().with_local_claims(),
+            None => self.objects(),
+        };
         condition.check(Some(&objects.get(name).await?))?;
         if let Some(version) = objects.delete(name, &condition).await? {
             self.notify_object(name, None, version).await;

@@ -42,7 +42,12 @@ pub(super) fn verify_signature<B: Backend>(
 ) -> Result<Chain, Error> {
     let secret = match authorization.access_key.as_str() {
         key @ (DEFAULT_KEY | RESTORE_KEY) => key.to_owned(),
-        id => service.s3_key(id).ok_or_else(|| unknown_key(id))?.secret,
+        id => {
+            service
+                .s3_key(id)
+                .ok_or_else(|| unknown_key(service, id))?
+                .secret
+        }
     };
     let signer = Signer::new(&secret, &authorization.timestamp, &authorization.scope);
     let requests = authorization.canonical_requests(head);
@@ -112,7 +117,7 @@ impl<B: Backend> S3Call<B> {
     fn check_key(&self, needed: Scope, bucket: Option<&BucketName>) -> Result<(), Error> {
         let (service, key) = (&self.service, self.access_key.as_str());
         if !is_fixed(key) && service.s3_key(key).is_none() {
-            return Err(unknown_key(key));
+            return Err(unknown_key(service, key));
         }
         let checked = match is_fixed(key) {
             _ if needed > Scope::Read && self.is_restore() => {
@@ -167,7 +172,10 @@ fn lists_uploads(operation: &Operation) -> bool {
     }
 }
 
-fn unknown_key(access_key: &str) -> Error {
+fn unknown_key<B: Backend>(service: &Service<B>, access_key: &str) -> Error {
+    if let Some(reason) = service.failover_state().why_keys_are_unknown() {
+        return Error::new(Code::ServiceUnavailable, reason);
+    }
     let message = format!(
         "this ring has no S3 key {}; create one with `roundel key s3`",
         quoted(access_key)

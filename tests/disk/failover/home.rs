@@ -19,7 +19,7 @@ const SETTINGS: &str = r#"
 export RESTIC_PASSWORD=secret RESTIC_REPOSITORY=s3:$AWS_ENDPOINT_URL/backup
 export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_S3_ENDPOINT=$AWS_ENDPOINT_URL
 export RCLONE_CONFIG=/dev/null RCLONE_RETRIES=1 ROUNDEL_NODE=${AWS_ENDPOINT_URL#http://}
-page() { path=$1 && shift && curl -fsS --cacert ring.pem -b jar "https://$ROUNDEL_NODE/$path" "$@"; }
+page() { path=$1; shift; curl -fsS --cacert ring.pem -b jar "https://$ROUNDEL_NODE/$path" "$@"; }
 list() {
     curl -fsS -m 2 --connect-timeout 0.5 --digest -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
         -X PROPFIND -H 'Depth: 1' $AWS_ENDPOINT_URL/dav/backup/ | grep -q config
@@ -37,9 +37,11 @@ const PROGRAMS: [&str; 7] = [
          cadaver $AWS_ENDPOINT_URL/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
     "media walk $(media search | jq -r .location) >walked && grep -F $ROUND walked",
-    r#"page rpc --json '{"jsonrpc": "2.0", "id": 1, "method": "_list_objects", "params": ["photos"]}' |
+    r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"_list_objects","params":["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
     "roundel rm ring:photos/$ROUND; roundel undo ring:photos/$ROUND --yes
+     roundel mv ring:photos/$ROUND ring:photos/moved
+     roundel mv ring:photos/moved ring:photos/$ROUND
      roundel cp ring:photos/$ROUND - | cmp - papers/$ROUND",
 ];
 
@@ -135,7 +137,7 @@ impl Home<'_> {
         );
         self.settings = format!(
             "{}{SETTINGS}roundel() {{ '{program}' \"$@\" --key cluster.key; }}
-             media() {{ '{root}/target/venv/bin/python' '{root}/tests/control_point/media.py' \"$@\"; }}\n",
+             media() (cd '{root}' && target/venv/bin/python tests/control_point/media.py $@)\n",
             self.house.command("key s3 2>/dev/null")
         );
         assert!(
@@ -153,7 +155,8 @@ impl Home<'_> {
             r#"mkdir papers && restic init
             roundel call set_bucket '{"bucket": "films", "public": true}'
             roundel call set_bucket '["photos"]' && roundel history ring:photos --keep 30d
-            echo machine ${ROUNDEL_NODE%:*} login $AWS_ACCESS_KEY_ID password $AWS_SECRET_ACCESS_KEY >.netrc
+            echo machine ${ROUNDEL_NODE%:*} login $AWS_ACCESS_KEY_ID \
+                password $AWS_SECRET_ACCESS_KEY >.netrc
             openssl s_client -connect $ROUNDEL_NODE </dev/null | openssl x509 >ring.pem
             page presentation/claim -c jar --json @claim"#,
         )

@@ -149,10 +149,8 @@ impl Bucket {
                     if let Some(record) =
                         read.newest().filter(|_| is_last_replica(cx, operation)) =>
                 {
-                    let coverage = Coverage {
-                        acks: 1,
-                        ..read.coverage()
-                    };
+                    let mut coverage = read.coverage();
+                    coverage.acks = 1;
                     self.end_found(cx, id, record.clone(), coverage);
                 }
                 read::Verdict::Unavailable { acks, needed } => {

@@ -36,8 +36,8 @@ pub(in crate::board) struct PairFlags {
     pub(in crate::board) tracked: Option<Id>,
     /// The board that may lack this one's writes of files.
     pub(in crate::board) written_without: Option<Id>,
-    /// The files were compared with that board's after the last such write.
-    pub(in crate::board) is_compared: bool,
+    /// The boards with which the files were compared after the last such write, or in this rejoin.
+    pub(in crate::board) compared: Vec<Id>,
 }
 
 /// Returns the digest of a request to the survivor alone, which it refuses once its peer is back.
@@ -110,7 +110,8 @@ impl Context {
         if let Some(peer) = self.pair.tracked
             && key::rest(key, key::OBJECTS).is_some()
         {
-            (self.pair.written_without, self.pair.is_compared) = (Some(peer), false);
+            self.pair.written_without = Some(peer);
+            self.pair.compared.clear();
             if Rule::LoneWritesAreStored.is_enforced() {
                 batch.changes.insert(0, self.written_meta());
             }

@@ -114,10 +114,14 @@ impl Member {
 
     /// Returns the boards that vote on a removal: all storage members or, in mode `partial`, the
     /// board and its nearest neighbours. Joiners do not vote on a joiner. Otherwise as many joiners
-    /// as members, going offline together, could never be removed.
+    /// as members, going offline together, could never be removed. Nor do they vote on one
+    /// board of two, whose files the other may lack, unless that has the mark.
     fn electorate(&self, cx: &Context, board: &Id) -> Vec<Id> {
         let mut voters = cx.storage_member_ids();
-        if cx.standing_of(board) == Some(Standing::Joining) {
+        let is_needed = cx.files.is_raised
+            && cx.pair_boards().is_some_and(|it| it.contains(board))
+            && cx.marked_survivor().is_none();
+        if is_needed || cx.standing_of(board) == Some(Standing::Joining) {
             voters.retain(|id| cx.standing_of(id) != Some(Standing::Joining));
         }
         let around = 2 * ELECTORS_PER_SIDE + 1;

@@ -223,15 +223,16 @@ impl Pair {
                 .filter(|it| is_removed(it) && own == Some(Standing::Member))
                 .or(written);
         }
-        let is_apart = |id: &Id| {
-            peer == Some(*id) || [own, cx.standing_of(id)].contains(&Some(Standing::Forgotten))
-        };
         let is_enabled = self.is_enabled(cx);
+        let is_apart = |id: &Id| {
+            (is_enabled && peer == Some(*id))
+                || [own, cx.standing_of(id)].contains(&Some(Standing::Forgotten))
+        };
         let mark = self
             .stored
             .mark
             .filter(|it| is_enabled && peer == Some(it.peer));
-        let written = written.filter(|it| is_enabled && is_apart(it));
+        let written = written.filter(|it| cx.files.is_raised && is_apart(it));
         cx.pair.tracked = peer.filter(|_| is_enabled);
         self.stored.save(cx, mark, written);
     }
@@ -324,7 +325,7 @@ impl Pair {
     }
 
     fn take_mark(&mut self, cx: &mut Context, peer: Id, cause: MarkCause) {
-        tracing::warn!(peer = %peer.short(), ?cause, "serving files without the other board");
+        cx.counters.count("pair_marks_taken");
         self.start_waiting(cx);
         let written = cx.pair.written_without;
         self.stored

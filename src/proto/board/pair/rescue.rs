@@ -5,6 +5,10 @@
 //! compared both stores. It writes each file that only one of them still has again, with a version
 //! above the removal. In a bucket with history that is a new version, as after an undo.
 //!
+//! A board of three records nothing when it writes with a majority. So the files are also compared
+//! when the owner has given the mark, and when a removed board returns to a ring of one or two. Then
+//! only the removals of the side that has no such record are undone, unless it proves to have written.
+//!
 //! The comparison only adds records to the local store, so it may be cut short and repeated. No
 //! block is missing: the board that still has a file has not freed its blocks.
 
@@ -21,6 +25,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::object::history::{Head, VersionId};
 use roundel_base::object::{Stored, key};
+use roundel_base::pair::MarkCause;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -44,8 +49,17 @@ enum Step {
     Storing(Option<Key>),
 }
 
+/// The side that is known to have written without the other. Its files beat the other's removals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writer {
+    Me,
+    Partner,
+    Both,
+}
+
 #[derive(Debug)]
 struct Comparison {
+    writer: Writer,
     number: u64,
     partner: Id,
     /// Neither store has lost records, so an old file that one of them lacks was removed there.
@@ -58,21 +72,38 @@ struct Comparison {
 #[derive(Debug, Default)]
 pub(in crate::board) struct Rescue(Option<Comparison>);
 
+/// Returns the next member with which a removed board compares its files, if one is left.
+fn partner_for_rejoin(cx: &Context) -> Option<Option<(Id, Writer)>> {
+    let is_small = cx.files.is_raised && cx.storage_members().nth(2).is_none();
+    // A ring that has removed this board counts as having written.
+    let writer = match cx.pair.written_without {
+        Some(_) => Writer::Both,
+        None if is_small && !cx.is_diskless() => Writer::Partner,
+        None => return None,
+    };
+    let (compared, mut linked) = (&cx.pair.compared, cx.linked_peers().into_iter());
+    let next =
+        linked.find(|id| cx.standing_of(id) == Some(Standing::Member) && !compared.contains(id));
+    (next.is_some() || compared.is_empty()).then_some(next.map(|id| (id, writer)))
+}
+
 impl Pair {
     /// Returns whether files need a comparison before they are exchanged, and the board for it.
-    fn rescue_partner(&self, cx: &Context) -> Option<Option<Id>> {
-        let other = cx.pair.written_without?;
-        if cx.pair.is_compared || !Rule::FileBeatsRemoval.is_enforced() {
+    fn rescue_partner(&self, cx: &Context) -> Option<Option<(Id, Writer)>> {
+        if !Rule::FileBeatsRemoval.is_enforced() {
             return None;
         } else if cx.is_rejoining() {
-            // A ring that has removed this board counts as having written.
-            let mut linked = cx.linked_peers().into_iter();
-            return Some(linked.find(|id| cx.standing_of(id) == Some(Standing::Member)));
-        } else if self.peer != Some(other) || !cx.is_linked(&other) {
+            return partner_for_rejoin(cx);
+        }
+        let other = cx
+            .pair
+            .written_without
+            .filter(|_| cx.pair.compared.is_empty())?;
+        if self.peer != Some(other) || !cx.is_linked(&other) {
             return None;
         } else if !has_statuses(cx, &other) {
             // The peer was rolled back, and cannot tell.
-            return self.stored.mark.map(|_| Some(other));
+            return self.stored.mark.map(|_| Some((other, Writer::Both)));
         }
         let Some(theirs) = self.statuses.of(cx, &other) else {
             return Some(None);
@@ -80,12 +111,21 @@ impl Pair {
         // One comparison at a time, so that each file is written and reported once.
         let is_turn =
             !(theirs.is_guarded && other < cx.me) && self.present_status(cx, other).is_some();
-        theirs.has_written.then_some(is_turn.then_some(other))
+        let writer = match theirs.has_written {
+            true => Writer::Both,
+            false if self.stored.mark?.cause == MarkCause::Owner => Writer::Me,
+            false => return None,
+        };
+        Some(is_turn.then_some((other, writer)))
     }
 
     pub(super) fn advance_rescue(&mut self, cx: &mut Context) {
-        if cx.pair.is_compared && cx.is_rejoining() {
+        if cx.is_rejoining() && !cx.pair.compared.is_empty() {
+            let compared = cx.pair.compared.clone();
             self.stored.save(cx, None, None);
+            cx.pair.compared = compared;
+        } else if cx.pair.written_without.is_none() {
+            cx.pair.compared.clear();
         }
         let needed = self.rescue_partner(cx);
         match (
@@ -102,16 +142,21 @@ impl Pair {
             }
             _ => {}
         }
-        let is_ready = |_: &Id| cx.phase == Phase::Joined && !cx.awaits_rollback_check();
+        let is_ready = |_: &(Id, Writer)| cx.phase == Phase::Joined && !cx.awaits_rollback_check();
         let partner = needed.flatten().filter(is_ready);
-        self.rescue.0.take_if(|it| Some(it.partner) != partner);
-        let Some(partner) = partner else { return };
+        self.rescue
+            .0
+            .take_if(|it| Some(it.partner) != partner.map(|it| it.0));
+        let Some((partner, writer)) = partner else {
+            return;
+        };
         let is_partner_intact = match self.statuses.of(cx, &partner) {
             Some(theirs) => theirs.is_intact,
             None if has_statuses(cx, &partner) => return self.statuses.send(cx, &partner),
             None => false,
         };
         let comparison = self.rescue.0.get_or_insert_with(|| Comparison {
+            writer,
             number: cx.out.next_id(),
             partner,
             are_intact: is_partner_intact && is_intact(cx),
@@ -152,7 +197,28 @@ impl Comparison {
     fn end_page(&mut self, cx: &mut Context, end: Option<Key>) {
         match end {
             Some(after) => (self.after, self.step) = (after, Step::Due(cx.now.time)),
-            None => cx.pair.is_compared = true,
+            None => cx.pair.compared.push(self.partner),
+        }
+    }
+
+    /// Returns whether a page shows that the other side has written too. That takes a majority,
+    /// which the owner has broken up; otherwise such a record was never acknowledged.
+    fn has_second_writer(&self, cx: &Context, [mine, theirs]: [&BTreeMap<Key, Record>; 2]) -> bool {
+        let removed = cx.roster.as_ref().map_or(0, |it| it.forgotten_count());
+        let is_newer = |it: &Record, other: &Record| it.version > other.version;
+        match self.writer {
+            Writer::Me if removed > 0 => theirs.iter().any(|(key, it)| {
+                mine.get(key)
+                    .map_or(it.value.is_some(), |other| is_newer(it, other))
+            }),
+            Writer::Partner if removed > 1 => mine.iter().any(|(key, it)| {
+                theirs
+                    .get(key)
+                    .map_or(it.version.stamp > cx.known_until(), |other| {
+                        is_newer(it, other)
+                    })
+            }),
+            _ => false,
         }
     }
 
@@ -171,7 +237,11 @@ impl Comparison {
                 Head::is_lookup(value) && VersionId::of(version) == VersionId::of(kept.version)
             }
             // The tombstone was collected.
-            None => self.are_intact && kept.version.stamp <= cx.known_until(),
+            None => {
+                self.are_intact
+                    && self.writer == Writer::Both
+                    && kept.version.stamp <= cx.known_until()
+            }
         };
         let stamp = drawn.stamp.max(other.unwrap_or(kept).version.stamp.next());
         is_removed.then(|| Record {
@@ -236,7 +306,19 @@ impl Rescue {
             BTreeMap::from_iter(within.map(|it| (it.key, it.record)))
         });
         let mut changes = Vec::new();
-        for (one, other) in [(&mine, &theirs), (&theirs, &mine)] {
+        if it.has_second_writer(cx, [&mine, &theirs]) {
+            it.writer = Writer::Both;
+            it.end_page(cx, Some(key::before(key::OBJECTS)));
+            return cx.notify(Notice::Pair);
+        }
+        let sides = [
+            (Writer::Me, &mine, &theirs),
+            (Writer::Partner, &theirs, &mine),
+        ];
+        for (_, one, other) in sides
+            .iter()
+            .filter(|side| [side.0, Writer::Both].contains(&it.writer))
+        {
             changes.extend(
                 one.iter()
                     .filter(|it| !is_lock(it.0))

@@ -54,7 +54,7 @@ impl Stored {
             return;
         }
         if std::mem::replace(&mut cx.pair.written_without, written) != written {
-            cx.pair.is_compared = false;
+            cx.pair.compared.clear();
             // The end of a pass clears the record of the partition.
             cx.notify(Notice::HandoffWanted);
         }

@@ -30,6 +30,8 @@ pub(super) fn log_in<B: Backend>(
         return Ok(None);
     } else if service.is_private() && !request.is_confidential() {
         return Err(text(403, &Denial::NeedsTls.to_string()));
+    } else if let Some(reason) = service.failover_state().why_keys_are_unknown() {
+        return Err(text(503, reason));
     }
     let credentials = header.and_then(Credentials::parse);
     let key = credentials

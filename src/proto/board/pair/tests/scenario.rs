@@ -365,3 +365,48 @@ fn tie_breaker_commits_strong_keys_while_the_other_disk_hangs() {
     home.wait(100);
     assert_eq!(home.world.overview(at).strong.voters.len(), 2);
 }
+
+#[test]
+fn joiner_does_not_vote_out_the_peer_of_a_waiting_board() {
+    let mut home = with_file(0);
+    home.stop(1);
+    home.put(0, "alone", 2).unwrap();
+    home.world.kill(0);
+    home.world.start(1);
+    home.world.start(2);
+    home.wait(700);
+    assert_eq!([home.list(1), home.list(2)], [None, None]);
+}
+
+#[test]
+fn file_beats_its_removal_after_the_owner_has_split_a_ring_of_three() {
+    for case in 0..8 {
+        let (remover, forgets_both) = (case % 2, case / 2 % 2 == 1);
+        let mut home = with_file(case as u64 / 4);
+        home.world.start(2);
+        home.wait(10);
+        home.world.kill(0);
+        home.wait(10);
+        for at in [1, 0] {
+            home.put(at, &format!("own{at}"), 5).unwrap();
+            if at == remover {
+                home.remove(at, "old").unwrap();
+            }
+            if at == 1 {
+                (1..3).for_each(|it| home.world.kill(it));
+                home.world.start(0);
+                home.wait(8);
+                forget(&mut home, 0, 1);
+                match forgets_both {
+                    true => forget(&mut home, 0, 2),
+                    false => assert!(home.carry_on(0)),
+                }
+            }
+        }
+        (1..3).for_each(|it| home.world.start(it));
+        home.wait(60);
+        home.world.converge(&[0, 1, 2], SECOND * 60);
+        let found = ["old", "own0", "own1"].map(|it| home.get(0, it));
+        assert_eq!(found, [Ok(1), Ok(5), Ok(5)], "case {case}");
+    }
+}
