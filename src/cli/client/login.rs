@@ -102,6 +102,26 @@ impl Login {
         Ok(client.with_credential(Credential::of(&args)?))
     }
 
+    /// Returns the stored board that has an address now, and saves that: the ring's address moves.
+    pub(crate) async fn identify(&self, address: SocketAddr) -> Option<Board> {
+        // A local process has rights of its own.
+        Some(address).filter(|it| !it.ip().to_canonical().is_loopback())?;
+        let mut probe = Client::new(address).with_tls(Tls::Unpinned);
+        let reply = timeout(ANSWER_TIME_MAX, probe.call("get_node_state", &json!({}))).await;
+        let Ok(Err(super::rpc::RpcError::OtherBoard { found: id, .. })) = reply else {
+            return None;
+        };
+        self.boards.iter().find(|it| it.id == id)?;
+        let (board, mut login) = (Board { id, address }, self.clone());
+        if self.boards.iter().find(|it| it.address == address) != Some(&board) {
+            login.boards.retain(|it| *it != board);
+            login.boards.insert(0, board);
+            // This command works without the file.
+            let _ = login.save();
+        }
+        Some(board)
+    }
+
     /// Connects to the first of `boards` that answers, and saves the ring's current boards.
     pub(crate) async fn connect(&self, boards: &[Board]) -> Result<Client, Failure> {
         let mut attempts = JoinSet::new();

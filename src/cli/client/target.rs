@@ -52,7 +52,11 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
         return connect_anew(args).await;
     };
     if args.cluster.is_some() || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
-        return client(args, connect_anew(args).await?.address());
+        let address = connect_anew(args).await?.address();
+        return match login.identify(address).await {
+            Some(board) => login.client(board),
+            None => client(args, address),
+        };
     }
     // On a board, a command such as `leave` means that board.
     if has_local_board().await {

@@ -139,6 +139,9 @@ impl KeyRequest<'_> {
     async fn advice(&self, board: &mut rpc::Client) -> Vec<String> {
         let mut advice = Vec::new();
         if let KeyRequest::Revoke(_) = self {
+            let text = "if the revoked board is still on your network, switch it off: it may \
+                        answer for the ring's name and address";
+            advice.push(text.into());
             advice.extend(site::revocation_advice(board).await);
             advice.extend(crate::certificate::revocation_advice(board).await);
         }

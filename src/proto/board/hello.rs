@@ -141,6 +141,9 @@ impl Board {
             _ => None,
         };
         let pairing_state = handshake.mine().door;
+        hello
+            .iter()
+            .for_each(|it| self.note_foreign_key(it, remote));
         let has_room = self.has_room_for_code();
         let (is_code_link, asks) = (Cell::new(false), Cell::new(false));
         let step = handshake.handle(

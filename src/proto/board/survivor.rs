@@ -2,8 +2,10 @@
 
 use super::Board;
 use roundel_base::call::{CallError, CallId, Reply, StrongCall};
+use roundel_base::endpoint::SocketAddr;
 use roundel_base::pair::{Front, MarkCause, PairState, RouterQuery, RouterReply};
 use roundel_base::time::Now;
+use roundel_wire::peer::Hello;
 
 impl Board {
     /// Returns the next query about the router. [`Board::handle_router`] takes the reply.
@@ -31,6 +33,22 @@ impl Board {
     #[doc(hidden)]
     pub fn is_disk_hung(&self) -> [bool; 2] {
         self.integrity.is_hung()
+    }
+
+    /// Gives up the right to the mark if the silent peer greets with a cluster key that this board
+    /// lacks: it is alive, and may have revoked this board.
+    pub(super) fn note_foreign_key(&mut self, hello: &Hello, remote: SocketAddr) {
+        let id = hello.contact.id;
+        if self.cx.pair.tracked == Some(id)
+            && !self.cx.is_linked(&id)
+            && self
+                .cx
+                .roster_contact(&id)
+                .is_some_and(|it| it.endpoint.ip() == remote.ip())
+            && hello.kids.iter().any(|it| !self.kids().contains(it))
+        {
+            self.pair.start_waiting(&mut self.cx);
+        }
     }
 
     /// Executes a call on claims or locks: by the voters, or in memory if they have no quorum. A

@@ -219,13 +219,20 @@ async fn serve_http<B: Backend>(
     });
     let server = http1_server(&channel, options);
     let mut socket = Socket::new(channel, &mode);
+    // A browser shows its warning about a new certificate only if a reload needs a new connection.
+    let is_over = async {
+        tokio::select! {
+            () = stopped(&mut shutdown) => {}
+            () = connections.service.failover_state().certificate_changed(), if info.secure => {}
+        }
+    };
     let ended = {
         let connection = server.serve_connection(TokioIo::new(&mut socket), exchange);
         let mut connection = std::pin::pin!(connection);
         tokio::select! {
             ended = connection.as_mut() => ended,
             () = mode.preempted.notified() => return,
-            () = stopped(&mut shutdown) => {
+            () = is_over => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

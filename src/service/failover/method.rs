@@ -74,16 +74,21 @@ impl<B: Backend> Failover<'_, B> {
             (1..=63).contains(&it.len()) && it.bytes().all(is_legal) && !it.starts_with('-')
         };
         let is_valid = match host.parse::<Ipv4Addr>() {
-            Ok(it) => (1..224).contains(&it.octets()[0]) && !it.is_loopback(),
+            Ok(it) => {
+                // Only a card takes the address itself. Elsewhere it may be that of a proxy.
+                let is_near =
+                    self.offer().is_none() || (self.service.env().entrance.on_link)(it.into());
+                matches!(it.octets(), [1..224, _, _, 1..=254]) && !it.is_loopback() && is_near
+            }
             Err(_) => {
-                let last = host.rsplit('.').next().unwrap_or_default();
+                let last = host.rsplit_once('.').unwrap_or_default().1;
                 let is_name = last.starts_with(|it: char| it.is_ascii_alphabetic());
-                is_name && host.len() <= 253 && host.split('.').all(is_label) && host != "localhost"
+                is_name && host.len() <= 253 && host.split('.').all(is_label)
             }
         };
-        let reason = if !is_valid || matches!(host.as_str(), "on" | "off" | "auto" | "none") {
-            "the ring's address must be an IPv4 address of your network or a host name, without \
-             http:// and a port; or give auto or none"
+        let reason = if !is_valid {
+            "the ring's address is not valid; give auto, none, a free IPv4 address of your \
+             network, or a full host name, without http:// and a port"
         } else if own.any(|it| it.ip().to_string() == host) {
             "that is the address of one board; choose one that no device has, and that your router \
              does not hand out"

@@ -29,7 +29,7 @@ use roundel_base::version::Version;
 
 pub use upkeep::run;
 
-use self::setting::{Certificate, Lease, LocalCertificate, ring_host};
+use self::setting::{Certificate, Chosen, Lease, LocalCertificate, ring_host};
 use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::setting::Setting;
 use crate::{Backend, Service};
@@ -127,6 +127,20 @@ impl FailoverState {
             .map(|it| it.1.clone())
     }
 
+    /// Waits until the ring's address or name has another certificate.
+    pub async fn certificate_changed(&self) {
+        let versions = |it: &Program| {
+            [
+                Certificate::version(it, ""),
+                LocalCertificate::version(it, ""),
+            ]
+        };
+        let (mut program, first) = (self.program.clone(), versions(&self.program()));
+        if program.wait_for(|it| versions(it) != first).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
     /// Handles a member that has come online.
     pub fn on_member_online(&self) {
         lock(&self.sessions).on_member_online();
@@ -218,36 +232,33 @@ impl<'a, B: Backend> Failover<'a, B> {
         }
     }
 
-    /// Adds the alert of an address that has changed, or that this board cannot take.
-    pub(crate) fn add_alerts(&self, report: &mut Report) {
-        let program = self.state.program();
-        let Some(host) = ring_host(&program) else {
-            return;
-        };
-        let lease = Lease::get(&program, "").filter(|it| it.address.to_string() == host);
-        let text = if let Some(previous) = lease.and_then(|it| it.previous) {
-            format!(
-                "The router has changed the ring's address from {previous} to {host}. Backup \
-                 programs and drives fail until you enter the new one in them. Then run `roundel \
-                 nodes --address auto`."
-            )
-        } else if self
-            .offer()
-            .is_some_and(|it| it == format!("{host} unusable"))
-        {
+    /// Returns the problem of an address that this board should take and cannot.
+    pub(crate) fn unusable_address(&self) -> Option<String> {
+        let host = ring_host(&self.state.program())?;
+        (self.offer()? == format!("{host} unusable")).then(|| {
             format!(
                 "No board can take the ring's address {host}: another device has it, or it is not \
                  in this network. Choose a free one with `roundel nodes --address ADDRESS`, and \
                  enter it in your backup programs and drives."
             )
-        } else {
-            return;
-        };
-        report.alerts.push(Alert::new(
-            AlertKind::RingAddress,
-            Subject::Ring,
-            "address".into(),
-            text,
-        ));
+        })
+    }
+
+    /// Adds the alert of an address that has changed, or that this board cannot take.
+    pub(crate) fn add_alerts(&self, report: &mut Report) {
+        let program = self.state.program();
+        let lease = Lease::get(&program, "").filter(|_| Chosen::get(&program, "").is_none());
+        let changed = lease.and_then(|it| {
+            Some(format!(
+                "The router has changed the ring's address from {} to {}. Backup programs and \
+                 drives fail until you enter the new one in them. Then run `roundel nodes \
+                 --address auto`.",
+                it.previous?, it.address
+            ))
+        });
+        let alert = |it| Alert::new(AlertKind::RingAddress, Subject::Ring, "address".into(), it);
+        report
+            .alerts
+            .extend(changed.or_else(|| self.unusable_address()).map(alert));
     }
 }

@@ -39,14 +39,12 @@ pub(super) fn add_alerts(report: &mut Report) {
         let key = prefix_of(&me) + "NoData";
         Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
     } else if has(COUNTER_WAITING) {
-        of_ring(
-            AlertKind::BackupsStopped,
-            format!(
-                "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
+        let text = format!(
+            "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
              the other board working, or choose Continue with this board on the web page, or run \
              `roundel nodes --carry-on`."
-            ),
-        )
+        );
+        of_ring(AlertKind::BackupsStopped, text)
     } else if has(COUNTER_COMPARING) {
         let text = "Both boards have changed files alone, and are comparing them. Files are \
                     unavailable meanwhile. If this lasts for an hour, switch one board off.";
@@ -57,13 +55,11 @@ pub(super) fn add_alerts(report: &mut Report) {
     } else if is_serving {
         return;
     } else if report.room.bytes().is_some() {
-        of_ring(
-            AlertKind::Membership,
-            format!(
-                "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
+        let text = format!(
+            "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
              remove those that have died with `roundel nodes --forget NAME`."
-            ),
-        )
+        );
+        of_ring(AlertKind::Membership, text)
     } else {
         return;
     };

@@ -60,6 +60,7 @@ impl<B: Backend> Health<'_, B> {
         let overview = self.service.overview().await.ok()?;
         let mut texts = self.service.env().problem_texts();
         texts.extend(self.failed_update(&overview).map(|it| it.text));
+        texts.extend(self.service.failover().unusable_address());
         let mut state = self.state();
         if is_ample == 1 {
             (state.room.is_low, state.room.is_full) = (false, false);

@@ -53,6 +53,40 @@ fn address_that_changes_or_is_in_use_is_a_problem() {
 }
 
 #[test]
+#[ignore = "takes a minute: ./tests/run --long"]
+fn revoked_board_that_keeps_running_gives_the_address_up() {
+    behind_router(|lab| {
+        let _dhcp = serve_dhcp(lab.board(3), 200);
+        let house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
+        wait_until_safe(&house);
+        house.command("cp roundel.toml ring:papers/");
+        let at = holder(&house);
+        let certificate = || house.try_command(1 - at, "nodes --failover | grep SHA-256");
+        let before = eventually(certificate);
+        let id = house.machines[at]
+            .daemon
+            .as_ref()
+            .unwrap()
+            .ready_field("id")
+            .unwrap();
+        house
+            .try_command(1 - at, &format!("key revoke {id}"))
+            .unwrap();
+        wait_for_problem(&house, at, "Backups have stopped");
+        eventually(|| {
+            (holder(&house) != at)
+                .then_some(())
+                .ok_or("it has the address".into())
+        });
+        eventually(|| {
+            (certificate()? != before)
+                .then_some(())
+                .ok_or(before.clone())
+        });
+    });
+}
+
+#[test]
 fn keepalived_moves_the_address_as_the_manual_says() {
     let manual = include_str!("../../../docs/failover.md");
     let recipe = manual

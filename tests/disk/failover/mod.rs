@@ -94,7 +94,10 @@ table! {
 fn backups_go_on_after_a_death_and_with_one_button_after_a_power_cut() {
     in_home(2, |home| {
         let at = holder(&home.house);
+        home.laptop("roundel login").unwrap();
         suffer(home, at, Fault::Dead);
+        let program = home.house.machines[at].program.display();
+        home.laptop(&format!("'{program}' put lamp on")).unwrap();
         home.start(at);
         home.assert_reunited();
         home.laptop(

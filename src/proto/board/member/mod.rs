@@ -477,7 +477,10 @@ impl Member {
     fn on_storage_member_down(&mut self, cx: &mut Context, id: Id) {
         self.membership.confirmed.remove(&id);
         self.membership.requested.remove(&id);
-        cx.unsynced.insert(id);
+        // A board that was revoked while online goes down after its removal, and never syncs again.
+        if cx.standing_of(&id) != Some(Standing::Forgotten) {
+            cx.unsynced.insert(id);
+        }
         if !cx.is_diskless() {
             let split = cx.offline_storage_peers().len() >= cx.write_quorum();
             cx.was_split |= split;

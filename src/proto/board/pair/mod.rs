@@ -325,7 +325,6 @@ impl Pair {
     }
 
     fn take_mark(&mut self, cx: &mut Context, peer: Id, cause: MarkCause) {
-        cx.counters.count("pair_marks_taken");
         self.start_waiting(cx);
         let written = cx.pair.written_without;
         self.stored

@@ -6,8 +6,8 @@
 //! above the removal. In a bucket with history that is a new version, as after an undo.
 //!
 //! A board of three records nothing when it writes with a majority. So the files are also compared
-//! when the owner has given the mark, and when a removed board returns to a ring of one or two. Then
-//! only the removals of the side that has no such record are undone, unless it proves to have written.
+//! when the owner has given the mark, and when a removed board returns to a ring of one or two.
+//! Then only the removals of the side without such a record are undone, unless it has written too.
 //!
 //! The comparison only adds records to the local store, so it may be cut short and repeated. No
 //! block is missing: the board that still has a file has not freed its blocks.

@@ -1,6 +1,6 @@
 // The ring's address, and one board of two that carries on alone.
 
-import { call, poll } from './wire.js';
+import { call } from './wire.js';
 import { moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit } from './dialog.js';
@@ -17,7 +17,7 @@ import * as owner from './owner.js';
  * @property {?string} fingerprint
  */
 
-const REFRESH_MS = 4000;
+const REFRESH_MS = 3000;
 /** @type {Record<string, string>} */
 const WITHOUT_ADDRESS = {
   pending: 'It gets one from your router once it has two boards.',
@@ -26,6 +26,7 @@ const WITHOUT_ADDRESS = {
 };
 /** @type {?Failover} */
 let state = null;
+let failures = 0;
 
 export function start() {
   load();
@@ -40,36 +41,44 @@ export const advice = () => (state?.address ? 'This is the ring’s address. It 
   : 'This is the address of one board, so reserve it in your router. It stops working when that board fails: '
     + `${state?.name ? `use ${state.name} instead if your program finds that name, or ` : ''}give the ring an address under Settings.`);
 
-/** @type {(it: Failover) => ?string} The ring's certificate, if this page is served with it. */
-const certificateOf = (it) => (location.protocol === 'https:'
-  && [it.address, it.local && it.name].includes(location.host) ? it.fingerprint : null);
+/** Calls that fail while the feed goes on have met a certificate that the browser has yet to accept. */
+function noteFailure() {
+  const mayMove = location.hostname === 'roundel.local' || location.host === state?.address;
+  if (!mayMove || location.protocol !== 'https:' || byId('link').dataset.link !== 'live') return;
+  failures += 1;
+  if (failures === 1) setTimeout(load, 500);
+  if (failures !== 2) return;
+  ask('Reload this page', ['The ring now has one certificate for all its boards, or a new one. If your browser warns you once more, accept it as you did before.'],
+    'Reload', async () => location.reload());
+}
 
 export async function load() {
   /** @type {?Failover} */
-  const next = await poll('_get_failover');
+  const next = await call('_get_failover').catch((failure) => { if (failure.code === 0) noteFailure(); });
   if (!next) return;
-  if (state && certificateOf(state) !== certificateOf(next)) {
-    ask('The ring has a new certificate', ['Your browser will warn you once more. Accept the certificate as you did before.'],
-      'Reload', async () => location.reload());
-  }
+  failures = 0;
   state = next;
   say(byId('failover-state'), `${next.on ? 'If one board of two fails, backups go on with the other.' : 'Failover is off: if one board of two fails, backups stop.'} ${
     next.address ? `The ring’s address is ${next.address}.` : `The ring has no address of its own. ${WITHOUT_ADDRESS[next.source] ?? ''}`}`);
   render(byId('failover-actions'), owner.rules(), () => [owner.rules() && button('Change…', change)]);
 }
 
+/** @type {(next: Failover) => unknown} A page at the ring's old address goes to the new one, once a board has taken it. */
+const follow = (next) => (location.host === state?.address && next.address !== state.address
+  ? setTimeout(() => { location.host = next.address ?? next.name ?? location.host; }, REFRESH_MS) : load());
+
 export function change() {
   const chosen = state?.source === 'owner' ? state.address?.replace(/:\d+$/, '') ?? 'none' : '';
   edit({
     title: 'When a board fails',
     fields: [{ name: 'address', label: 'The ring’s address', value: chosen, isOptional: true,
-      hint: 'Leave this empty to use the one from your router. Otherwise enter one of your network that no device has, and that the router does not hand out.' },
+      hint: 'Leave this empty to use the one from your router. Otherwise enter one of your network that no device has, and that the router does not hand out. After a change, enter it in your backup programs and drives too.' },
     { name: 'on', label: 'One board of two', value: String(state?.on), options: [['true', 'Carries on alone'], ['false', 'Waits for the other']] },
     { name: 'local', label: 'Certificate for roundel.local', value: String(state?.local), when: () => Boolean(state?.name),
       options: [['true', 'The same on all boards'], ['false', 'Each board’s own']] }],
     submit: (values) => call('_set_failover', {
       address: values.address.trim() || 'auto', on: values.on === 'true', local: state?.name ? values.local === 'true' : undefined,
-    }).then(load),
+    }).then(follow),
   });
 }
 
