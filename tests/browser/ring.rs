@@ -440,3 +440,28 @@ fn offline_board_can_be_removed_from_page() {
         ring.settle(2);
     });
 }
+
+#[test]
+fn one_button_resumes_the_backups_of_a_waiting_board() {
+    exclusive(|| {
+        let mut ring = Ring::of(&["attic", "cellar"]);
+        let bucket = serde_json::json!(["photos"]);
+        ring.board(0).call("set_bucket", bucket.clone()).unwrap();
+        ring.board(1).kill();
+        let browser = Browser::start();
+        browser.open(&ring.board(0).page());
+        browser.wait_for_text("#banner", "Backups have stopped");
+        ring.board(0)
+            .call("list_objects", bucket.clone())
+            .unwrap_err();
+        browser.run(
+            "[...document.querySelectorAll('#banner button')]
+                .find((it) => it.textContent.startsWith('Continue with')).click()",
+        );
+        browser.wait_for_text("#sure-title", "Continue with this board?");
+        browser.click("#sure-go");
+        let is_gone = "!document.getElementById('banner').innerText.includes('have stopped')";
+        browser.wait("backups go on", is_gone);
+        ring.board(0).call("list_objects", bucket).unwrap();
+    });
+}

@@ -36,7 +36,8 @@ const PROGRAMS: [&str; 7] = [
     r#"printf '%s\n' "put papers/$ROUND new" 'lock new' 'unlock new' "move new $ROUND.jpg" ls |
          cadaver $AWS_ENDPOINT_URL/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
-    "media walk $(media search | jq -r .location) >walked && grep -F $ROUND walked",
+    "client media.py walk $(client media.py search | jq -r .location) >walked
+     grep -F $ROUND walked",
     r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"_list_objects","params":["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
     "roundel rm ring:photos/$ROUND; roundel undo ring:photos/$ROUND --yes
@@ -48,7 +49,7 @@ const PROGRAMS: [&str; 7] = [
 pub struct Home<'a> {
     pub house: House<'a>,
     pub inbox: Inbox,
-    aunt: House<'a>,
+    pub aunt: House<'a>,
     /// The start of every script on the laptop.
     pub settings: String,
     rounds: u32,
@@ -137,7 +138,7 @@ impl Home<'_> {
         );
         self.settings = format!(
             "{}{SETTINGS}roundel() {{ '{program}' \"$@\" --key cluster.key; }}
-             media() (cd '{root}' && target/venv/bin/python tests/control_point/media.py $@)\n",
+             client() (cd '{root}' && target/venv/bin/python tests/control_point/$@)\n",
             self.house.command("key s3 2>/dev/null")
         );
         assert!(

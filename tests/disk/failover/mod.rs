@@ -117,10 +117,20 @@ fn backups_go_on_after_a_death_and_with_one_button_after_a_power_cut() {
         let alarm = home.inbox.expect_later("problem", "Backups have stopped");
         assert!(alarm.contains("`roundel nodes --carry-on`"), "{alarm}");
         eventually(|| home.laptop("roundel cp ring:photos/$ROUND - | cmp - papers/$ROUND"));
+        let (laptop, board) = (
+            home.house.laptop().address(),
+            home.house.lab.board(1 - at).address(),
+        );
+        let lookup = format!("client name.py {laptop} attic | grep -F 'roundel.local. {board}'");
+        eventually(|| home.laptop(&lookup));
         let refusal = home.laptop("list").unwrap_err();
         assert!(refusal.contains("503"), "{refusal}");
-        home.laptop("roundel nodes --carry-on --yes && restic backup papers")
+        home.laptop("roundel nodes --carry-on --yes && rm papers/round1")
             .unwrap();
+        home.log_in();
+        home.run_programs();
+        // This board may be out of date, so the off-site copy follows no removal.
+        home.aunt.command("cp ring:home.photos/round1 -");
         home.start(at);
         home.assert_reunited();
     });
