@@ -318,6 +318,7 @@ impl Node {
         let mut options = reception::Options::new(members.source());
         issuer.terminator().follow(service.imported_certificate());
         issuer.terminator().follow_ring(service.failover_state());
+        service.failover_state().await_store();
         options.tls = Some(issuer.terminator().clone());
         options.zmq = config.zmq;
         options.zre = channels.zre.as_ref().map(|channels| channels.heard.clone());

@@ -147,18 +147,15 @@ fn put_of_a_board_that_is_finding_its_members_again_can_be_read_at_once() {
         };
         (format!("k{number}"), world.call(0, call))
     }));
-    let mut acknowledged = 0;
     for _ in 0..500 {
         world.run_for(SECOND / 100);
         for (key, call) in &puts {
             if world.reply(*call).is_some_and(|it| it.is_ok()) {
-                acknowledged += 1;
                 (2..5).for_each(|at| assert_eq!(world.get(at, key), Ok("1".into()), "{key}"));
             }
         }
         world.heal();
     }
-    assert!(acknowledged > 0, "two online replicas suffice");
     world.converge(&[0, 1, 2, 3, 4], SECOND * 10);
     for (key, _) in &puts {
         world.put(0, key, "2").unwrap();

@@ -63,7 +63,8 @@ pub struct FailoverState {
     system: OnceLock<Box<dyn System>>,
     certified: Mutex<Option<(Version, Arc<CertifiedKey>)>>,
     sessions: Mutex<session::Sessions>,
-    is_diskless: AtomicBool,
+    /// The store is not open yet, or there is none.
+    lacks_store: AtomicBool,
     /// Wakes the upkeep.
     changed: Notify,
 }
@@ -75,7 +76,7 @@ impl FailoverState {
             system: OnceLock::new(),
             certified: Mutex::default(),
             sessions: Mutex::default(),
-            is_diskless: AtomicBool::default(),
+            lacks_store: AtomicBool::default(),
             changed: Notify::new(),
         }
     }
@@ -84,11 +85,16 @@ impl FailoverState {
         self.program.borrow().clone()
     }
 
+    /// Records that requests are served before the store is open, until [`run`] starts.
+    pub fn await_store(&self) {
+        self.lacks_store.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the reason why this board cannot tell whether an S3 key exists. Clients repeat a
     /// request after that, but not after a refusal.
     pub(crate) fn why_keys_are_unknown(&self) -> Option<&'static str> {
-        (self.is_diskless.load(Ordering::Relaxed) && self.program().entries.is_empty()).then_some(
-            "this board has no working disk, and no other has sent it any S3 key yet; try again, \
+        (self.lacks_store.load(Ordering::Relaxed) && self.program().entries.is_empty()).then_some(
+            "this board is starting or has no working disk, and knows no S3 key yet; try again, \
              or see `roundel status`",
         )
     }

@@ -57,7 +57,7 @@ pub async fn run<B: Backend>(
             return;
         };
         state
-            .is_diskless
+            .lacks_store
             .store(overview.health.store == "diskless", Ordering::Relaxed);
         let order = failover.order(front, &overview);
         let mut is_busy = system.direct(order.as_deref().unwrap_or("off - -")) && order.is_some();

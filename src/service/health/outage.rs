@@ -1,5 +1,7 @@
 //! Says whether the ring still serves its files while boards are offline.
 
+use std::time::Duration;
+
 use roundel_base::call::{NodeState, Overview};
 use roundel_base::member::Standing;
 use roundel_base::pair::{COUNTER_COMPARING, COUNTER_DECIDING, COUNTER_MARKED, COUNTER_WAITING};
@@ -8,6 +10,8 @@ use super::alert::{Alert, AlertKind, Severity, Subject};
 use super::board::{name_of, own_name, prefix_of};
 use super::report::{Report, counter};
 
+/// One board of two knows by then whether it waits, which has a gentler remedy than a removal.
+const DECISION_TIME: Duration = Duration::from_secs(5);
 const KEY: &str = "backups";
 const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
 
@@ -24,6 +28,9 @@ pub(super) fn add_alerts(report: &mut Report) {
         .iter()
         .filter(|it| matches!(it.standing, Standing::Member | Standing::Leaving));
     let offline = Vec::from_iter(holders.clone().filter(|it| !it.alive).map(name_of));
+    let is_recent = holders
+        .clone()
+        .any(|it| !it.alive && it.for_time < DECISION_TIME);
     let (count, has) = (holders.count(), |name| counter(overview, name).is_some());
     let of_ring = |kind, text| Alert::new(kind, Subject::Ring, KEY.into(), text);
     let is_running = overview.cluster.is_some() && overview.state != NodeState::Stop;
@@ -52,7 +59,7 @@ pub(super) fn add_alerts(report: &mut Report) {
             severity: Severity::Degraded,
             ..of_ring(AlertKind::Repairing, text.into())
         }
-    } else if is_serving {
+    } else if is_serving || (is_recent && count == 2) {
         return;
     } else if report.room.bytes().is_some() {
         let text = format!(

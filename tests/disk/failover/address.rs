@@ -37,6 +37,7 @@ fn address_that_changes_or_is_in_use_is_a_problem() {
         let dhcp = serve_dhcp(lab.board(3), 200);
         let mut house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
         wait_until_safe(&house);
+        house.command("cp roundel.toml ring:papers/");
         let at = holder(&house);
         drop(dhcp);
         let _dhcp = serve_dhcp(lab.board(3), 201);

@@ -27,7 +27,7 @@ list() {
 "#;
 
 /// The rows of the table in `docs/failover.md`. `$ROUND` is a new file in the folder `papers`.
-const PROGRAMS: [&str; 7] = [
+const PROGRAMS: [&str; 6] = [
     "restic backup papers",
     "restic forget --keep-last 1 --prune
      rm -rf restored && restic restore latest --target restored && diff -r papers restored/papers",
@@ -36,8 +36,6 @@ const PROGRAMS: [&str; 7] = [
     r#"printf '%s\n' "put papers/$ROUND new" 'lock new' 'unlock new' "move new $ROUND.jpg" ls |
          cadaver $AWS_ENDPOINT_URL/dav/films/ | tee cadaver.log
        [ $(grep -c succeeded cadaver.log) = 5 ]"#,
-    "client media.py walk $(client media.py search | jq -r .location) >walked
-     grep -F $ROUND walked",
     r#"page rpc --json '{"jsonrpc":"2.0","id":1,"method":"_list_objects","params":["photos"]}' |
          tee /dev/stderr | grep -F $ROUND"#,
     "roundel rm ring:photos/$ROUND; roundel undo ring:photos/$ROUND --yes
@@ -45,6 +43,10 @@ const PROGRAMS: [&str; 7] = [
      roundel mv ring:photos/moved ring:photos/$ROUND
      roundel cp ring:photos/$ROUND - | cmp - papers/$ROUND",
 ];
+
+/// The media server may show a folder as it was 30 seconds ago.
+const TELEVISION: &str = "client media.py walk $(client media.py search | jq -r .location) >walked
+    grep -F $ROUND walked";
 
 pub struct Home<'a> {
     pub house: House<'a>,
@@ -178,7 +180,7 @@ impl Home<'_> {
             .unwrap();
     }
 
-    /// Runs each program once, without a second try.
+    /// Runs each program. Those of [`PROGRAMS`] get no second try.
     pub fn run_programs(&mut self) {
         self.rounds += 1;
         self.laptop("head -c 100000 /dev/urandom | base64 >papers/$ROUND")
@@ -186,6 +188,7 @@ impl Home<'_> {
         for script in PROGRAMS {
             self.laptop(script).unwrap();
         }
+        eventually(|| self.laptop(TELEVISION));
         let papers = self.house.lab.directory().join("papers");
         let (papers, name) = (papers.display(), format!("round{}", self.rounds));
         let compare = format!("cp ring:home.photos/{name} - | cmp - '{papers}/{name}'");

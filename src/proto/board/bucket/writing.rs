@@ -220,7 +220,10 @@ fn may_count_wrong_hints(cx: &Context, sets: &CopySets, consistency: Consistency
     };
     cx.was_split
         && sets.sets.iter().any(lacks_quorum)
-        && cx.counters.has_arrival_within(cx.now.time, RECONNECT_TIME)
+        && (cx.offline_storage_peers().iter()).any(|id| {
+            cx.counters
+                .has_arrival_within(cx.now.time, RECONNECT_TIME, id)
+        })
 }
 
 /// Returns the replicas that are not sent this block because they have no room. If the others

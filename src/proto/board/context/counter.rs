@@ -61,10 +61,15 @@ impl Counters {
         !self.alive.contains(id) && now.since(since) >= time
     }
 
-    /// Returns whether some board has come online within `time`.
-    pub(in crate::board) fn has_arrival_within(&self, now: Time, time: Duration) -> bool {
+    /// Returns whether some board has come online within `time`, and since `offline` went down.
+    pub(in crate::board) fn has_arrival_within(
+        &self,
+        now: Time,
+        time: Duration,
+        offline: &Id,
+    ) -> bool {
         let mut arrivals = self.alive.iter().filter_map(|id| self.since.get(id));
-        arrivals.any(|at| now.since(*at) < time)
+        arrivals.any(|at| now.since(*at) < time && Some(at) > self.since.get(offline))
     }
 
     pub(in crate::board) fn up(&mut self, now: Time, id: Id) {

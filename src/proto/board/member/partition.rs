@@ -204,6 +204,9 @@ impl Member {
         if cx.is_partial() || cx.view().is_some() {
             return false;
         }
+        // The other board has declared this identity down.
+        self.reset_detector(cx, cx.detector.me().renewal + 1);
+        self.contact_changed(cx);
         self.change_entry(
             cx,
             Entry {

@@ -76,6 +76,8 @@ pub(super) struct Pair {
     has_resigned: bool,
     /// The owner has switched the mark off.
     is_off: bool,
+    /// The peer is alive with a cluster key that this board lacks, so it may have revoked this one.
+    pub(super) is_locked_out: bool,
     stored: stored::Stored,
     statuses: status::Statuses,
     pub(super) watch: watch::Watch,
@@ -225,8 +227,7 @@ impl Pair {
         }
         let is_enabled = self.is_enabled(cx);
         let is_apart = |id: &Id| {
-            (is_enabled && peer == Some(*id))
-                || [own, cx.standing_of(id)].contains(&Some(Standing::Forgotten))
+            peer == Some(*id) || [own, cx.standing_of(id)].contains(&Some(Standing::Forgotten))
         };
         let mark = self
             .stored
@@ -249,7 +250,7 @@ impl Pair {
     fn advance_sync(&mut self, cx: &mut Context, peer: Id) {
         // A pass leaves out the blocks for which the peer has no room.
         let lacks_room = cx.pair.written_without.is_some() && cx.data.without_room.contains(&peer);
-        let may_sync = self.is_enabled(cx) && is_intact(cx) && !cx.pair.is_guarded && !lacks_room;
+        let may_sync = cx.files.is_raised && is_intact(cx) && !cx.pair.is_guarded && !lacks_room;
         let status = self.present_status(cx, peer).filter(|_| may_sync);
         let Some(round) = status.map(|it| it.round) else {
             self.sync = None;

@@ -72,6 +72,10 @@ struct Comparison {
 #[derive(Debug, Default)]
 pub(in crate::board) struct Rescue(Option<Comparison>);
 
+fn removed_count(cx: &Context) -> usize {
+    cx.roster.as_ref().map_or(0, |it| it.forgotten_count())
+}
+
 /// Returns the next member with which a removed board compares its files, if one is left.
 fn partner_for_rejoin(cx: &Context) -> Option<Option<(Id, Writer)>> {
     let is_small = cx.files.is_raised && cx.storage_members().nth(2).is_none();
@@ -150,16 +154,22 @@ impl Pair {
         let Some((partner, writer)) = partner else {
             return;
         };
-        let is_partner_intact = match self.statuses.of(cx, &partner) {
-            Some(theirs) => theirs.is_intact,
+        let theirs = match self.statuses.of(cx, &partner) {
             None if has_statuses(cx, &partner) => return self.statuses.send(cx, &partner),
-            None => false,
+            theirs => theirs.unwrap_or_default(),
         };
+        // A member that was never alone lacks a removal only because it is behind.
+        let was_alone = theirs.has_written || removed_count(cx) > 1;
+        if writer == Writer::Partner && !(was_alone && theirs.is_intact) && self.rescue.0.is_none()
+        {
+            cx.pair.compared.push(partner);
+            return cx.notify(Notice::Pair);
+        }
         let comparison = self.rescue.0.get_or_insert_with(|| Comparison {
             writer,
             number: cx.out.next_id(),
             partner,
-            are_intact: is_partner_intact && is_intact(cx),
+            are_intact: theirs.is_intact && is_intact(cx),
             after: key::before(key::OBJECTS),
             step: Step::Due(cx.now.time),
         });
@@ -204,7 +214,7 @@ impl Comparison {
     /// Returns whether a page shows that the other side has written too. That takes a majority,
     /// which the owner has broken up; otherwise such a record was never acknowledged.
     fn has_second_writer(&self, cx: &Context, [mine, theirs]: [&BTreeMap<Key, Record>; 2]) -> bool {
-        let removed = cx.roster.as_ref().map_or(0, |it| it.forgotten_count());
+        let removed = removed_count(cx);
         let is_newer = |it: &Record, other: &Record| it.version > other.version;
         match self.writer {
             Writer::Me if removed > 0 => theirs.iter().any(|(key, it)| {

@@ -88,6 +88,7 @@ impl Pair {
 
     /// Handles a new link or member. The link before it may have lost a status.
     pub(in crate::board) fn on_reachable(&mut self, cx: &mut Context, id: &Id) {
+        self.is_locked_out &= !cx.is_linked(id);
         self.advance(cx);
         if self.peer.is_some() && cx.is_member(id) {
             self.statuses.send(cx, id);
@@ -239,8 +240,8 @@ impl Pair {
         match cx.marked_survivor().is_some()
             || (elected.is_some() && has_majority && !cx.is_behind())
         {
-            true => Front::Serving,
-            false => Front::Yielding,
+            true if !self.is_locked_out => Front::Serving,
+            _ => Front::Yielding,
         }
     }
 }

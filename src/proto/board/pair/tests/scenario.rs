@@ -410,3 +410,28 @@ fn file_beats_its_removal_after_the_owner_has_split_a_ring_of_three() {
         assert_eq!(found, [Ok(1), Ok(5), Ok(5)], "case {case}");
     }
 }
+
+#[test]
+fn boards_that_remove_each_other_during_a_split_rejoin_also_without_failover() {
+    for seed in 0..8 {
+        let mut home = with_file(seed);
+        for at in [0, 1] {
+            home.world
+                .with_board(at, |it, _| it.pair.is_off = seed >= 4);
+        }
+        home.world.partition(&[&[0], &[1]]);
+        home.wait(10);
+        for at in [0, 1] {
+            forget(&mut home, at, 1 - at);
+            home.put(at, &format!("own{at}"), 5).unwrap();
+        }
+        home.remove(1, "old").unwrap();
+        home.heal();
+        (0..2).for_each(|at| home.world.announce(at));
+        home.wait(30);
+        for at in [0, 1] {
+            assert_eq!(home.list(at).map(|it| it.len()), Some(3), "seed {seed}");
+            assert!(!home.has_meta(at, roundel_base::pair::META_WRITTEN));
+        }
+    }
+}
