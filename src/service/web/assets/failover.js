@@ -1,6 +1,6 @@
 // The ring's address, and one board of two that carries on alone.
 
-import { call } from './wire.js';
+import { call, poll } from './wire.js';
 import { moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit } from './dialog.js';
@@ -42,9 +42,10 @@ export const advice = () => (state?.address ? 'This is the ring’s address. It 
     + `${state?.name ? `use ${state.name} instead if your program finds that name, or ` : ''}give the ring an address under Settings.`);
 
 /** Calls that fail while the feed goes on have met a certificate that the browser has yet to accept. */
-function noteFailure() {
+async function noteFailure() {
   const mayMove = location.hostname === 'roundel.local' || location.host === state?.address;
   if (!mayMove || location.protocol !== 'https:' || byId('link').dataset.link !== 'live') return;
+  if (await call('_get_failover').then(() => true, (failure) => failure.code !== 0)) return;
   failures += 1;
   if (failures === 1) setTimeout(load, 500);
   if (failures !== 2) return;
@@ -54,8 +55,8 @@ function noteFailure() {
 
 export async function load() {
   /** @type {?Failover} */
-  const next = await call('_get_failover').catch((failure) => { if (failure.code === 0) noteFailure(); });
-  if (!next) return;
+  const next = await poll('_get_failover');
+  if (!next) return noteFailure();
   failures = 0;
   state = next;
   say(byId('failover-state'), `${next.on ? 'If one board of two fails, backups go on with the other.' : 'Failover is off: if one board of two fails, backups stop.'} ${
