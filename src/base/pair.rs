@@ -49,7 +49,7 @@ pub enum PairState {
     Marked(MarkCause),
     /// The board that is left cannot tell whether it has every file.
     Waiting {
-        /// It has every write up to this time, in milliseconds since 1970.
+        /// That board has every write up to this time, in milliseconds since 1970.
         synced_ms: Option<u64>,
     },
 }
@@ -80,7 +80,7 @@ pub struct RouterQuery {
 pub struct RouterReply {
     /// The gateway, if there is one.
     pub gateway: Option<IpAddr>,
-    /// It has answered a probe.
+    /// The gateway has answered a probe.
     pub has_answered: bool,
 }
 

@@ -19,7 +19,7 @@ pub(in crate::board) const ALONE_TIME: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::board) struct Lone {
     pub(in crate::board) survivor: Id,
-    /// It is offline, or has resigned.
+    /// The board that is offline, or has resigned.
     pub(in crate::board) absent: Id,
 }
 
