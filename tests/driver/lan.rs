@@ -48,8 +48,8 @@ pub struct Stream {
     pub(super) end: End,
     /// Arrival time of the last frame sent. Later frames must not overtake it.
     arrival: Time,
-    /// A frame was lost, so nothing more gets through, as during TCP back-off.
-    is_stalled: bool,
+    /// A frame that was lost and all behind it, which wait as during TCP back-off.
+    stalled: Vec<Frame>,
 }
 
 impl From<End> for Stream {
@@ -57,7 +57,7 @@ impl From<End> for Stream {
         Stream {
             end,
             arrival: Time::ZERO,
-            is_stalled: false,
+            stalled: Vec::new(),
         }
     }
 }
@@ -98,7 +98,7 @@ pub struct World {
     pub(super) cut: BTreeSet<(usize, usize)>,
     pub events: Vec<(usize, Event)>,
     next_incoming: u64,
-    /// Whether a stream that lost a frame stalls until it is closed.
+    /// Whether a stream that lost a frame stalls until it is closed, or until `retransmit`.
     pub streams_stall: bool,
     /// Extra latency of frames, by sender and receiver.
     pub lag: BTreeMap<(usize, usize), Duration>,
@@ -382,14 +382,16 @@ impl World {
             return self.refuse_frame(to, there, kind);
         }
         let is_cut = self.cut.contains(&(index, to));
-        stream.is_stalled |= is_cut && self.streams_stall;
-        if is_cut || stream.is_stalled {
+        if is_cut && !self.streams_stall {
             return;
         }
         let Some(bytes) = process.board.seal(transmit) else {
             return;
         };
         let frame = frame_of(&bytes);
+        if is_cut || !stream.stalled.is_empty() {
+            return stream.stalled.push(frame);
+        }
         if let Some(captured) = &mut self.captured {
             captured.push(Captured::Frame(to, there, frame.clone()));
         }
@@ -397,6 +399,22 @@ impl World {
         stream.arrival = stream.arrival.max(self.now + self.delays.network + lag);
         let wait = stream.arrival.since(self.now);
         self.deliver(wait, to, Delivery::Link(there, LinkEvent::Frame(frame)));
+    }
+
+    /// Ends the back-off of the stalled streams, as TCP does some time after a cut has healed.
+    pub fn retransmit(&mut self) {
+        let processes = self.nodes.iter_mut().flat_map(|it| &mut it.process);
+        let streams = processes.flat_map(|it| it.links.values_mut());
+        let stalled = streams.flat_map(|it| std::iter::repeat(it.end).zip(it.stalled.drain(..)));
+        for (end, frame) in Vec::from_iter(stalled) {
+            if let End::Board(to, there) = end {
+                self.deliver(
+                    self.delays.network,
+                    to,
+                    Delivery::Link(there, LinkEvent::Frame(frame)),
+                );
+            }
+        }
     }
 
     /// Sends the error with which an older release answers an unknown frame type.

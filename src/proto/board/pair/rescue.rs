@@ -115,7 +115,9 @@ impl Pair {
         // One comparison at a time, so that each file is written and reported once.
         let is_turn =
             !(theirs.is_guarded && other < cx.me) && self.present_status(cx, other).is_some();
-        let writer = match theirs.has_written {
+        // With two marks, a backup may have listed the files and not have written yet.
+        let has_two_marks = theirs.has_mark && self.stored.mark.is_some();
+        let writer = match theirs.has_written || has_two_marks {
             true => Writer::Both,
             false if self.stored.mark?.cause == MarkCause::Owner => Writer::Me,
             false => return None,

@@ -9,7 +9,7 @@
 //!
 //! - The boards pair again, and either can then serve alone within 17 seconds.
 //! - Every acknowledged file has its last content, and every snapshot has all its packs.
-//! - A removed file is back only if both boards have written alone, and then that is reported.
+//! - A removed file is back only if both boards had the mark or wrote alone, and that is reported.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +50,9 @@ impl Run {
             "both boards have the mark"
         );
         (0..2).for_each(|at| self.wrote_alone[at] |= self.home.has_meta(at, META_WRITTEN));
+        if marks == [true; 2] {
+            self.wrote_alone = marks;
+        }
         if self.home.is_paired() {
             self.unshared.clear();
         }
@@ -261,6 +264,11 @@ fn no_listing_omits_a_file_and_no_prune_destroys_a_backup() {
         [0; 0],
         "replay a seed with {replay}"
     );
+}
+
+#[test]
+fn backup_that_has_only_listed_keeps_its_packs_when_two_marks_meet() {
+    run(8_051);
 }
 
 #[test]

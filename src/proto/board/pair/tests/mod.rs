@@ -202,7 +202,9 @@ impl Home {
         self.start_both();
         for _ in 0..60 {
             self.world.announce(0);
-            self.wait(3);
+            self.wait(2);
+            self.world.retransmit();
+            self.wait(1);
             if self.is_paired() && (0..2).all(|at| self.world.overview(at).health.risk.is_none()) {
                 return;
             }
