@@ -47,7 +47,11 @@ impl Calls {
         };
         self.pending.insert(call, PendingCall { to: *to, purpose });
         cx.arm(cx.now.time + timeout, Timer::RingCall(call));
-        let after = cx.roster_storing;
+        let after = match body {
+            // These say nothing about the roster, and must work while this board's disk does not.
+            RingCall::Relay(_) | RingCall::List { .. } | RingCall::Differing { .. } => None,
+            _ => cx.roster_storing,
+        };
         cx.send_after(to, &Message::RingCall { call, body }, after);
     }
 

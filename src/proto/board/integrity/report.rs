@@ -126,6 +126,10 @@ impl Integrity {
     }
 
     fn probe_for(&mut self, cx: &mut Context, level: Probe, request: Request) {
+        if self.is_hung().contains(&true) {
+            // Without an answer, the other board would withdraw the report that says so.
+            return self.answer(cx, &request);
+        }
         let queued = &mut self.reports.queued.1;
         if queued.iter().filter(|it| it.from == request.from).count() < REQUESTS_MAX {
             queued.push(request);

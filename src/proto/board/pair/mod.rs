@@ -166,6 +166,12 @@ impl Pair {
     pub(super) fn carry_on(&mut self, cx: &mut Context) -> Result<(), CallError> {
         self.advance(cx);
         match (cx.pair.state, cx.pair.lone) {
+            _ if self.is_locked_out => {
+                return Err(CallError::unavailable(
+                    "the other board has a newer cluster key, and may have revoked this one; use \
+                     that board, or restart this one if it is gone for good",
+                ));
+            }
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {
                 self.take_mark(cx, it.absent, MarkCause::Owner);
                 self.advance(cx);
