@@ -187,7 +187,10 @@ impl Run {
     }
 
     fn check_result(&mut self) {
-        self.home.wait(45);
+        for _ in 0..45 {
+            self.home.wait(1);
+            self.check_marks();
+        }
         self.home.reunite();
         self.check_marks();
         let (is_reported, at) = (self.home.reports_returns(), self.rng.random_range(0..2));
