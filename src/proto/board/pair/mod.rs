@@ -74,6 +74,7 @@ pub(super) struct Pair {
     sync: Option<(u64, Sync)>,
     is_stopping: bool,
     has_resigned: bool,
+    is_rejoining: bool,
     /// The owner has switched the mark off.
     is_off: bool,
     /// The peer is alive with a cluster key that this board lacks, so it may have revoked this one.

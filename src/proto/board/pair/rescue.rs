@@ -126,7 +126,10 @@ impl Pair {
     }
 
     pub(super) fn advance_rescue(&mut self, cx: &mut Context) {
-        if cx.is_rejoining() && !cx.pair.compared.is_empty() {
+        if !std::mem::replace(&mut self.is_rejoining, cx.is_rejoining()) && self.is_rejoining {
+            // Before the board knew of its removal, it may have taken its peer for idle.
+            (self.rescue.0, cx.pair.compared) = (None, Vec::new());
+        } else if cx.is_rejoining() && !cx.pair.compared.is_empty() {
             let compared = cx.pair.compared.clone();
             self.stored.save(cx, None, None);
             cx.pair.compared = compared;
