@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::Id;
 use crate::item::Key;
+use crate::member::{ClusterId, IncarnationId};
 use crate::object::{Usage, key};
 use crate::pair::{FailoverChange, PairState};
 use crate::strong::operation::StrongCall;
@@ -19,6 +20,25 @@ pub const META_INTEGRITY: &str = "integrity";
 pub const META_LOST_FILES: &str = "lost_files";
 /// Meta name of an empty marker which records that the owner accepts two replicas for files.
 pub const META_TWO_REPLICAS: &str = "two_replicas";
+/// Meta name of the checkpoints of this store, and of the last one of each other board.
+pub const META_LINEAGE: &str = "lineage";
+/// Meta name by which a store reports that it holds a previous store to take over.
+pub const META_PREVIOUS: &str = "previous";
+/// The file with the id and the name of a store's board.
+pub const BOARD_FILE: &str = "board";
+/// The counter by which an overview reports the bytes that all boards keep for a recovery.
+pub const COUNTER_KEPT_BYTES: &str = "kept_bytes";
+
+/// A state that a store has durably reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// The ring that the board was in.
+    pub ring: ClusterId,
+    /// The start of the board, which no copy of the store can repeat.
+    pub life: IncarnationId,
+    /// Rises with each checkpoint of the store.
+    pub number: u64,
+}
 
 /// How thoroughly a disk is probed. Each level includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +86,25 @@ pub enum ScrubStep {
     DumpNames,
     /// Not part of a pass: deletes the damaged databases that were kept for `roundel extract`.
     DeleteDamaged,
+    /// Not part of a pass: brings back the kept blocks that a live record needs, and deletes those
+    /// that no record needs. With `true`, it also keeps apart those that only records need which
+    /// are set aside. Answered with the bytes that are kept.
+    KeptBlocks(bool),
+    /// Not part of a pass: a step of taking over a previous store.
+    Takeover(TakeoverStep),
+}
+
+/// The steps of taking over a previous store, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TakeoverStep {
+    /// Answered with rows: its roster, its [`META_INTEGRITY`] and its [`BOARD_FILE`].
+    Identify,
+    /// Verifies and takes the next blocks after this key.
+    Blocks(Key),
+    /// Sets aside the records that this store lacks. Answered with their newest timestamp.
+    Records,
+    /// Deletes it.
+    Delete,
 }
 
 /// A problem with the data or the disk of one board.
@@ -94,6 +133,11 @@ pub enum Finding {
     /// The disk refuses blocks of files, and the owner accepts that they have two replicas. This is
     /// no problem.
     FullAsAccepted,
+    /// This many files have a block that no online board has. Needs protocol 8.
+    FilesOffline(u64),
+    /// This many records that the ring has removed are kept, with this many bytes of blocks. This
+    /// is a problem only while a disk is full. Needs protocol 8.
+    Kept(u64, u64),
 }
 
 /// The problems and the scrub progress of one board.
@@ -122,7 +166,8 @@ pub struct DataState {
 pub struct DamagedFile {
     /// `BUCKET/KEY`.
     pub name: String,
-    /// The lost bytes. The last range may include intact ones if there are many gaps.
+    /// The lost bytes. The last range may include intact ones if there are many gaps. Empty if an
+    /// offline board may have them, which needs protocol 8.
     pub lost: Vec<Range<u64>>,
 }
 

@@ -21,6 +21,8 @@ pub const COUNTER_MARKED: &str = "pair_marked";
 pub const COUNTER_DECIDING: &str = "pair_deciding";
 /// The same while two boards that have both written alone compare their files.
 pub const COUNTER_COMPARING: &str = "pair_comparing";
+/// The same while the other board has a cluster key that this one lacks.
+pub const COUNTER_LOCKED_OUT: &str = "pair_locked_out";
 /// The same while the owner can give the mark. It holds the time of the last sync, or 0.
 pub const COUNTER_WAITING: &str = "pair_waiting_since_ms";
 

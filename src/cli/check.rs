@@ -75,6 +75,7 @@ pub(crate) struct DataState {
     verified_ms: Option<u64>,
     boards: Vec<Board>,
     files: Vec<DamagedFile>,
+    offline_files: Vec<DamagedFile>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -88,12 +89,14 @@ struct Board {
     verified_ms: Option<u64>,
     damage_found: u64,
     set_aside: u64,
+    kept: Option<String>,
     problems: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
 struct DamagedFile {
     name: String,
+    #[serde(default)]
     lost: Vec<Range<u64>>,
 }
 
@@ -118,6 +121,13 @@ impl DataState {
         self.boards.iter().filter_map(describe)
     }
 
+    /// Describes the removed records that each board keeps.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = String> {
+        self.boards
+            .iter()
+            .filter_map(|it| it.kept.as_deref().map(escaped))
+    }
+
     fn has(&self, state: &str) -> bool {
         self.boards.iter().any(|it| it.state == state)
     }
@@ -136,7 +146,7 @@ fn date(time_ms: Option<u64>) -> String {
 /// # Errors
 /// Fails if data is damaged, and with "unavailable" if it has not all been verified.
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let prefix = args.location.as_deref().map(prefix_of).transpose()?;
+    let prefix = prefix_of(args.location.as_deref().unwrap_or("ring:"))?;
     let mut client = target::connect(&args.client).await?;
     if args.aside {
         return list_aside(&mut client, args.client.json, out).await;
@@ -152,15 +162,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
     }
     let mut result = call(&mut client, &json!({})).await?;
-    if let (Some(files), Some(prefix)) = (
-        result.get_mut("files").and_then(Value::as_array_mut),
-        prefix,
-    ) {
-        files.retain(|it| {
-            it["name"]
-                .as_str()
-                .is_some_and(|name| name.starts_with(&prefix))
-        });
+    let is_wanted = |it: &Value| {
+        it["name"]
+            .as_str()
+            .is_some_and(|name| name.starts_with(&prefix))
+    };
+    for list in ["files", "offline_files"] {
+        if let Some(Value::Array(files)) = result.get_mut(list) {
+            files.retain(is_wanted);
+        }
     }
     let state = parse(result.clone())?;
     match args.client.json {
@@ -328,8 +338,11 @@ fn print(state: &DataState, out: &mut Out) -> Result<(), Failure> {
         .flat_map(|it| &it.problems)
         .map(|it| escaped(it));
     let problems: std::collections::BTreeSet<String> = problems.chain(state.unknown()).collect();
-    for problem in problems {
+    for problem in problems.into_iter().chain(state.kept()) {
         writeln!(out, "{problem}")?;
+    }
+    for file in &state.offline_files {
+        writeln!(out, "offline: ring:{}", escaped(&file.name))?;
     }
     for file in &state.files {
         let bytes = file.lost.iter().map(|it| it.end.saturating_sub(it.start));

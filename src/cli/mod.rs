@@ -204,13 +204,15 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if args.first().is_some_and(|name| name == supervisor::NAME) {
         return supervisor::supervise(&args[1..]);
     }
-    let (cli, json) = match parse(&args) {
-        Ok(parsed) => parsed,
+    let mut out = Out::stdout();
+    let (result, json) = match parse(&args) {
+        Ok((cli, json)) => (cli.verb.run(&mut out), json),
+        Err(_) if args.get(1).is_some_and(|it| it == extract::copy::NAME) => {
+            (extract::copy::run(&args[2..], &mut out), false)
+        }
         Err(error) => return report_unparsed(&args, &error),
     };
-    let mut out = Out::stdout();
-    let result = cli.verb.run(&mut out).and_then(|()| Ok(out.flush()?));
-    match result {
+    match result.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             let flushed = out.flush();

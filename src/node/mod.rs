@@ -273,7 +273,7 @@ impl Node {
             .map_err(|_| RunError::NoEntropy)?;
         let alarm = Alarm::new().map_err(system("cannot create a timer"))?;
         let (store_in, store_replies) = mpsc::unbounded_channel();
-        let (driver, handle) = Driver::new(Parts {
+        let (mut driver, handle) = Driver::new(Parts {
             board,
             clock,
             alarm,
@@ -288,6 +288,12 @@ impl Node {
         });
         if options.keep_format {
             tokio::spawn(task::report_trial_end(images.clone(), handle.clone()));
+        }
+        if data_path.is_none() {
+            let scratch = start.directory.path().join("failing");
+            driver
+                .open_failing_store(config.data.join("store"), scratch)
+                .await;
         }
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
@@ -372,6 +378,10 @@ impl Node {
         tokio::spawn(feed_watchdog());
         tokio::spawn(warning::raise_events(node.service.clone(), node.info.id));
         node.wait_for_store().await?;
+        start::name_board(
+            &start.directory,
+            &format!("{} {}\n", node.info.id, node.info.name),
+        );
         let ledger = notify::LedgerFile(start.directory.path().join("notifications"));
         node.start_discovery(start.directory, notices_in)?;
         let media_server = node.start_media_server();

@@ -15,6 +15,7 @@ use super::signal::Signals;
 use super::{Node, RunError, system};
 use roundel_config::Config;
 use roundel_runtime::allocator;
+use roundel_runtime::store::OpenError;
 use roundel_runtime::udp::Udp;
 
 /// A second restart within this time means that the disk is unusable.
@@ -95,11 +96,13 @@ pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Resu
             .max_blocking_threads(4)
             .build()
             .map_err(system("cannot create the event loop"))?;
+        let had_disk = process.failed_disk.is_none();
         let result = runtime.block_on(async {
             let mut signals = Signals::new()?;
             match Node::start(config.clone(), &mut process, &mut signals).await {
                 Err(RunError::Store(error))
-                    if error.needs_restart() && !signals.received().await =>
+                    if (error.needs_restart() || (is_lost_disk(&error) && had_disk))
+                        && !signals.received().await =>
                 {
                     Ok(Some(error))
                 }
@@ -112,13 +115,20 @@ pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Resu
         let Some(error) = result? else {
             return Ok(());
         };
-        let has_lost_disk = matches!(error, roundel_runtime::store::OpenError::DiskFailed { .. });
+        let has_lost_disk = is_lost_disk(&error);
         if !may_restart(&mut last, Instant::now()) && !has_lost_disk {
             return Err(RunError::WornOut(error));
         }
         tracing::warn!(%error, "restarting the board");
         process.failed_disk = has_lost_disk.then(|| error.into());
     }
+}
+
+fn is_lost_disk(error: &OpenError) -> bool {
+    matches!(
+        error,
+        OpenError::DiskFailed { .. } | OpenError::ReadOnlyMedium(_)
+    )
 }
 
 /// Records a restart at `now`, and returns whether the previous one was long enough ago.

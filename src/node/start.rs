@@ -9,12 +9,13 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{RunError, access, system};
+use roundel_base::integrity::BOARD_FILE;
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
 use roundel_config::Config;
 use roundel_proto::keyring::Origin;
 use roundel_runtime::counters::{self, Counters};
-use roundel_runtime::datadir::{DataDir, DataDirError};
+use roundel_runtime::datadir::{DataDir, DataDirError, write_atomically};
 use roundel_runtime::identity as identity_file;
 use roundel_runtime::memorydir;
 use roundel_runtime::store::{FreeSpaceLevels, Options, make_room};
@@ -54,6 +55,15 @@ impl Start {
                 return Err(RunError::NoMemory { cause, source });
             }
         };
+        // The board stays in its ring, and its owner can log in to set up another disk.
+        for name in ["keyring", "owner"] {
+            let (from, to) = (config.data.join(name), memory.join(name));
+            let [theirs, mine] =
+                [&from, &to].map(|it| fs::metadata(it).and_then(|it| it.modified()).ok());
+            if theirs > mine {
+                let _ = fs::read(from).and_then(|it| write_atomically(&to, &it));
+            }
+        }
         // A key that a tolerant board cannot read may be on the disk, so it must not pair.
         let pairs = config.pairs && !config.tolerant;
         let start = Start::in_directory(&memory, config, pairs).map_err(|error| match error {
@@ -115,6 +125,16 @@ impl Start {
             counters: start.counters,
             diskless: None,
         })
+    }
+}
+
+/// Writes whose they are into the data directory and its store, which may be on another disk.
+pub(super) fn name_board(directory: &DataDir, line: &str) {
+    for file in [directory.path(), &directory.store_path()].map(|it| it.join(BOARD_FILE)) {
+        if !fs::read(&file).is_ok_and(|it| it == line.as_bytes()) {
+            // The next start tries again.
+            let _ = write_atomically(&file, line.as_bytes());
+        }
     }
 }
 

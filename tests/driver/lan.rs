@@ -402,6 +402,7 @@ impl World {
     }
 
     /// Ends the back-off of the stalled streams, as TCP does some time after a cut has healed.
+    #[allow(dead_code, reason = "only the unit tests of a pair need it")]
     pub fn retransmit(&mut self) {
         let processes = self.nodes.iter_mut().flat_map(|it| &mut it.process);
         let streams = processes.flat_map(|it| it.links.values_mut());

@@ -17,6 +17,7 @@ mod lan;
 mod listing;
 mod node;
 mod process;
+mod recovery;
 mod storage;
 pub mod task;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::id::Id;
-use roundel_base::integrity::DiskState;
+use roundel_base::integrity::{DiskState, ScrubStep};
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::IncarnationId;
@@ -38,7 +38,7 @@ pub struct Node {
     /// Number of starts on this SD card.
     pub(super) incarnation: u64,
     pub full: bool,
-    /// The number of blocks of files for which the disk has room.
+    /// The number of blocks of files for which the disk has room. With more, probes call it full.
     pub blocks_max: usize,
     /// The space for files that surveys of the usage report. `None` is plenty.
     pub capacity_bytes: Option<u64>,
@@ -133,9 +133,16 @@ impl Node {
         }
     }
 
+    pub fn block_count(&self) -> usize {
+        self.storage
+            .items
+            .keys()
+            .filter(|key| is_block(key))
+            .count()
+    }
+
     fn is_full_for_files(&self) -> bool {
-        let blocks = self.storage.items.keys().filter(|key| is_block(key));
-        self.blocks_max != usize::MAX && blocks.count() >= self.blocks_max
+        self.blocks_max != usize::MAX && self.block_count() >= self.blocks_max
     }
 
     /// Whether the disk has no room for this batch.
@@ -165,7 +172,7 @@ impl Node {
         let mut loaded = match load {
             Load::Probe(_) if self.is_disk_dead => Loaded::Disk(Err("EIO".into())),
             Load::Probe(_) => Loaded::Disk(Ok(DiskState {
-                is_full: self.full,
+                is_full: self.full || self.block_count() > self.blocks_max,
                 is_full_for_files: self.is_full_for_files(),
                 items: self.reported_items,
                 ..DiskState::default()
@@ -177,6 +184,8 @@ impl Node {
                 next: Some(step),
                 bytes: 1,
             },
+            Load::Scrub(ScrubStep::KeptBlocks(separates)) => self.storage.sort_kept(separates),
+            Load::Scrub(ScrubStep::Takeover(step)) => self.storage.take_over(&step),
             load => self.storage.load(load),
         };
         if let (Loaded::Usage(usage), Some(bytes)) = (&mut loaded, self.capacity_bytes) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use roundel_base::integrity::{DiskState, ScrubStep};
+use roundel_base::integrity::{DiskState, META_PREVIOUS, ScrubStep};
 use roundel_base::item::{Head, Item, Key, Record, Value};
 use roundel_base::limit;
 use roundel_base::merge;
@@ -24,6 +24,10 @@ use super::listing::{heads, page, rows, tree};
 pub struct MemoryStore {
     pub items: BTreeMap<Key, Record>,
     pub aside: BTreeMap<Key, Record>,
+    /// The blocks that only records need which are set aside.
+    pub kept: BTreeMap<Key, Record>,
+    /// A store to take over.
+    pub previous: Option<Box<MemoryStore>>,
     /// Blocks that are damaged, which no read has noticed yet.
     pub bad_blocks: BTreeSet<Key>,
     pub metas: BTreeMap<&'static str, Bytes>,
@@ -185,6 +189,11 @@ impl MemoryStore {
         let metas = self.metas.iter();
         metas
             .map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .chain(
+                self.previous
+                    .as_ref()
+                    .map(|_| (META_PREVIOUS.to_owned(), Bytes::new())),
+            )
             .collect()
     }
 

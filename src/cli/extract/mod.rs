@@ -5,7 +5,9 @@
 //! | `source` | finds the stores, and checks that they may be read together |
 //! | `files` | writes the files, and the content that no record names |
 //! | `keys` | writes the keys and definitions as a backup |
+//! | `copy` | copies a damaged store, for the card's scripts |
 
+pub(crate) mod copy;
 mod files;
 mod keys;
 mod source;
@@ -35,7 +37,8 @@ use roundel_runtime::store::extract::{Extraction, Source};
 Needs no ring and no network, and writes nothing to the disk that it reads. FOLDER gets \
 files/BUCKET/KEY, backup.jsonl for `roundel restore`, and report.txt. \
 A file with gaps ends in .partial, and \
-content whose name is lost goes to unnamed/. Several disks of one ring fill each other's gaps.
+content whose name is lost goes to unnamed/. Files that were removed go to other/. \
+Several disks of one ring fill each other's gaps.
 The exit code is 1 if anything was damaged.
 Examples:
   sudo roundel extract /mnt/disk --list
@@ -80,6 +83,8 @@ struct Report {
     bytes: u64,
     unnamed: u64,
     old_versions: u64,
+    /// The files and keys in the folder `other`.
+    other: u64,
     keys: u64,
     problems: u64,
     #[serde(skip)]
@@ -87,6 +92,20 @@ struct Report {
 }
 
 impl Report {
+    fn create(folder: &Path) -> io::Result<Self> {
+        let file = BufWriter::new(File::create(folder.join("report.txt"))?);
+        Ok(Report {
+            files: 0,
+            bytes: 0,
+            unnamed: 0,
+            old_versions: 0,
+            other: 0,
+            keys: 0,
+            problems: 0,
+            file,
+        })
+    }
+
     fn add_problem(&mut self, text: &str) -> io::Result<()> {
         self.problems += 1;
         writeln!(self.file, "{}", escaped(text))
@@ -137,6 +156,7 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     if !args.merge {
         source::check_one_ring(&sources)?;
     }
+    let has_other = data.decide().map_err(unwritable)?;
     let prefix = args.prefix.as_deref().unwrap_or_default();
     let prefix = prefix.strip_prefix(SCHEME).unwrap_or(prefix);
     args.as_of
@@ -150,7 +170,14 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         damaged.iter().for_each(|text| note(text));
         return files::list(&data, (prefix, selection), args.json, out);
     }
-    let report = write(&data, sources, &damaged, (prefix, selection), &to).map_err(unwritable)?;
+    let report = write(
+        (&mut data, has_other),
+        sources,
+        &damaged,
+        (prefix, selection),
+        &to,
+    )
+    .map_err(unwritable)?;
     if report.old_versions > 0 && matches!(selection, Selection::Current) {
         let versions = counted(report.old_versions, "old version");
         note(&format!(
@@ -180,21 +207,13 @@ fn describe_damage(source: &Source) -> String {
 }
 
 fn write(
-    data: &Extraction,
+    (data, has_other): (&mut Extraction, bool),
     sources: Vec<Vec<Source>>,
     damaged: &[String],
     (prefix, selection): (&str, Selection),
     to: &Path,
 ) -> io::Result<Report> {
-    let mut report = Report {
-        files: 0,
-        bytes: 0,
-        unnamed: 0,
-        old_versions: 0,
-        keys: 0,
-        problems: 0,
-        file: BufWriter::new(File::create(to.join("report.txt"))?),
-    };
+    let mut report = Report::create(to)?;
     damaged
         .iter()
         .try_for_each(|text| report.add_problem(text))?;
@@ -203,6 +222,11 @@ fn write(
         let sources = sources.into_iter().flatten().collect();
         keys::write(data, sources, &to.join("backup.jsonl"), &mut report)?;
         files::skip_others(data, selection, &mut report)?;
+    }
+    if has_other && matches!(selection, Selection::Current) {
+        report.other = write_other(data, prefix, &to.join("other"))?;
+    }
+    if prefix.is_empty() {
         files::write_unnamed(data, &to.join("unnamed"), &mut report)?;
     }
     let summary = summary(&report);
@@ -210,6 +234,29 @@ fn write(
     report.file.flush()?;
     nix::unistd::syncfs(report.file.get_ref())?;
     Ok(report)
+}
+
+/// Writes the finds that a whole database does not have, and counts them. Their gaps are no damage.
+fn write_other(data: &mut Extraction, prefix: &str, to: &Path) -> io::Result<u64> {
+    data.show_other();
+    fs::create_dir(to)?;
+    let mut report = Report::create(to)?;
+    files::write_all(
+        data,
+        (prefix, Selection::Current),
+        &to.join("files"),
+        &mut report,
+    )?;
+    if prefix.is_empty() {
+        keys::write(data, Vec::new(), &to.join("backup.jsonl"), &mut report)?;
+    }
+    report.file.flush()?;
+    let count = report.files + report.keys + report.problems;
+    note(&format!(
+        "other/ has {} that the ring had removed",
+        counted(count, "item")
+    ));
+    Ok(count)
 }
 
 fn summary(report: &Report) -> String {

@@ -33,6 +33,11 @@ pub(super) fn find_stores(directories: &[PathBuf]) -> Result<(Vec<PathBuf>, Vec<
             ));
         }
         places.extend(PLACES.map(|place| directory.join(place)));
+        let lost = fs::read_dir(directory.join("lost+found"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        places.extend(lost.flat_map(|it| [it.path(), it.path().join("store")]));
         let store = places.iter().find(|it| is_store(it));
         let is_denied = |path: &PathBuf| {
             fs::read_dir(path).is_err_and(|it| it.kind() == ErrorKind::PermissionDenied)

@@ -60,6 +60,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
     let health = client.call_as("_get_health", &serde_json::json!({})).await;
     evidence.has_alerts = health.is_ok_and(|it: serde_json::Value| it["alerts"].is_array());
+    evidence.kept = data.iter().flat_map(DataState::kept).collect();
     evidence.verified = data.as_ref().map(DataState::verified);
     for line in status_lines(&node, &cluster, &stats, &files, &evidence, out.paint) {
         let width = if out.is_terminal {
@@ -112,6 +113,8 @@ struct Evidence {
     replicated: Option<String>,
     #[serde(skip)]
     verified: Option<String>,
+    #[serde(skip)]
+    kept: Vec<String>,
     /// The board lists the problems of files itself, so their figures are shown without a verdict.
     #[serde(skip)]
     has_alerts: bool,
@@ -167,12 +170,9 @@ fn status_lines(
     lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
     lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
     lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
-    lines.extend(
-        evidence
-            .verified
-            .iter()
-            .map(|text| format!("{:<15} {text}", "Verified")),
-    );
+    let verified = evidence.verified.iter().map(|it| ("Verified", it));
+    let data = verified.chain(evidence.kept.iter().map(|it| ("Kept", it)));
+    lines.extend(data.map(|(name, text)| format!("{name:<15} {text}")));
     if node.clock_set == Some(false) {
         let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));

@@ -321,6 +321,9 @@ impl Board {
             self.handle_clone(id, &hello);
             return self.links.drop_link(&mut self.cx, id, true);
         }
+        self.member
+            .lineage
+            .on_link(&mut self.cx, id, &hello.contact);
         self.links.mark_up(&mut self.cx, id, &hello);
         let clocks = &mut self.cx.peer_clocks;
         clocks.note(self.cx.now.time, peer, WallTime(hello.wall_ms));

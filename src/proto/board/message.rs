@@ -116,6 +116,8 @@ impl Board {
             }
             // The sender learns the result from the next status.
             IntegrityMessage::CarryOn if cx.is_member(&from) => _ = self.pair.carry_on(cx),
+            IntegrityMessage::Reached(it) => self.member.lineage.on_reached(cx, from, it),
+            IntegrityMessage::Seen(it) => self.member.check_lineage(cx, from, it),
             message => self.integrity.handle(cx, from, message),
         }
     }
@@ -123,7 +125,10 @@ impl Board {
     pub(super) fn handle_data_event(&mut self, event: DataEvent) {
         match &event {
             DataEvent::Equal(id) => self.member.membership.end_resync_of(id),
-            DataEvent::Damaged => self.pair.on_damage(&mut self.cx),
+            DataEvent::Damaged => {
+                self.pair.on_damage(&mut self.cx);
+                self.member.lineage.on_loss(&mut self.cx);
+            }
             _ => {}
         }
         self.integrity.handle_event(&mut self.cx, event);

@@ -94,6 +94,8 @@ use bytes::Bytes;
 
 pub use self::context::Settings;
 use self::context::{CallPurpose, Context, DataEvent, Phase, Timer};
+#[doc(hidden)]
+pub use self::integrity::has_all_records;
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
 pub use self::strong::DryRun;
@@ -107,6 +109,7 @@ use crate::session::datagram::{Datagrams, Party};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
+use roundel_base::integrity::META_LINEAGE;
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt};
@@ -223,6 +226,7 @@ impl Board {
             self.cx.files.has_history = metas.contains_key(META_HISTORY);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));
         }
+        self.member.lineage.open(&self.cx, metas.get(META_LINEAGE));
         let vote = metas.remove(META_VOTE);
         let is_vote_lost = damage.is_some() && had_others;
         self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
@@ -408,6 +412,7 @@ impl Board {
             }
         }
         self.integrity.check_hang(&mut self.cx);
+        self.member.lineage.tick(&mut self.cx);
         self.pair.tick(&mut self.cx);
         self.bucket.handle_timeout(&mut self.cx);
         self.settle();

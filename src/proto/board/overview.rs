@@ -46,7 +46,8 @@ impl Board {
                 .awaits_admission()
                 .then_some(("awaits_admission", 1)),
         );
-        counters.extend(super::pair::Pair::counter(&self.cx));
+        counters.extend(self.pair.counter(&self.cx));
+        counters.extend(self.integrity.kept_counter(&self.cx));
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,

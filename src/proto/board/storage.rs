@@ -149,7 +149,11 @@ impl Board {
                     .on_items_dropped(&mut self.cx, outcome.is_ok(), count)
             }
             StorePurpose::Discarded => self.repair.on_page_discarded(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Lineage(Some(it)) if outcome.is_ok() => {
+                self.member.lineage.on_durable(*it)
+            }
             StorePurpose::Collected
+            | StorePurpose::Lineage(_)
             | StorePurpose::DamageMark
             | StorePurpose::StrongMeta
             | StorePurpose::Awaited

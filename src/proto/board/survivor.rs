@@ -29,6 +29,12 @@ impl Board {
         self.pair.front(&self.cx)
     }
 
+    /// Returns whether this board has no store, and reaches no board that has one.
+    #[doc(hidden)]
+    pub fn is_stranded(&self) -> bool {
+        self.cx.is_stranded()
+    }
+
     /// Returns whether the stores, and the loads, have stopped. The driver then refuses new ones.
     #[doc(hidden)]
     pub fn is_disk_hung(&self) -> [bool; 2] {

@@ -1,25 +1,35 @@
 //! The driver's share in a failover: it asks the router, publishes which board serves the ring's
-//! address, and keeps requests away from a disk that hangs.
+//! address, and keeps requests away from a disk that hangs or fails.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Command, Driver};
 use crate::gateway;
 use crate::store::StoreReply;
+use crate::store::failing::FailingStore;
+use roundel_base::call::Call;
 use roundel_base::pair::Front;
-use roundel_base::store::{Batch, Load, LoadId, StoreError, StoreId};
+use roundel_base::store::{Batch, Load, LoadId, META_PROGRAM, StoreError, StoreId};
 use roundel_base::time::Time;
 
 /// The shortest interval between two elections. The board does not wake for them.
 const ELECTION_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The start of a board waits this long for the S3 keys and settings in a failing store.
+const OPENING_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The state of that share.
 pub(super) struct Failover {
     commands: mpsc::WeakUnboundedSender<Command>,
     front: watch::Sender<Front>,
     elected: Time,
+    /// The store on a failing disk, while it opens and afterwards.
+    opening: Option<oneshot::Receiver<FailingStore>>,
+    failing: Option<FailingStore>,
 }
 
 impl Failover {
@@ -31,6 +41,8 @@ impl Failover {
                 commands,
                 front,
                 elected,
+                opening: None,
+                failing: None,
             },
             receiver,
         )
@@ -42,6 +54,37 @@ fn hung() -> StoreError {
 }
 
 impl Driver {
+    /// Lets a diskless board read the store at `path`, if there is one.
+    #[doc(hidden)]
+    pub async fn open_failing_store(&mut self, path: PathBuf, scratch: PathBuf) {
+        let mut opening = FailingStore::open(path, scratch);
+        match tokio::time::timeout(OPENING_TIME_MAX, &mut opening).await {
+            Ok(opened) => self.failover.failing = opened.ok(),
+            Err(_) => self.failover.opening = Some(opening),
+        }
+    }
+
+    /// Returns the metas that the board takes from a failing store.
+    pub(super) fn failing_metas(&mut self) -> Option<(String, Bytes)> {
+        Some((
+            META_PROGRAM.to_owned(),
+            self.failover.failing.as_mut()?.program.take()?,
+        ))
+    }
+
+    /// Returns the failing store, if nothing better can answer this call.
+    pub(super) fn failing_store_for(&mut self, call: &Call) -> Option<&FailingStore> {
+        let Failover {
+            opening, failing, ..
+        } = &mut self.failover;
+        if let Some(Ok(store)) = opening.as_mut().map(oneshot::Receiver::try_recv) {
+            (*opening, *failing) = (None, Some(store));
+        }
+        failing
+            .as_ref()
+            .filter(|_| FailingStore::answers(call) && self.board.is_stranded())
+    }
+
     pub(super) fn advance_failover(&mut self, now: Time) {
         if let Some(query) = self.board.poll_router() {
             let commands = self.failover.commands.clone();

@@ -387,8 +387,8 @@ impl Driver {
     fn on_store_reply(&mut self, now: Now, reply: StoreReply) {
         match reply {
             StoreReply::Opened(Ok(opened)) => {
-                self.board
-                    .handle_opened(now, opened.metas, opened.high_water);
+                let metas = opened.metas.into_iter().chain(self.failing_metas());
+                self.board.handle_opened(now, metas, opened.high_water);
                 let _ = self.reports.send(Report::Store(Ok(())));
             }
             StoreReply::Opened(Err(error)) => {
@@ -456,6 +456,9 @@ impl Driver {
     }
 
     fn on_call(&mut self, now: Now, call: Call, answer: oneshot::Sender<Result<Reply, CallError>>) {
+        if let Some(store) = self.failing_store_for(&call) {
+            return store.call(call, answer);
+        }
         self.next_call += 1;
         let id = CallId(self.next_call);
         let pending = PendingCall::new(&call, answer, self.clock.instant(now.time));

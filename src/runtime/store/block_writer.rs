@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use roundel_base::integrity::DiskEvent;
+use roundel_base::integrity::{DiskEvent, Probe};
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::object::BLOCK_BYTES;
@@ -33,6 +33,8 @@ use super::{Shared, StoreReply, THREAD_STACK_BYTES, group, large};
 
 /// The id of the batches that the store commits for itself. They get no reply.
 pub(super) const INTERNAL: StoreId = StoreId(u64::MAX);
+/// The same for blocks that it moves in or out, which is no sign of damage.
+pub(super) const MOVED: StoreId = StoreId(u64::MAX - 1);
 /// Batches whose files share their syncs.
 const GROUP_BATCHES_MAX: usize = 16;
 /// A group waits this long for each further block of a transfer. A block takes 9 ms to reach two
@@ -55,7 +57,9 @@ pub(super) enum Job {
     },
     /// The file of this version is damaged. Drop its record, so that repair replaces it.
     Damaged(Key, Version),
-    /// Only starts the thread, for its sweep.
+    /// Commit the record of a block whose file is in place, or drop one that has moved.
+    Moved(Change),
+    /// Begins the sweep, also after the directory of the blocks has vanished.
     Start,
 }
 
@@ -129,7 +133,7 @@ pub(super) struct BlockWriter {
     space: Space,
     commits: mpsc::Sender<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
-
+    sweep: Sweep,
     /// The directories whose names are known to be durable.
     directories: BTreeSet<PathBuf>,
 }
@@ -158,19 +162,18 @@ impl BlockWriter {
             space: Space::new(path.to_owned(), levels),
             commits,
             replies,
-
+            sweep: Sweep::new(),
             directories: BTreeSet::new(),
         }
     }
 
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
-        let mut sweep = Sweep::new();
         loop {
-            let first = match queue.recv_timeout(sweep.pause()) {
+            let first = match queue.recv_timeout(self.sweep.pause()) {
                 Ok(job) => job,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    if let Some(change) = sweep.step(&self.inventory) {
-                        self.commit_own(change);
+                    if let Some(change) = self.sweep.step(&self.inventory) {
+                        self.commit_own(INTERNAL, change);
                     }
                     continue;
                 }
@@ -191,8 +194,11 @@ impl BlockWriter {
                         may_unlink,
                     } => self.on_committed(&block, was_pending, may_unlink),
                     // Only the record goes. The file stays until a valid one replaces it.
-                    Job::Damaged(key, version) => self.commit_own(Change::Drop { key, version }),
-                    Job::Start => {}
+                    Job::Damaged(key, version) => {
+                        self.commit_own(INTERNAL, Change::Drop { key, version })
+                    }
+                    Job::Moved(change) => self.commit_own(MOVED, change),
+                    Job::Start => self.begin_sweep(),
                 }
                 let wait = wait_until.saturating_duration_since(Instant::now());
                 let has_room = group.len() < GROUP_BATCHES_MAX;
@@ -200,6 +206,16 @@ impl BlockWriter {
             }
             self.commit_group(group);
         }
+    }
+
+    fn begin_sweep(&mut self) {
+        let directory = self.inventory.path.join(large::DIRECTORY);
+        // A disk that was unmounted must not get its directories on the one below.
+        if !directory.exists() && self.inventory.shared.prober.test(Probe::Space).is_ok() {
+            let _ = large::create_directory(&directory);
+        }
+        self.directories.clear();
+        self.sweep = Sweep::new();
     }
 
     /// Makes the files of several batches durable, and passes the batches to the committer.
@@ -229,6 +245,14 @@ impl BlockWriter {
             self.space.record_written(value.len() as u64);
             let path = large::path(&self.inventory.path, &item.key);
             let directory = path.parent().unwrap_or(&path);
+            let known = if self.directories.contains(directory) {
+                Some(directory)
+            } else {
+                directory.parent()
+            };
+            if known.is_some_and(|it| !it.exists()) {
+                self.begin_sweep();
+            }
             if !self.directories.contains(directory) {
                 large::create_directory(directory).map_err(refusal)?;
                 self.directories.insert(directory.to_owned());
@@ -257,7 +281,7 @@ impl BlockWriter {
     }
 
     /// Commits a change for the store itself, unless the committer is overloaded.
-    fn commit_own(&mut self, change: Change) {
+    fn commit_own(&mut self, id: StoreId, change: Change) {
         let batch = Batch {
             changes: vec![change],
             ..Batch::default()
@@ -268,7 +292,7 @@ impl BlockWriter {
             .commits_waiting
             .try_reserve(group::size(&batch).1)
         {
-            self.commit(INTERNAL, batch);
+            self.commit(id, batch);
         }
     }
 

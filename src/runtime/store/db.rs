@@ -13,6 +13,10 @@
 //! committed  a sequence number that the database has reached (`committed`)
 //! names    format 3: a copy of the records of files (`names`)
 //! large/   format 3: the files of large blocks (`large`)
+//! kept/    the blocks of removed files whose records are set aside (`scrub/kept`)
+//! found/   parts of the store that e2fsck has found without their names (`found`)
+//! previous/  a store to take over (`scrub/takeover`)
+//! board    the id and the name of the board
 //! db/      the fjall database
 //! db.new/  a database under construction; removed at the next start if a power cut left it
 //! ```
@@ -21,6 +25,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::ops::Bound;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -36,6 +41,7 @@ use super::space::RESERVE;
 use super::{large, manifest, memtable};
 use roundel_base::item::{Item, Key};
 use roundel_base::merge;
+use roundel_base::object::key::is_block;
 
 /// Size of the block cache for all tables. A board has few reads and little memory.
 const CACHE_BYTES: u64 = 256 * 1_024;
@@ -61,7 +67,12 @@ pub(super) const DAMAGE: &str = "damage";
 /// The marker file that records that items were stored.
 pub(super) const USED: &str = "used";
 /// The marker file that records that other boards hold replicas.
-const OTHERS: &str = "others";
+pub(super) const OTHERS: &str = "others";
+/// Directories beside the database, as listed above.
+pub(super) const KEPT: &str = "kept";
+pub(super) const FOUND: &str = "found";
+pub(super) const PREVIOUS: &str = "previous";
+pub(super) const PREVIOUS_NEW: &str = "previous.new";
 /// The prefix of the format file.
 pub(super) const FORMAT_PREFIX: &str = "roundel store ";
 /// The reason why the store did not open. Except for `Damaged`, its directory is unchanged.
@@ -214,10 +225,15 @@ impl Db {
     /// # Errors
     /// [`OpenError`]; nothing was changed unless it is `Damaged`.
     pub fn open_database(path: &Path, database_path: &Path) -> Result<Self, OpenError> {
+        Db::open_with(path, database_path, 1)
+    }
+
+    /// The same with this many workers. Without any, no table is written or deleted.
+    pub fn open_with(path: &Path, database_path: &Path, workers: usize) -> Result<Self, OpenError> {
         let fail = |error| database_error(path, error);
         let database = Database::builder(database_path)
             .cache_size(CACHE_BYTES)
-            .worker_threads(1)
+            .worker_threads_unchecked(workers)
             .max_cached_files(Some(FILES_MAX))
             .max_journaling_size(JOURNALS_BYTES_MAX)
             // Every batch sets its own durability.
@@ -387,6 +403,17 @@ impl Db {
         allocated_bytes(&self.path)
     }
 
+    /// Iterates over the blocks after a key, up to the first record that cannot be read.
+    pub fn blocks_after(&self, after: &Key) -> impl Iterator<Item = (Key, format::Head)> + use<> {
+        let range = (Bound::Excluded(after.to_bytes().to_vec()), Bound::Unbounded);
+        let records = self.items.range(range).map_while(|it| it.into_inner().ok());
+        records.filter_map(|(name, bytes)| {
+            Key::from_bytes(&name)
+                .filter(is_block)
+                .zip(format::decode_head(&bytes).ok())
+        })
+    }
+
     /// Reads a meta.
     pub fn meta(&self, name: &str) -> fjall::Result<Option<fjall::Slice>> {
         self.metas.get(name)
@@ -431,7 +458,15 @@ pub(super) fn allocated_bytes(directory: &Path) -> u64 {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
-            if entry.file_name() == RESERVE || entry.file_name() == large::DIRECTORY {
+            let others = [
+                RESERVE,
+                large::DIRECTORY,
+                KEPT,
+                FOUND,
+                PREVIOUS,
+                PREVIOUS_NEW,
+            ];
+            if others.iter().any(|it| entry.file_name() == *it) {
                 continue;
             }
             bytes += bytes_of(&metadata);

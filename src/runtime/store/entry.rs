@@ -41,6 +41,24 @@ impl PatchedFile {
             has_bad_sector: false,
         })
     }
+
+    /// Copies the file, with holes for its zeros. A read that fails ends the copy.
+    ///
+    /// # Errors
+    /// Only those of the target.
+    pub fn copy_to(&mut self, path: &Path) -> io::Result<()> {
+        let (target, mut buffer) = (File::create(path)?, vec![0; 64 * 1_024]);
+        let zeros = buffer.clone();
+        loop {
+            let (offset, read) = (self.position, self.read(&mut buffer));
+            self.has_bad_sector |= read.is_err();
+            match read.unwrap_or(0) {
+                0 => return target.set_len(offset),
+                length if buffer[..length] == zeros[..length] => {}
+                length => target.write_all_at(&buffer[..length], offset)?,
+            }
+        }
+    }
 }
 
 impl Read for PatchedFile {

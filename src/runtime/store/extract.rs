@@ -2,21 +2,28 @@
 //!
 //! Nothing is written below a store. The valid records of all its databases and of its dump are
 //! merged by version into a temporary database, so memory does not grow with the data.
+//!
+//! A database that is whole, and has lost nothing before, decides which files existed up to its
+//! last write. All other finds are kept apart, since they include removed files.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Cursor};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use fjall::Slice;
 
-use super::db::Db;
-use super::{committed, format, journal, large, manifest, names, recover, salvage, table};
+use super::db::{DAMAGE, Db, FOUND, KEPT};
+use super::{committed, format, found, journal, large, manifest, names, recover, salvage, table};
 use roundel_base::id::Id;
+use roundel_base::integrity::{META_INTEGRITY, shown_name};
 use roundel_base::item::{Item, Key};
-use roundel_base::object::{Extent, key};
-use roundel_base::store::{META_PROGRAM, META_ROSTER};
+use roundel_base::object::{Extent, extents_of, key};
+use roundel_base::store::{META_DAMAGE, META_PROGRAM, META_ROSTER};
 use roundel_base::version::{Stamp, Version};
+use roundel_proto::board::has_all_records;
 
 /// What one database holds besides its items.
 #[derive(Debug)]
@@ -45,6 +52,11 @@ pub enum Block {
 /// The merged records of some stores.
 pub struct Extraction {
     merged: Db,
+    /// The other finds. Its metas have the file of each block that is out of place.
+    other: Db,
+    shows_other: bool,
+    /// The newest timestamp of the databases that decide, if there are any.
+    decided_until: Option<Stamp>,
     scratch: PathBuf,
     stores: Vec<PathBuf>,
 }
@@ -89,6 +101,9 @@ impl Extraction {
     pub fn new(scratch: &Path) -> io::Result<Self> {
         Ok(Extraction {
             merged: recover::create(&scratch.join("merged"))?,
+            other: recover::create(&scratch.join("other"))?,
+            shows_other: false,
+            decided_until: None,
             scratch: scratch.to_owned(),
             stores: Vec::new(),
         })
@@ -102,19 +117,107 @@ impl Extraction {
             .into_iter()
             .chain(old)
             .chain(salvage::damaged(store));
-        let sources = databases.map(|it| self.add_database(it, committed::read(store)));
+        let sources = databases.map(|it| self.add_database(it, store));
         let sources: fjall::Result<_> = sources.collect();
         names::read(store, &mut |it| {
-            self.merged.merge_unhashed(&it).map_err(io::Error::other)
+            self.other.merge_unhashed(&it).map_err(io::Error::other)
         })?;
         self.add_large_blocks(store)
             .and(sources)
             .map_err(io::Error::other)
     }
 
-    fn add_database(&self, path: PathBuf, committed: Option<u64>) -> fjall::Result<Source> {
+    /// Ends the adding. Returns whether there are other finds of which any content is left.
+    pub fn decide(&self) -> io::Result<bool> {
+        let mut has_other = false;
+        for guard in self.other.items.iter() {
+            has_other |= guard
+                .into_inner()
+                .and_then(|it| self.sort_find(&it.0, &it.1))
+                .map_err(io::Error::other)?;
+        }
+        Ok(has_other)
+    }
+
+    /// Merges or drops a find, unless it stays apart. Returns whether it does.
+    fn sort_find(&self, name: &[u8], bytes: &[u8]) -> fjall::Result<bool> {
+        if let (Some(key), Ok(record)) = (Key::from_bytes(name), format::decode(bytes)) {
+            let current = self
+                .merged
+                .items
+                .get(name)?
+                .and_then(|it| format::decode(&it).ok());
+            let is_newer = current.as_ref().map(|it| record.version > it.version);
+            if is_newer.unwrap_or(Some(record.version.stamp) > self.decided_until)
+                || self.decided_until.is_none()
+            {
+                self.merged.merge_unhashed(&Item { key, record })?;
+            } else if let Some(value) = record
+                .value
+                .filter(|_| current.is_none_or(|it| it.value.is_none()))
+            {
+                let first =
+                    extents_of(&key, &value).and_then(|it| Some(key::block(*it.first()?, 0)));
+                if first.map_or(Ok(true), |it| self.merged.items.contains_key(it.to_bytes()))? {
+                    return Ok(shown_name(&key).is_some());
+                }
+            }
+        }
+        self.other.wait_for_worker()?;
+        self.other.items.remove(name).map(|()| false)
+    }
+
+    /// Makes [`Extraction::items`] return the other finds from now on.
+    pub fn show_other(&mut self) {
+        self.shows_other = true;
+    }
+
+    /// Notes the blocks that are kept for a recovery, or that e2fsck has found.
+    fn add_misplaced_blocks(&self, db: &Db, store: &Path) -> io::Result<()> {
+        let lost = store.ancestors().take(3).map(|it| it.join("lost+found"));
+        for directory in lost.chain([KEPT, FOUND].map(|it| store.join(it))) {
+            found::each_block(db, &directory, |block, file| {
+                let noted = self
+                    .other
+                    .metas
+                    .insert(&*block.to_bytes(), file.as_os_str().as_bytes());
+                noted
+                    .and_then(|()| self.add_block(&block))
+                    .map_err(io::Error::other)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn add_block(&self, block: &Key) -> fjall::Result<()> {
+        let (stamp, node) = (Stamp(0), Id::ZERO);
+        self.merged.wait_for_worker()?;
+        match self.merged.items.contains_key(block.to_bytes())? {
+            true => Ok(()),
+            false => self.merged.items.insert(
+                &*block.to_bytes(),
+                format::encode_large(Version { stamp, node }, 0),
+            ),
+        }
+    }
+
+    fn add_database(&mut self, path: PathBuf, store: &Path) -> fjall::Result<Source> {
         let copy = recover::create(&self.scratch.join("copy"))?;
         let found = recover::copy(&path, &copy, &self.scratch.join("index"), true)?;
+        let is_whole = !found.has_gaps
+            && found.last >= committed::read(store)
+            && copy.tree()? == copy.scan_tree();
+        let decides = is_whole
+            && path == store.join("db")
+            && !store.join(DAMAGE).exists()
+            && copy.meta(META_DAMAGE)?.is_none()
+            && copy
+                .meta(META_INTEGRITY)?
+                .is_none_or(|it| has_all_records(&it));
+        if decides {
+            self.decided_until = self.decided_until.max(Some(Stamp(copy.newest_stamp()?)));
+        }
+        self.add_misplaced_blocks(&copy, store)?;
         let live = copy.items.iter().map(|it| (0, it));
         let aside = copy.metas.prefix(format::ASIDE_PREFIX);
         for (skipped, guard) in live.chain(aside.map(|it| (format::ASIDE_PREFIX.len(), it))) {
@@ -122,7 +225,13 @@ impl Extraction {
             if let (Some(key), Ok(record)) =
                 (Key::from_bytes(&name[skipped..]), format::decode(&bytes))
             {
-                self.merged.merge_unhashed(&Item { key, record })?;
+                let is_certain = (decides && skipped == 0) || key::is_block(&key);
+                let target = if is_certain {
+                    &self.merged
+                } else {
+                    &self.other
+                };
+                target.merge_unhashed(&Item { key, record })?;
             }
         }
         let rows = copy.rows().into_iter().flat_map(|rows| rows.iter());
@@ -133,9 +242,7 @@ impl Extraction {
         let rows = rows.collect::<fjall::Result<_>>()?;
         Ok(Source {
             path,
-            is_whole: !found.has_gaps
-                && found.last >= committed
-                && copy.tree()? == copy.scan_tree(),
+            is_whole,
             roster: copy.meta(META_ROSTER)?.map(to_bytes),
             program: copy.meta(META_PROGRAM)?.map(to_bytes),
             rows,
@@ -144,14 +251,11 @@ impl Extraction {
 
     /// Adds a record for each file of a block, so that [`Extraction::keys`] finds them all.
     fn add_large_blocks(&self, store: &Path) -> fjall::Result<()> {
-        let (stamp, node) = (Stamp(0), Id::ZERO);
-        let record = format::encode_large(Version { stamp, node }, 0);
         let directories = manifest::entries(&store.join(large::DIRECTORY)).unwrap_or_default();
         let listings = directories.iter().filter_map(|it| fs::read_dir(it).ok());
         for entry in listings.flat_map(|it| it.map_while(Result::ok)) {
             if let Some(block) = entry.file_name().to_str().and_then(large::key_of) {
-                self.merged.wait_for_worker()?;
-                self.merged.items.insert(&*block.to_bytes(), &record[..])?;
+                self.add_block(&block)?;
             }
         }
         Ok(())
@@ -163,11 +267,12 @@ impl Extraction {
             let (key, record) = (Key::from_bytes(&name)?, format::decode(&bytes).ok()?);
             record.value.is_some().then_some(Item { key, record })
         };
-        let pairs = self
-            .merged
-            .items
-            .prefix(prefix)
-            .map(fjall::Guard::into_inner);
+        let source = if self.shows_other {
+            &self.other
+        } else {
+            &self.merged
+        };
+        let pairs = source.items.prefix(prefix).map(fjall::Guard::into_inner);
         pairs.filter_map(move |it| it.map(decode).map_err(io::Error::other).transpose())
     }
 
@@ -192,16 +297,26 @@ impl Extraction {
                 .iter()
                 .find_map(|it| large::read(it, block).ok())
         };
-        Ok(match small.or_else(large).and_then(|record| record.value) {
-            Some(value) => Block::Valid(value.bytes().clone()),
-            None => {
-                let remains = self
-                    .stores
-                    .iter()
-                    .map(|it| large::read_unverified(it, block));
-                Block::Damaged(remains.max_by_key(Bytes::len).unwrap_or_default())
-            }
-        })
+        let misplaced = || {
+            let file = self.other.metas.get(block.to_bytes()).ok()??;
+            large::read_file(Path::new(OsStr::from_bytes(&file)), block).ok()
+        };
+        Ok(
+            match small
+                .or_else(large)
+                .or_else(misplaced)
+                .and_then(|record| record.value)
+            {
+                Some(value) => Block::Valid(value.bytes().clone()),
+                None => {
+                    let remains = self
+                        .stores
+                        .iter()
+                        .map(|it| large::read_unverified(it, block));
+                    Block::Damaged(remains.max_by_key(Bytes::len).unwrap_or_default())
+                }
+            },
+        )
     }
 
     /// Records that a file refers to an extent.

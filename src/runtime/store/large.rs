@@ -115,9 +115,32 @@ pub(super) fn write_back(file: &File, waits: bool) -> io::Result<()> {
 /// Reads and verifies a block. The version is the one that was last written, which the database may
 /// have superseded.
 pub(super) fn read(store: &Path, block: &Key) -> Result<Record, ReadError> {
+    read_file(&path(store, block), block)
+}
+
+/// Returns the version in the head of a file that may be a block.
+pub(super) fn version_of(file: &Path) -> Option<Version> {
+    let mut head = [0; VERSION_END];
+    File::open(file)
+        .and_then(|mut it| it.read_exact(&mut head))
+        .ok()?;
+    (head[0] == LAYOUT).then(|| version_in(&head))
+}
+
+fn version_in(head: &[u8]) -> Version {
+    let stamp = head[1..9].try_into().expect("a slice of eight bytes");
+    let node = head[9..].try_into().expect("a slice of 32 bytes");
+    Version {
+        stamp: Stamp(u64::from_be_bytes(stamp)),
+        node: Id::from_bytes(node),
+    }
+}
+
+/// Like [`read`], for a file in any place.
+pub(super) fn read_file(file: &Path, block: &Key) -> Result<Record, ReadError> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + BLOCK_BYTES + 1);
     let limit = bytes.capacity() as u64;
-    let read = File::open(path(store, block)).and_then(|it| it.take(limit).read_to_end(&mut bytes));
+    let read = File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));
     read.map_err(|error| match error.kind() {
         ErrorKind::NotFound => ReadError::Damaged,
         _ => ReadError::Io(error),
@@ -129,13 +152,8 @@ pub(super) fn read(store: &Path, block: &Key) -> Result<Record, ReadError> {
     if head[0] != LAYOUT || sum != checksum(block, head, value) {
         return Err(ReadError::Damaged);
     }
-    let stamp = head[1..9].try_into().expect("a slice of eight bytes");
-    let node = head[9..].try_into().expect("a slice of 32 bytes");
     Ok(Record {
-        version: Version {
-            stamp: Stamp(u64::from_be_bytes(stamp)),
-            node: Id::from_bytes(node),
-        },
+        version: version_in(head),
         value: Some(Value::Binary(Bytes::from(bytes).slice(HEAD_BYTES..))),
     })
 }
@@ -154,6 +172,13 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => File::open(path.parent().unwrap_or(path))?.sync_all(),
     }
+}
+
+/// Gives a file a second name in place of any other file, or copies it there.
+pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to.parent().unwrap_or(to))?;
+    let _ = fs::remove_file(to);
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
 fn checksum(block: &Key, head: &[u8], value: &[u8]) -> [u8; 16] {

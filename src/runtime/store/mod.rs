@@ -37,11 +37,16 @@ mod block_writer;
 mod cache;
 mod committed;
 mod committer;
+#[doc(hidden)]
+pub mod copy;
 mod db;
 mod entry;
 #[doc(hidden)]
 pub mod extract;
+#[doc(hidden)]
+pub mod failing;
 mod format;
+mod found;
 mod group;
 mod journal;
 mod large;
@@ -54,6 +59,7 @@ mod recover;
 mod rescue;
 mod salvage;
 mod scrub;
+mod shadow;
 mod space;
 mod start;
 mod sweep;
@@ -353,6 +359,8 @@ struct Shared {
     counts: Mutex<Counts>,
     blocks: BlockThread,
     prober: probe::Prober,
+    /// The database of a previous store, while it is taken over.
+    previous: Mutex<Option<Db>>,
     /// The committer waits to replace `db`, so long reads must end.
     is_closing: AtomicBool,
     /// Counts the damaged blocks whose records were dropped.

@@ -112,7 +112,7 @@ impl Reader {
         }
     }
 
-    fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
+    pub fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
         if let Load::Probe(level) = load {
             let space = Space::new(self.path.clone(), self.levels);
             return Ok(Loaded::Disk(probe::disk_state(

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::db::{self, Db, OpenError};
-use super::{journal, manifest, recover, salvage};
+use super::{journal, large, manifest, recover, salvage};
 
 /// The directory names of the keyspaces, which are always created in this order.
 const KEYSPACES: [&str; 3] = ["1", "2", ROWS];
@@ -73,7 +73,7 @@ fn import_files(from: &Path, to: &Path) -> io::Result<()> {
         tables.sort_by_key(|(_, number, _)| std::cmp::Reverse(*number));
         tables.truncate(LEVELS * RUNS_MAX);
         for (path, number, _) in &tables {
-            link_or_copy(path, &to.join("tables").join(number.to_string()))?;
+            large::link(path, &to.join("tables").join(number.to_string()))?;
         }
         write_table_list(&to, &tables)?;
     }
@@ -85,11 +85,6 @@ fn import_files(from: &Path, to: &Path) -> io::Result<()> {
         fs::copy(&path, to.join(path.file_name().unwrap_or_default()))?;
     }
     Ok(())
-}
-
-/// Hard-links a file, or copies it if the file system has no hard links.
-fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
 /// Writes the list of a keyspace's tables, and the `current` file that names it.

@@ -17,7 +17,7 @@ use super::db::{
     DAMAGE, Db, FORMAT_PREFIX, OpenError, USED, database_error, io_error, record_damage,
 };
 use super::format::{self, STORE_FORMAT, STORE_FORMAT_FILES, STORE_FORMAT_UNRAISED};
-use super::{committed, journal, large, manifest, memtable, names, rescue, salvage};
+use super::{committed, found, journal, large, manifest, memtable, names, rescue, salvage};
 use crate::datadir::is_storage_failure;
 use roundel_base::item::Key;
 use roundel_base::object::history;
@@ -65,6 +65,7 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     let fail = |error| io_error(path, error);
     fs::create_dir_all(path).map_err(fail)?;
     salvage::restore_old(path).map_err(fail)?;
+    found::restore_database(path).map_err(fail)?;
     if let Some(got) = manifest::other_version(&path.join("db")).map_err(fail)? {
         let path = path.to_owned();
         return Err(OpenError::OtherDatabase { path, got });
@@ -80,6 +81,7 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
     }
     let last = repair(path)?;
     let mut db = Db::open_database(path, &path.join("db"))?;
+    found::restore_blocks(&db, path).map_err(fail)?;
     let imported =
         detect_lost_writes(&db, path, last).and_then(|()| import_damage_marker(&db, path));
     db.is_newly_damaged = imported.map_err(|error| database_error(path, error))?;
@@ -103,7 +105,7 @@ fn open_once(path: &Path, keep_format: bool) -> Result<Db, OpenError> {
         _ if db.has_history => true,
         Some(STORE_FORMAT_FILES) => true,
         Some(STORE_FORMAT_UNRAISED) => has_blocks || (has_large && has_own_keys()),
-        _ => has_large,
+        _ => has_large || has_own_keys(),
     };
     let format = match (db.has_history, db.is_raised) {
         (true, _) => STORE_FORMAT,

@@ -65,6 +65,8 @@ pub struct FailoverState {
     sessions: Mutex<session::Sessions>,
     /// The store is not open yet, or there is none.
     lacks_store: AtomicBool,
+    /// This board is in no ring, or cut off from most of it, so it may lack new S3 keys.
+    is_behind: AtomicBool,
     /// Wakes the upkeep.
     changed: Notify,
 }
@@ -77,6 +79,7 @@ impl FailoverState {
             certified: Mutex::default(),
             sessions: Mutex::default(),
             lacks_store: AtomicBool::default(),
+            is_behind: AtomicBool::default(),
             changed: Notify::new(),
         }
     }
@@ -93,9 +96,11 @@ impl FailoverState {
     /// Returns the reason why this board cannot tell whether an S3 key exists. Clients repeat a
     /// request after that, but not after a refusal.
     pub(crate) fn why_keys_are_unknown(&self) -> Option<&'static str> {
-        (self.lacks_store.load(Ordering::Relaxed) && self.program().entries.is_empty()).then_some(
-            "this board is starting or has no working disk, and knows no S3 key yet; try again, \
-             or see `roundel status`",
+        let knows_none =
+            self.lacks_store.load(Ordering::Relaxed) && self.program().entries.is_empty();
+        (knows_none || self.is_behind.load(Ordering::Relaxed)).then_some(
+            "this board is starting, has no working disk or is cut off, and may not know this S3 \
+             key yet; try again, or see `roundel status`",
         )
     }
 

@@ -59,6 +59,9 @@ pub async fn run<B: Backend>(
         state
             .lacks_store
             .store(overview.health.store == "diskless", Ordering::Relaxed);
+        state
+            .is_behind
+            .store(front == Front::Yielding, Ordering::Relaxed);
         let order = failover.order(front, &overview);
         let mut is_busy = system.direct(order.as_deref().unwrap_or("off - -")) && order.is_some();
         let is_settled = now.since(last.1) >= SETTLE_TIME && overview.outdated.is_empty();

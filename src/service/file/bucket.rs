@@ -175,6 +175,10 @@ impl<B: Backend> Service<B> {
             Some(message.to_owned()),
             (mb > 0).then_some(unfinished),
             self.histories().describe_room(),
+            self.overview()
+                .await
+                .ok()
+                .and_then(|it| crate::health::describe_kept(&it)),
         ];
         Vec::from_iter(parts.into_iter().flatten()).join(". ")
     }

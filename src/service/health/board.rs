@@ -154,6 +154,8 @@ fn identify(finding: &Finding, board: &str) -> Identity {
     match finding {
         F::BoardRemoved(name) => Identity::of_outage(K::BoardRemoved, name),
         F::FilesDamaged(_) => Identity(K::FilesDamaged, Subject::Ring, "FilesDamaged".into()),
+        F::FilesOffline(_) => Identity(K::ReplicasMissing, Subject::Ring, "FilesOffline".into()),
+        F::Kept(..) => of(K::RoomLow, "Kept"),
         F::DiskFailed(_) => of(K::DiskFailed, "disk"),
         F::DiskFull | F::DiskFullForFiles | F::FullAsAccepted => of(K::DiskFull, "full"),
         F::Repairing => of(K::Repairing, "Repairing"),

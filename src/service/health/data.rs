@@ -46,9 +46,23 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
              this with `roundel check --dismiss records`."
         ),
         Finding::FilesDamaged(count) => format!(
-            "Parts of {} are damaged on every board. List them with `roundel check`, and upload \
-             them again, or dismiss this with `roundel check --dismiss files`.",
+            "Parts of {} are damaged on every board. List them with `roundel check`. An earlier \
+             disk may have them. Upload them again, or dismiss this with `roundel check \
+             --dismiss files`.",
             counted(*count, "file")
+        ),
+        Finding::FilesOffline(count) => format!(
+            "Parts of {} are only on a board that is offline, so that board stays in the ring. Do \
+             not erase its disk: get it running, or give the disk to a new board. List them with \
+             `roundel check`.",
+            counted(*count, "file")
+        ),
+        Finding::Kept(count, bytes) => format!(
+            "For a recovery, {board} keeps {} that the ring has removed, with {} MB, for up to 30 \
+             days. `roundel check --aside` lists them there, `--restore PREFIX` brings them back, \
+             and `roundel check --accept` deletes them.",
+            counted(*count, "record"),
+            bytes.div_ceil(1_000_000)
         ),
         Finding::Unverified => format!(
             "The data of {board} has not been verified for 45 days. Run `roundel check --now` \

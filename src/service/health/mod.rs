@@ -261,6 +261,18 @@ fn add_removed_boards(report: &mut Report) {
     }
 }
 
+/// Describes the room that the boards keep for a recovery, if there is any.
+pub(crate) fn describe_kept(overview: &Overview) -> Option<String> {
+    let (_, bytes) = overview
+        .counters
+        .iter()
+        .find(|it| it.0 == roundel_base::integrity::COUNTER_KEPT_BYTES)?;
+    let mb = bytes.div_ceil(1_000_000);
+    Some(format!(
+        "Removed files that are kept for a recovery take {mb} MB; see `roundel check`"
+    ))
+}
+
 fn add_room(report: &mut Report, has_history: bool) {
     if !report.room.is_ample {
         (report.undecided).extend([room::LOW_KEY, room::FULL_KEY].map(|key| format!("{key}$")));
@@ -270,6 +282,9 @@ fn add_room(report: &mut Report, has_history: bool) {
             .alerts
             .iter()
             .any(|it| it.kind == AlertKind::DiskFull);
+        alert
+            .text
+            .extend(describe_kept(&report.overview).map(|it| format!(" {it}.")));
         alert.is_sent = report.room.is_full || !has_full_disk;
         report.alerts.push(alert);
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use roundel_base::call::{NodeState, Overview};
 use roundel_base::member::Standing;
-use roundel_base::pair::{COUNTER_COMPARING, COUNTER_DECIDING, COUNTER_MARKED, COUNTER_WAITING};
+use roundel_base::pair::{
+    COUNTER_COMPARING, COUNTER_DECIDING, COUNTER_LOCKED_OUT, COUNTER_MARKED, COUNTER_WAITING,
+};
 
 use super::alert::{Alert, AlertKind, Severity, Subject};
 use super::board::{name_of, own_name, prefix_of};
@@ -45,6 +47,10 @@ pub(super) fn add_alerts(report: &mut Report) {
         );
         let key = prefix_of(&me) + "NoData";
         Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
+    } else if has(COUNTER_LOCKED_OUT) {
+        let text = "The other board has a newer cluster key, and may have revoked this one. If so, \
+                    switch this board off: files that it receives do not reach the ring.";
+        of_ring(AlertKind::Membership, text.into())
     } else if has(COUNTER_WAITING) {
         let text = format!(
             "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \

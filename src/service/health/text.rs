@@ -136,8 +136,8 @@ pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
         ),
         HealthProblem::Diskless(reason) => format!(
             "This board has no data partition: {reason}. It stores no replicas, and runs under \
-             a temporary identity. Check the device that holds its data (`dmesg`), and restart \
-             the board."
+             a temporary identity. While no other board is online, it serves what it can still \
+             read. Check the device that holds its data (`dmesg`), and restart the board."
         ),
         HealthProblem::DisklessMember(name) => format!(
             "{name} runs without a data partition and stores no replicas. Run `roundel status` \

@@ -8,6 +8,9 @@ pub struct Storage {
     pub(crate) disks: Vec<Disk>,
     /// The running or the last change of the disks since the boot.
     pub(crate) task: Option<Task>,
+    /// The state of the board's own store: `working`, `failing` or `missing`.
+    #[serde(default)]
+    state: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,6 +43,12 @@ pub(crate) struct OldStore {
     bytes: u64,
     /// The time of its last write, since 1970.
     modified_ms: u64,
+    /// One of the kinds in `medium-store.sh`.
+    #[serde(default)]
+    kind: String,
+    /// The name of the board that has last used it; empty if that is unknown.
+    #[serde(default)]
+    board: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -27,7 +27,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(&[]),
         result: "{verified_ms, boards: [{id, name, state, reason?, busy, percent, verified_ms, \
-                 damage_found, set_aside, problems}]}",
+                 damage_found, set_aside, kept, problems}]}",
         doc: "Probes the disk of every board, and reports the progress of its scrub.",
         run: Run::Board {
             call: |_| Ok(Call::Check(CheckCall::Survey(Action::Probe))),
@@ -53,7 +53,8 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("replicas", "for file_replicas: 2 or 3"),
             Param::optional("report", "for dismiss: board, records, files or update"),
         ]),
-        result: "as get_data_state, with files?: [{name, lost}]; for aside {records, next}",
+        result: "as get_data_state, with files?: [{name, lost}], offline_files?: [{name}]; for \
+                 aside {records, next}",
         doc: "Lists damaged files, starts a scrub, decides about records that are set aside, \
               accepts two replicas for files, or lets one board of two carry on.",
         run: Run::Board { call, result },
@@ -124,15 +125,20 @@ fn survey(boards: &[BoardData]) -> Value {
         "boards": boards.iter().map(board_row).collect::<Value>()});
     let files = boards.iter().flat_map(|board| &board.files);
     let files: BTreeMap<_, _> = files.map(|file| (&file.name, &file.lost)).collect();
-    if !files.is_empty() {
-        let mut bytes = 0;
-        let listed = files.into_iter().take_while(|(name, _)| {
-            bytes += name.len();
-            bytes <= NAMES_BYTES_MAX
-        });
-        result["files"] = listed
+    let mut bytes = 0;
+    let listed = files.into_iter().take_while(|(name, _)| {
+        bytes += name.len();
+        bytes <= NAMES_BYTES_MAX
+    });
+    let (offline, damaged): (Vec<_>, Vec<_>) = listed.partition(|it| it.1.is_empty());
+    if !damaged.is_empty() {
+        result["files"] = damaged
+            .iter()
             .map(|(name, lost)| json!({"name": name, "lost": lost}))
             .collect();
+    }
+    if !offline.is_empty() {
+        result["offline_files"] = offline.iter().map(|it| json!({"name": it.0})).collect();
     }
     result
 }
@@ -161,10 +167,15 @@ fn board_row(board: &BoardData) -> Value {
     let problems = data
         .findings
         .iter()
-        .filter(|it| **it != Finding::FullAsAccepted)
+        .filter(|it| !matches!(it, Finding::FullAsAccepted | Finding::Kept(..)))
         .map(|it| describe_finding(Some(name), it));
+    let kept = data
+        .findings
+        .iter()
+        .find(|it| matches!(it, Finding::Kept(..)));
     json!({"id": id, "name": name, "state": state, "busy": data.is_busy,
         "percent": data.scrub_percent, "verified_ms": data.verified_ms,
         "damage_found": data.damage_count, "set_aside": data.aside_count,
+        "kept": kept.map(|it| describe_finding(Some(name), it)),
         "problems": problems.collect::<Value>()})
 }

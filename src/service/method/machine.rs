@@ -40,7 +40,7 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[]),
-        result: "{model, host_name, macs, temperature_c, has_led, storage: {disks, task}}",
+        result: "{model, host_name, macs, temperature_c, has_led, storage: {disks, task, state}}",
         doc: "Shows this board's hardware and disks, or null if it does not run the SD card image.",
         run: Run::Here(|env, _| json(&env.installer.machine().map(Machine::report))),
     },
@@ -81,7 +81,7 @@ pub(super) const METHODS: &[Method] = &[
     command(
         "use_old_store",
         STORE,
-        "Makes a board that is alone continue with an old store. Its current store is kept.",
+        "Continues with an old store, or in a ring takes it over. The current store is kept.",
         |env, args| send(env, Request::UseStore(&old_store(env, args)?)),
     ),
     command(

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, DamagedFile, DataState};
+use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState};
 use roundel_base::member::IncarnationId;
 use roundel_base::pair::PairStatus;
 use roundel_base::version::Stamp;
@@ -25,6 +25,10 @@ pub enum IntegrityMessage {
     Pair(IncarnationId, u64, Box<PairStatus>),
     /// The owner tells the receiver to take the mark. Needs protocol 8.
     CarryOn,
+    /// The sender's store has reached this checkpoint. Needs protocol 8.
+    Reached(Checkpoint),
+    /// The last checkpoint that the sender has of the receiver. Needs protocol 8.
+    Seen(Checkpoint),
 }
 
 /// One board's report to another.

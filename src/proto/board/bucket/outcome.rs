@@ -439,6 +439,7 @@ impl Bucket {
         };
         let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
+            false if cx.is_stranded() => format!("offline: {}. Reconnect them", names.join(", ")),
             false if key.is_own() => format!(
                 "offline: {}. Reconnect them, or carry on without them with `roundel nodes {}`",
                 names.join(", "),

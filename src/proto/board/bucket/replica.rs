@@ -251,6 +251,7 @@ impl Bucket {
         };
         check.remaining -= 1;
         let (key, wanted) = check.items[position as usize].clone();
+        check.failed |= cx.data.is_taking_blocks && roundel_base::object::key::is_block(&key);
         let stored = match result {
             Ok(Loaded::Head(head)) => Ok(head.map(|head| head.version)),
             Ok(_) => Err(StoreError::Closed("unexpected reply from the store".into())),

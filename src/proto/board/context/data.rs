@@ -33,6 +33,10 @@ pub(in crate::board) enum DataEvent {
     MembersChanged,
     /// The store was found damaged or rolled back.
     Damaged,
+    /// Follows `Damaged` if another copy of the store has run in its place.
+    RolledBack,
+    /// The store may have lost records since it last met the current store of this board.
+    LostSince(Id),
     /// The damaged store is served as it is, without a verdict on its records.
     DamageKept,
     /// The local records are about to be set aside.
@@ -66,6 +70,10 @@ pub(in crate::board) enum DataLoad {
     Scrub,
     /// A page of records for the audit.
     Files,
+    Kept,
+    Takeover,
+    /// A page of the blocks that a full board may give up.
+    Shed,
 }
 
 /// The purpose of a store of the `integrity` part.
@@ -76,6 +84,7 @@ pub(in crate::board) enum DataStore {
     Verdicts(u64),
     LostFiles,
     FileReplicas,
+    Shed,
 }
 
 /// What the other parts need to know about the state of the data.
@@ -85,6 +94,14 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) is_in_doubt: bool,
     /// No block may be freed, because a record that refers to it may return.
     pub(in crate::board) holds_blocks: bool,
+    /// No block is offered to its other replicas, because the ring may have removed its file.
+    pub(in crate::board) withholds_blocks: bool,
+    /// The records that are set aside have their own copies of their blocks.
+    pub(in crate::board) keeps_blocks_apart: bool,
+    /// No block is requested, because a previous store on this disk may have it.
+    pub(in crate::board) is_taking_blocks: bool,
+    /// The offline boards without which no file lacks a block; `None` stands for any board.
+    pub(in crate::board) dispensable: Option<Vec<Id>>,
     /// This board has records that only its ring can judge, so it does not found another at once.
     pub(in crate::board) awaits_ring: bool,
     /// The ring whose records this board restored elsewhere, and their newest timestamp.

@@ -260,6 +260,8 @@ pub(in crate::board) enum StorePurpose {
     Collected,
     /// The metas that record damage to the store.
     DamageMark,
+    /// The checkpoints, with the one that is new.
+    Lineage(Option<Box<roundel_base::integrity::Checkpoint>>),
     /// A batch of the consensus machine.
     Strong(u64),
     StrongMeta,

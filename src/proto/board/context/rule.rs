@@ -27,6 +27,16 @@ pub(in crate::board) enum Rule {
     CursorIsStored,
     /// The receivers verify their data before a board leaves.
     LeaveIsVerified,
+    /// A store that lacks a checkpoint of its own is quarantined.
+    LineageIsChecked,
+    /// No peer is a witness for records that this store has never seen it confirm.
+    HorizonNeedsConfirmation,
+    /// An offline board that may have the last replica of a block is not removed.
+    SoleHolderStays,
+    /// The blocks of removed files that are kept for a recovery are not replicated.
+    KeptBlocksStayLocal,
+    /// A full board drops a block only if two others have it.
+    SheddingNeedsReplicas,
     /// One board of two lists files alone only with the mark.
     ListingNeedsMark,
     /// A board that has lost its router takes no mark.

@@ -180,7 +180,9 @@ impl Files {
             (Step::Scanning(letter), Ok(Loaded::Page { items, next })) => {
                 let is_live = LETTERS[*letter] != ASIDE;
                 for item in &items {
-                    if is_live || Rule::FreeingMarksAside.is_enforced() {
+                    if is_live
+                        || (!cx.data.keeps_blocks_apart && Rule::FreeingMarksAside.is_enforced())
+                    {
                         cx.files.note_item(&item.key, item.record.value.as_ref());
                     }
                 }

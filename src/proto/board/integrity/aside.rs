@@ -10,6 +10,8 @@
 //! Nearly all records are back in the local store by then, and need no other board. A review in
 //! which some record has to wait is repeated. The owner's commands use the same walk.
 
+use std::time::Duration;
+
 use super::horizon::Testimony;
 use super::lookup::{KEYS_MAX, Lookup};
 use super::survey::Purpose;
@@ -29,6 +31,9 @@ use roundel_base::store::{Batch, Change, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Stamp;
 use roundel_wire::peer::PlacementDigest;
+
+/// Reviews are repeated with a shorter delay than this while the other boards are only busy.
+const WAIT_TIME: Duration = Duration::from_secs(10);
 
 /// The purpose of a review.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +82,8 @@ pub(super) struct Review {
     pub(super) retry: Backoff,
     /// Records were restored that the other replicas have not been offered.
     has_restored: bool,
+    /// Some record has had to wait for about twice [`WAIT_TIME`].
+    pub(super) has_waited: bool,
 }
 
 impl Review {
@@ -95,6 +102,10 @@ impl Integrity {
     pub(super) fn begin_aside(&mut self, cx: &mut Context, reason: AsideReason) {
         if !matches!(reason, AsideReason::Returned(_)) {
             self.note_origin(cx);
+        }
+        if let Some((_, confirmed)) = &mut self.ledger.taken_from {
+            // No horizon covers the records of two stores.
+            *confirmed = Stamp(0);
         }
         // A complete handoff proves nothing about records that were already aside.
         let earlier = self.ledger.undecided.filter(|it| *it != AsideReason::Left);
@@ -145,7 +156,7 @@ impl Integrity {
         let Some(goal) = self.review.requested.clone().or(undecided) else {
             return;
         };
-        if !is_member(cx) || self.review.retry.is_waiting(cx.now.time) {
+        if !is_member(cx) || self.is_taking_records() || self.review.retry.is_waiting(cx.now.time) {
             return;
         }
         let is_sending = |id: &Id| cx.is_online(id) && cx.standing_of(id) == Some(Standing::Member);
@@ -251,7 +262,7 @@ impl Integrity {
                 .iter()
                 .map(|(id, answer)| match *id == cx.me || has_lost_all {
                     true => (*answer, Testimony::Nothing),
-                    false => (*answer, self.testimony(cx, id)),
+                    false => (*answer, self.testimony_on_aside(cx, id)),
                 });
             let is_future = cx.is_foreign_future(item.record.version.stamp)
                 || cx.is_future(item.record.version.stamp);
@@ -330,16 +341,14 @@ impl Integrity {
 
     fn end_review(&mut self, cx: &mut Context, pass: &Pass) {
         if std::mem::take(&mut self.review.has_restored) {
-            // A comparison or handoff that is under way may have missed the restored keys.
-            cx.notify(Notice::Restored);
-            cx.notify(Notice::HandoffAborted);
-            cx.notify(Notice::CompareReplicas);
-            cx.notify(Notice::HandoffUrgent);
+            compare_again(cx);
             self.audit.request(cx);
         }
         self.review.requested.take_if(|goal| *goal == pass.goal);
         let (is_at_origin, ledger) = (self.is_at_origin(cx), &mut self.ledger);
         let kept_before = std::mem::replace(&mut ledger.aside_count, pass.left);
+        self.review.has_waited = pass.has_waiting && self.review.retry.delay >= WAIT_TIME;
+        self.kept.request(cx, pass.left > 0 && !pass.has_waiting);
         if pass.has_waiting {
             self.review.retry.schedule(cx.now.time);
         } else if pass.goal == Goal::Decide {
@@ -353,6 +362,7 @@ impl Integrity {
                 ledger.kept_until = Some(ledger.hours + KEEP_HOURS);
             }
             ledger.removed_meanwhile.clear();
+            ledger.taken_from = None;
             self.reminder = Backoff::default();
         }
         if pass.left == 0 {
@@ -375,4 +385,12 @@ pub(super) fn is_member(cx: &Context) -> bool {
     cx.phase == Phase::Joined
         && cx.standing_of(&cx.me) == Some(Standing::Member)
         && !cx.is_discarding
+}
+
+/// Begins all comparisons and handoffs again, because those under way have missed some items.
+pub(super) fn compare_again(cx: &mut Context) {
+    cx.notify(Notice::Restored);
+    cx.notify(Notice::HandoffAborted);
+    cx.notify(Notice::CompareReplicas);
+    cx.notify(Notice::HandoffUrgent);
 }

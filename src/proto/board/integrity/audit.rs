@@ -5,6 +5,9 @@
 //! if all of them deny it and none has a newer record of the file. A board that does not answer
 //! makes the audit incomplete. An audit runs after a start, after a pass of the scrub, after damage
 //! on any board, and after a removal. It writes only if its result has changed.
+//!
+//! An audit also runs while a member is offline, and finds the files that only that member may
+//! have. The ring removes it only if there are none.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -17,7 +20,8 @@ use super::aside::is_member;
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::{HOUR, Integrity};
 use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
-use roundel_base::integrity::{DamagedFile, META_LOST_FILES};
+use roundel_base::id::Id;
+use roundel_base::integrity::{DamagedFile, Finding, META_LOST_FILES};
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::object::history::{self, VersionId};
@@ -30,6 +34,8 @@ use roundel_base::version::Version;
 const LETTERS: [&str; 3] = [key::OBJECTS, history::TRASH, history::LOG];
 /// Requests within this time are combined into one audit.
 const DELAY: Duration = Duration::from_secs(1);
+/// The longest time for which a member is offline before an audit begins.
+const OUTAGE_DELAY: Duration = Duration::from_secs(60);
 /// Pause between lookups while clients are served.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Bytes of the list of damaged files, which must fit a frame. Further files are only counted.
@@ -100,6 +106,10 @@ struct Walk {
     round: Round,
     not_before: Option<Time>,
     found: LostFiles,
+    /// The storage members that have been offline throughout, and the files that need them.
+    without: Vec<Id>,
+    offline: LostFiles,
+    last_offline: Option<Version>,
     list_bytes: usize,
     last_damaged: Option<Key>,
     follows_scrub: bool,
@@ -116,6 +126,9 @@ pub(super) struct Audit {
     pub(super) is_incomplete: bool,
     /// A damaged block was dropped here, and has been neither replaced nor reported as lost.
     pub(super) lacks_blocks: bool,
+    /// As in the last [`Walk`].
+    without: Vec<Id>,
+    offline: LostFiles,
     requested: Option<Time>,
     retry_delay: Duration,
     walk: Option<Walk>,
@@ -148,6 +161,38 @@ impl Audit {
         match &self.walk {
             Some(walk) => self.lookup.due().or(walk.not_before),
             None => self.requested,
+        }
+    }
+
+    pub(super) fn offline_finding(&self, cx: &Context) -> Option<Finding> {
+        let is_missed = |id: &Id| !cx.is_online(id) && cx.is_member(id);
+        (self.offline.count > 0 && self.without.iter().any(is_missed))
+            .then_some(Finding::FilesOffline(self.offline.count))
+    }
+
+    /// Returns the damaged files, and those that need an offline board.
+    pub(super) fn listed(&self, cx: &Context) -> Vec<DamagedFile> {
+        let is_current = self.offline_finding(cx).is_some();
+        let offline = self.offline.files.iter().filter(|_| is_current);
+        self.lost.files.iter().chain(offline).cloned().collect()
+    }
+
+    /// Returns the offline boards that were audited, unless this board has nothing to audit.
+    pub(super) fn dispensable(&self, cx: &Context) -> Option<Vec<Id>> {
+        (has_files(cx) && !cx.data.has_failed).then(|| self.without.clone())
+    }
+
+    /// Requests an audit if a member has gone offline. Most return sooner than that begins.
+    fn follow_outages(&mut self, cx: &Context) {
+        let offline = cx.offline_storage_peers();
+        self.without.retain(|id| offline.contains(id));
+        match &mut self.walk {
+            Some(walk) => walk.without.retain(|id| offline.contains(id)),
+            None if offline.len() > self.without.len() && has_files(cx) => {
+                let soon = cx.now.time + (cx.settings.grace_time / 10).clamp(PAUSE, OUTAGE_DELAY);
+                self.requested = Some(self.requested.map_or(soon, |at| at.min(soon)));
+            }
+            None => {}
         }
     }
 
@@ -223,7 +268,10 @@ impl Audit {
                 walk.is_incomplete |= is_unknown;
                 match !is_unknown || self.lost.has(name) {
                     true => walk.add_loss(name, &block),
-                    false => walk.lacks_blocks |= is_missing_here,
+                    false => {
+                        walk.lacks_blocks |= is_missing_here;
+                        walk.add_offline(name, &block);
+                    }
                 }
             }
         }
@@ -267,7 +315,27 @@ impl Audit {
     }
 }
 
+/// Returns whether this board has the records of files.
+fn has_files(cx: &Context) -> bool {
+    cx.files.is_raised && is_member(cx) && !cx.is_resyncing
+}
+
 impl Walk {
+    fn add_offline(&mut self, name: &str, block: &Block) {
+        if self.last_offline.replace(block.file.1) != Some(block.file.1) {
+            self.offline.count += 1;
+            // The damaged files need room too.
+            if self.list_bytes < LIST_BYTES_MAX / 2 {
+                self.list_bytes += name.len();
+                self.listed.insert(VersionId::of(block.file.1));
+                self.offline.files.push(DamagedFile {
+                    name: name.to_owned(),
+                    lost: Vec::new(),
+                });
+            }
+        }
+    }
+
     fn add_loss(&mut self, name: &str, block: &Block) {
         if self.last_damaged.replace(block.file.0.clone()).as_ref() != Some(&block.file.0) {
             self.found.count += 1;
@@ -307,6 +375,7 @@ impl Integrity {
 
     pub(super) fn advance_audit(&mut self, cx: &mut Context) {
         let now = cx.now.time;
+        self.audit.follow_outages(cx);
         while let Some(mut walk) = self.audit.walk.take().or_else(|| self.begin_audit(cx)) {
             let audit = &mut self.audit;
             walk.not_before.take_if(|at| *at <= now);
@@ -338,10 +407,18 @@ impl Integrity {
     }
 
     fn begin_audit(&mut self, cx: &Context) -> Option<Walk> {
-        self.audit.requested.take_if(|at| *at <= cx.now.time)?;
-        let has_records = is_member(cx) && !cx.is_resyncing;
+        let are_blocks_moving = self.kept.is_busy() || cx.data.is_taking_blocks;
+        self.audit
+            .requested
+            .take_if(|at| *at <= cx.now.time && !are_blocks_moving)?;
+        let has_records = has_files(cx);
         Some(Walk {
-            after: (cx.files.is_raised && has_records).then(|| key::before(key::OBJECTS)),
+            without: Vec::from_iter(
+                cx.offline_storage_peers()
+                    .into_iter()
+                    .filter(|_| has_records),
+            ),
+            after: has_records.then(|| key::before(key::OBJECTS)),
             follows_scrub: self.ledger.scrub.awaits_audit,
             is_incomplete: cx.files.is_raised && !has_records,
             ..Walk::default()
@@ -351,8 +428,11 @@ impl Integrity {
     fn end_audit(&mut self, cx: &mut Context, mut walk: Walk) {
         let audit = &mut self.audit;
         audit.is_incomplete = walk.is_incomplete;
+        (audit.without, audit.offline) = (walk.without, walk.offline);
         // A board that was catching up does not announce when it has finished.
-        match walk.is_incomplete && cx.offline_storage_peers().is_empty() && is_member(cx) {
+        let may_change = cx.offline_storage_peers().is_empty()
+            || (audit.offline.count > 0 && !cx.online_storage_peers().is_empty());
+        match walk.is_incomplete && may_change && is_member(cx) {
             true => {
                 audit.retry_delay = (audit.retry_delay * 2).clamp(DELAY, HOUR);
                 audit
@@ -370,6 +450,7 @@ impl Integrity {
             audit.lost = walk.found;
             audit.save(cx);
         }
+        audit.follow_outages(cx);
         let position = &mut self.ledger.scrub;
         if walk.follows_scrub && position.awaits_audit {
             position.is_urgent = false;

@@ -3,7 +3,7 @@
 //! Two boards count as replicas of each other only while each reports a working disk and an open
 //! horizon for the other. A board requests whichever of that is missing.
 
-use super::horizon::IN_SYNC;
+use super::horizon::{IN_SYNC, VOID};
 use super::{Backoff, Integrity, has_reports};
 use crate::board::context::{Context, Notice, Phase};
 use roundel_base::call::{HealthProblem, Risk};
@@ -39,6 +39,8 @@ impl Integrity {
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
             (ledger.has_lost && !ledger.is_loss_dismissed).then_some(Finding::RecordsLost),
             (damaged > 0).then_some(Finding::FilesDamaged(damaged)),
+            self.audit.offline_finding(cx),
+            self.kept_finding(),
             (unverified_hours > UNVERIFIED_HOURS_MAX).then_some(Finding::Unverified),
             ledger
                 .removed
@@ -56,7 +58,7 @@ impl Integrity {
             .filter(|_| cx.phase == Phase::Joined);
         newest.is_some_and(|newest| {
             let mut peers = cx.online_storage_peers().into_iter();
-            !peers.any(|id| self.testimony(cx, &id).covers(newest))
+            !peers.any(|id| self.testimony_on_aside(cx, &id).covers(newest))
         })
     }
 
@@ -84,6 +86,13 @@ impl Integrity {
         cx.data.is_in_doubt = findings.iter().any(|(id, finding)| {
             *finding == Finding::Undecided && (*id == cx.me || cx.is_fully_replicated())
         });
+        cx.data.dispensable = match findings
+            .iter()
+            .any(|it| matches!(it.1, Finding::FilesOffline(_)))
+        {
+            true => Some(Vec::new()),
+            false => self.audit.dispensable(cx),
+        };
         let unwritable = findings.iter().filter(|(id, finding)| {
             matches!(finding, Finding::DiskFailed(_) | Finding::DiskFull) && cx.is_online(id)
         });
@@ -104,10 +113,14 @@ impl Integrity {
             .flatten()
             .find(|it| *it != cx.me);
         let horizon = offline.and_then(|it| self.ledger.horizons.get(&it));
-        cx.data.synced_ms = horizon.filter(|it| **it != IN_SYNC).map(|it| it.wall_ms());
+        cx.data.synced_ms = horizon
+            .filter(|it| ![VOID, IN_SYNC].contains(it))
+            .map(|it| it.wall_ms());
         let reported = self.reports.received.values().map(|(_, it)| it.state.items);
         cx.data.items_max = reported.fold(self.reports.disk.items, u64::max);
         cx.data.holds_blocks = self.holds_blocks();
+        cx.data.is_taking_blocks = self.is_taking_blocks(cx);
+        self.publish_kept(cx);
         cx.data.awaits_ring = self.ledger.newest_aside.is_some();
         cx.data.former_ring = self.ledger.former_ring;
     }
@@ -116,9 +129,15 @@ impl Integrity {
     pub(in crate::board) fn problems(&self, cx: &Context) -> Vec<HealthProblem> {
         let (mut problems, mut shared) = (Vec::new(), Vec::new());
         for (id, finding) in self.all_findings(cx) {
-            if finding == Finding::FullAsAccepted {
+            let is_in_the_way = |bytes| bytes > 0 && cx.data.without_room.contains(&id);
+            if finding == Finding::FullAsAccepted
+                || matches!(finding, Finding::Kept(_, bytes) if !is_in_the_way(bytes))
+            {
                 continue;
-            } else if matches!(finding, Finding::FilesDamaged(_) | Finding::BoardRemoved(_)) {
+            } else if matches!(
+                finding,
+                Finding::FilesDamaged(_) | Finding::FilesOffline(_) | Finding::BoardRemoved(_)
+            ) {
                 let kind = std::mem::discriminant(&finding);
                 if shared.contains(&kind) {
                     continue;
@@ -144,6 +163,7 @@ impl Integrity {
         let mut unconfirmed = self.unconfirmed(cx);
         unconfirmed.extend(repairing.map(|(id, _)| id));
         unconfirmed.extend(self.ledger.undecided.map(|_| cx.me));
+        unconfirmed.extend(cx.data.withholds_blocks.then_some(cx.me));
         unconfirmed.sort();
         unconfirmed.dedup();
         (!unconfirmed.is_empty()).then(|| Risk::Unconfirmed(names(&unconfirmed)))

@@ -34,10 +34,12 @@ impl Integrity {
         }
         self.hang.checked = cx.now.time;
         // A step of a scrub may take long, and no other load waits for it.
-        let load = cx
-            .loads
-            .iter()
-            .find(|it| !matches!(it.1, LoadPurpose::Data(DataLoad::Scrub)));
+        let load = cx.loads.iter().find(|it| {
+            !matches!(
+                it.1,
+                LoadPurpose::Data(DataLoad::Scrub | DataLoad::Kept | DataLoad::Takeover)
+            )
+        });
         let ids = [
             cx.stores.iter().next().map(|it| it.0.0),
             load.map(|it| it.0.0),

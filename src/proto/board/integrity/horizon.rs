@@ -10,6 +10,9 @@
 //!
 //! The witness keeps the horizon, because the store of a damaged board cannot be trusted to. A
 //! board confirms nothing while it has undecided records, so horizons never pass over those.
+//!
+//! A horizon names a board, but a copy of that board's store may have earned it. So it counts only
+//! for the records that the store in question has seen confirmed.
 
 use super::{Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, Phase, Rule};
@@ -21,6 +24,8 @@ use roundel_base::version::Stamp;
 
 /// The horizon for a board whose writes this one currently receives.
 pub(super) const IN_SYNC: Stamp = Stamp(u64::MAX);
+/// Stands for no horizon, which only that board itself can replace.
+pub(super) const VOID: Stamp = Stamp(1);
 /// Horizons that are kept. The oldest make room.
 const HORIZONS_MAX: usize = 2 * limit::ROSTER_MAX;
 
@@ -116,7 +121,7 @@ impl Integrity {
             return;
         }
         let mut report = self.report_for(cx, &to);
-        if self.may_announce_sync(cx) {
+        if self.may_announce_sync(cx) && !cx.data.withholds_blocks {
             // In a larger ring the peer has only part of this board's items, and hears from each
             // member itself.
             let (is_whole, newest) = (cx.is_fully_replicated(), cx.clock.high_water());
@@ -137,7 +142,10 @@ impl Integrity {
         }
         let horizons = &mut self.ledger.horizons;
         for (id, stamp) in inherited.into_iter().take(HORIZONS_MAX) {
-            if id != cx.me && stamp != IN_SYNC && horizons.get(&id) < Some(&stamp) {
+            let is_later = horizons
+                .get(&id)
+                .is_none_or(|it| *it != VOID && *it < stamp);
+            if id != cx.me && ![VOID, IN_SYNC].contains(&stamp) && is_later {
                 horizons.insert(id, stamp);
             }
         }
@@ -200,6 +208,48 @@ impl Integrity {
         horizon.map_or(Testimony::Nothing, Testimony::Until)
     }
 
+    /// Returns what a peer can say about the records that are set aside.
+    pub(super) fn testimony_on_aside(&self, cx: &Context, id: &Id) -> Testimony {
+        let (says, confirmed) = match self.ledger.taken_from {
+            Some((board, until)) if board == cx.me => (self.testimony(cx, id), Some(until)),
+            Some((board, until)) => (self.inherited_testimony(cx, id, &board), Some(until)),
+            None => (self.testimony(cx, id), self.confirmed_by(cx, id)),
+        };
+        match (
+            says,
+            confirmed.filter(|_| Rule::HorizonNeedsConfirmation.is_enforced()),
+        ) {
+            (Testimony::Until(horizon), Some(until)) => Testimony::Until(horizon.min(until)),
+            _ => says,
+        }
+    }
+
+    /// Returns the timestamp after which this store was cut off from a peer, if it was.
+    fn confirmed_by(&self, cx: &Context, id: &Id) -> Option<Stamp> {
+        let origin = self.ledger.origin.as_ref().filter(|_| !cx.is_partial())?;
+        let partition = origin.partition.as_ref()?;
+        let was_linked =
+            origin.members.iter().any(|it| it.id == *id) && !partition.from.contains(id);
+        // In the other cases this very store has just handed over its records.
+        let is_damaged =
+            self.ledger.undecided == Some(AsideReason::Damaged) || self.ledger.unrepaired.is_some();
+        (is_damaged && !was_linked).then_some(Stamp(partition.since))
+    }
+
+    /// Returns the horizon for a third board that came with a peer's items.
+    fn inherited_testimony(&self, cx: &Context, id: &Id, board: &Id) -> Testimony {
+        let horizon = self
+            .ledger
+            .horizons
+            .get(board)
+            .filter(|_| cx.is_fully_replicated());
+        match horizon {
+            _ if !cx.is_online(id) => Testimony::Unknown,
+            Some(until) => Testimony::Until(*until),
+            None => Testimony::Nothing,
+        }
+    }
+
     /// Estimates the horizon of a peer that keeps none, from this board's own records.
     fn horizon_of_older_release(&self, cx: &Context, id: &Id) -> Option<Stamp> {
         let origin = self.ledger.origin.as_ref();
@@ -225,7 +275,7 @@ impl Integrity {
             && !cx.is_resyncing;
         let offline = cx.offline_storage_peers();
         let oldest = offline.iter().map(|id| self.ledger.horizons.get(id)).min();
-        let oldest = *oldest.flatten().filter(|_| is_complete)?;
+        let oldest = *oldest.flatten().filter(|it| is_complete && **it != VOID)?;
         Some(oldest.min(cx.clock.high_water()).wall_ms())
     }
 }

@@ -26,7 +26,8 @@ pub(super) struct Ledger {
     pub(super) horizons: BTreeMap<Id, Stamp>,
     /// The ring as this board knew it when its store was damaged or its records were set aside.
     pub(super) origin: Option<Origin>,
-    /// Since then, a ring has admitted this board as a new one, and so presumes that it was empty.
+    /// Since then, a ring has admitted this board as a new one, or has run with a copy of its store.
+    /// So only the members of the origin can be witnesses.
     pub(super) was_taken_for_new: bool,
     /// Set while some record that is set aside has no verdict.
     pub(super) undecided: Option<AsideReason>,
@@ -57,6 +58,22 @@ pub(super) struct Ledger {
     pub(super) expected_replicas: usize,
     /// The owner has dismissed the report of `has_lost`.
     pub(super) is_loss_dismissed: bool,
+    /// The undecided records are those of this board's store, which its ring had confirmed up to
+    /// this timestamp.
+    pub(super) taken_from: Option<(Id, Stamp)>,
+}
+
+impl Ledger {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        // The last three fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 3]].concat()).ok()
+    }
+}
+
+/// Returns whether a stored ledger knows of no records that its store has lost or may restore.
+pub fn has_all_records(ledger: &[u8]) -> bool {
+    Ledger::decode(ledger)
+        .is_some_and(|it| it.undecided.is_none() && it.unrepaired.is_none() && !it.has_lost)
 }
 
 /// A ring at some earlier time.
@@ -80,9 +97,7 @@ impl Integrity {
     pub(super) fn restore_ledger(&mut self, stored: Option<&Bytes>, known: &[Id]) {
         match stored {
             Some(bytes) => {
-                // The last two fields are zero if an older release has written it.
-                let whole = [&bytes[..], &[0; 2]].concat();
-                self.ledger = postcard::from_bytes(&whole).unwrap_or_default();
+                self.ledger = Ledger::decode(bytes).unwrap_or_default();
                 self.saved.bytes = bytes.clone();
             }
             // An older release kept this store in sync without recording it.
@@ -100,6 +115,10 @@ impl Integrity {
                 members: Vec::from_iter(roster.holders().filter(|it| it.id != cx.me).cloned()),
                 partition: cx.partition.clone(),
             });
+        } else if let (Some(origin), Some(now)) = (&mut ledger.origin, &cx.partition) {
+            let partition = origin.partition.get_or_insert_with(|| now.clone());
+            partition.since = partition.since.min(now.since);
+            partition.from.extend(&now.from);
         }
     }
 

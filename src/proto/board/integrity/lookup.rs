@@ -106,6 +106,7 @@ impl Integrity {
     /// Returns whether a read belongs to a lookup.
     pub(in crate::board) fn awaits_read(&self, operation: u64) -> bool {
         self.review.lookup.pending.contains_key(&operation)
+            || self.shed.lookup.pending.contains_key(&operation)
             || self.audit.lookup.pending.contains_key(&operation)
     }
 
@@ -133,6 +134,7 @@ impl Integrity {
     ) {
         let now = cx.now.time;
         if self.review.lookup.record(now, from, operation, answer)
+            || self.shed.lookup.record(now, from, operation, answer)
             || self.audit.lookup.record(now, from, operation, answer)
         {
             self.advance(cx);

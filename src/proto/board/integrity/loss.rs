@@ -87,7 +87,7 @@ impl Integrity {
         let ledger = &self.ledger;
         let has_lost = ledger.has_lost && ledger.damage_kept_until.is_some();
         let is_open = ledger.undecided.is_some() || ledger.unrepaired.is_some();
-        is_open || (has_lost && Rule::LossHoldsBlocks.is_enforced())
+        is_open || self.is_taking_over() || (has_lost && Rule::LossHoldsBlocks.is_enforced())
     }
 
     /// Stops reporting a past event. Whatever is kept for a recovery stays for its full time.

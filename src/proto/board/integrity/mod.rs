@@ -5,11 +5,14 @@
 //! | `ledger` | the state that survives a restart |
 //! | `horizon` | which records of each other board this one has received |
 //! | `aside`, `verdict` | restores, keeps or releases the records that were set aside |
+//! | `kept` | the blocks of removed files that are kept for a recovery |
+//! | `takeover` | takes the blocks and records of a previous store |
 //! | `loss` | whether damage was repaired, or records are lost |
 //! | `report`, `survey` | disk probes, and the reports that boards exchange |
 //! | `hang` | a disk that has stopped answering |
 //! | `evidence` | the problems and risks that follow from those reports |
 //! | `room` | which boards have no room for files, and whether the owner accepts that |
+//! | `shed` | a full board gives up blocks to make room for records |
 //! | `size` | whether the ring has lost a board |
 //! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
 //! | `lookup` | reads the versions of keys from chosen boards |
@@ -23,6 +26,7 @@ mod audit;
 mod evidence;
 mod hang;
 mod horizon;
+mod kept;
 mod leave;
 mod ledger;
 mod lookup;
@@ -30,8 +34,10 @@ mod loss;
 mod report;
 mod room;
 mod scrub;
+mod shed;
 mod size;
 mod survey;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -42,12 +48,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::ledger::Ledger;
+pub use self::ledger::has_all_records;
 use super::context::{Context, DataEvent, DataLoad, DataStore, LoadPurpose, Phase, Timer};
 use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{
-    CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, META_TWO_REPLICAS, Probe,
+    CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
 };
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
@@ -71,6 +78,9 @@ pub(super) struct Integrity {
     review: aside::Review,
     scrub: scrub::Scrub,
     audit: audit::Audit,
+    kept: kept::Kept,
+    shed: shed::Shed,
+    takeover: Option<takeover::Takeover>,
     leave: Option<leave::Leave>,
     /// The owner accepts two replicas for files.
     accepts_two_replicas: bool,
@@ -120,6 +130,8 @@ impl Integrity {
         }
         self.restore_ledger(metas.get(META_INTEGRITY), known);
         self.accepts_two_replicas = metas.contains_key(META_TWO_REPLICAS);
+        self.takeover = metas.contains_key(META_PREVIOUS).then(Default::default);
+        self.kept.request(cx, self.ledger.kept_until.is_some());
         self.ledger.horizons.remove(&cx.me);
         self.end_all_horizons(cx.clock.high_water());
         self.save(cx);
@@ -144,6 +156,14 @@ impl Integrity {
             // `MembersChanged` follows.
             DataEvent::Entry(entry) => return self.on_entry_changed(cx, &entry),
             DataEvent::Damaged => self.on_damage(cx),
+            DataEvent::RolledBack => {
+                self.ledger.was_taken_for_new |= self.ledger.origin.is_some();
+                self.save(cx);
+            }
+            DataEvent::LostSince(id) => {
+                self.ledger.horizons.insert(id, horizon::VOID);
+                self.save(cx);
+            }
             DataEvent::DamageKept => {
                 (self.ledger.has_lost, self.ledger.is_loss_dismissed) = (true, false);
                 self.save(cx);
@@ -165,6 +185,7 @@ impl Integrity {
             DataEvent::Equal(id) if self.is_known_in_sync(cx, &id) => return,
             DataEvent::Equal(id) => self.announce_sync(cx, id),
             DataEvent::ReceivedAll(id) if has_reports(cx, &id) => {
+                self.kept.repeat(cx);
                 self.audit.repeat_if_unsettled(cx)
             }
             DataEvent::ReceivedAll(id) => self.on_synced(cx, id, Vec::new()),
@@ -216,6 +237,9 @@ impl Integrity {
             DataLoad::Aside(pass) => self.on_aside_page(cx, pass, result),
             DataLoad::Scrub => self.on_scrubbed(cx, result),
             DataLoad::Files => self.audit.on_page(result),
+            DataLoad::Kept => self.on_kept(cx, result),
+            DataLoad::Takeover => self.on_takeover_step(cx, result),
+            DataLoad::Shed => self.shed.on_page(cx, result),
             DataLoad::Version(operation) => {
                 return self.on_version(cx, cx.me, operation, lookup::Answer::local(result));
             }
@@ -231,6 +255,7 @@ impl Integrity {
             DataStore::LostFiles => {}
             // If it is lost, the warning returns at the next start.
             DataStore::FileReplicas => {}
+            DataStore::Shed => self.probe(cx, Probe::Space),
         }
         self.advance(cx);
     }
@@ -250,7 +275,10 @@ impl Integrity {
                 self.expire(cx);
             }
             self.note_ring_size(cx);
+            self.advance_takeover(cx);
             self.advance_review(cx);
+            self.advance_kept(cx);
+            self.shed.advance(cx, self.reports.disk.is_full);
             self.judge_loss(cx);
             self.advance_scrub(cx);
             self.advance_audit(cx);
@@ -273,6 +301,9 @@ impl Integrity {
             self.review.due(),
             self.scrub.due(),
             self.audit.due(),
+            self.shed.lookup.due(),
+            self.kept.retry.due,
+            self.takeover.as_ref().and_then(|it| it.retry.due),
             self.leave.as_ref().and_then(|it| it.poll.due),
         ];
         // A time in the past belongs to work that waits for another input.

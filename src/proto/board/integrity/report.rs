@@ -98,7 +98,8 @@ impl Integrity {
             IntegrityMessage::Ask { .. } if cx.is_diskless() => {}
             IntegrityMessage::Ask { request, action } => self.on_request(cx, from, request, action),
             IntegrityMessage::Report(report) => self.on_report(cx, from, *report),
-            IntegrityMessage::Pair(..) | IntegrityMessage::CarryOn => {}
+            // These belong to other parts.
+            _ => {}
         }
         self.advance(cx);
     }
@@ -173,7 +174,7 @@ impl Integrity {
         let mut report = self.report_for(cx, &request.from);
         report.request = request.number;
         if request.wants_files {
-            report.files = self.audit.lost.files.clone();
+            report.files = self.audit.listed(cx);
         }
         self.send_report(cx, request.from, report);
     }
@@ -183,7 +184,9 @@ impl Integrity {
         let state = DataState {
             findings: self.findings(cx),
             scrub_percent: ledger.scrub.percent(self.reports.disk.bytes),
-            is_busy: ledger.scrub.is_urgent || self.review.requested.is_some(),
+            is_busy: ledger.scrub.is_urgent
+                || self.review.requested.is_some()
+                || self.kept.is_busy(),
             is_incomplete: self.audit.is_incomplete,
             verified_ms: ledger.scrub.verified_ms,
             damage_count: ledger.damage_count,
@@ -193,16 +196,27 @@ impl Integrity {
         Report {
             state,
             is_undecided: ledger.undecided.is_some(),
-            horizon: ledger.horizons.get(to).copied(),
+            horizon: ledger
+                .horizons
+                .get(to)
+                .copied()
+                .filter(|it| *it != super::horizon::VOID),
             has_stayed_up: self.synced_since_start.contains(to),
             ..Report::default()
         }
     }
 
-    pub(super) fn send_report(&mut self, cx: &mut Context, to: Id, report: Report) {
+    pub(super) fn send_report(&mut self, cx: &mut Context, to: Id, mut report: Report) {
         if to == cx.me {
             self.note_answer(to, &report);
         } else if has_reports(cx, &to) {
+            if !cx.lists_protocol(&to, crate::session::VERSION_FLOORS) {
+                report
+                    .state
+                    .findings
+                    .retain(|it| !matches!(it, Finding::FilesOffline(_) | Finding::Kept(..)));
+                report.files.retain(|it| !it.lost.is_empty());
+            }
             let message = IntegrityMessage::Report(Box::new(report));
             cx.send(&to, &Message::Integrity(message));
         }

@@ -342,6 +342,9 @@ impl Member {
         let Some(view) = cx.view() else { return };
         let standing = cx.standing_of(&cx.me);
         let joining = standing == Some(Standing::Joining);
+        if joining && cx.data.is_taking_blocks {
+            return cx.rearm(cx.now.time + RANGE_REQUEST_PERIOD, Timer::RequestRanges);
+        }
         let mut is_pending = false;
         for member in view.old_boards().to_vec() {
             let synced = match joining {

@@ -21,6 +21,7 @@ mod diskless;
 mod gossip;
 mod join;
 mod leave;
+mod lineage;
 mod partition;
 mod quarantine;
 mod removal;
@@ -140,6 +141,7 @@ pub(in crate::board) struct Membership {
 pub(super) struct Member {
     pub(super) membership: Membership,
     gossip: gossip::Gossip,
+    pub(super) lineage: lineage::Lineage,
 }
 
 impl Default for Membership {

@@ -8,11 +8,23 @@
 //! (`census.rs`).
 
 use super::*;
+use crate::board::context::Rule;
 use roundel_base::call::RemovalProgress;
 
 /// Number of boards on each side of an offline board that vote in mode `partial`. Each of them
 /// knows all the others, because it knows twice as many boards on each side of itself.
 const ELECTORS_PER_SIDE: usize = limit::NEIGHBOURS_PER_SIDE / 2;
+
+/// Returns whether no block of a file is only on this offline board, as far as this one can tell.
+fn is_dispensable(cx: &Context, board: &Id) -> bool {
+    !cx.is_storage_member(board)
+        || cx
+            .data
+            .dispensable
+            .as_ref()
+            .is_none_or(|it| it.contains(board))
+        || !Rule::SoleHolderStays.is_enforced()
+}
 
 impl Member {
     /// Updates the set of offline members after a change of membership or liveness.
@@ -45,7 +57,10 @@ impl Member {
         // Only storage members vote, because a removal costs diskless boards nothing.
         let may_vote = !cx.is_diskless();
         for board in overdue.into_iter().filter(|_| may_vote) {
-            let Some(generation) = self.generation_of(cx, &board) else {
+            let Some(generation) = self
+                .generation_of(cx, &board)
+                .filter(|_| is_dispensable(cx, &board))
+            else {
                 continue;
             };
             let me = cx.me;
@@ -86,7 +101,7 @@ impl Member {
             return;
         };
         let (votes, needed) = self.removal_votes(cx, board);
-        if votes < needed || self.is_last_with_data(cx, &entry) {
+        if votes < needed || !is_dispensable(cx, board) || self.is_last_with_data(cx, &entry) {
             return;
         }
         match cx.is_partial() {

@@ -130,6 +130,7 @@ impl Member {
         self.membership.own_boot = cx.settings.boot;
         self.store_damage_mark(cx, Some(Bytes::from_static(DAMAGE_ROLLBACK)));
         cx.notify(Notice::Data(DataEvent::Damaged));
+        cx.notify(Notice::Data(DataEvent::RolledBack));
         cx.notify(Notice::HandoffAborted);
         cx.notify(Notice::DropLinks);
         cx.phase = Phase::Alone;

@@ -257,7 +257,8 @@ impl Pair {
     fn advance_sync(&mut self, cx: &mut Context, peer: Id) {
         // A pass leaves out the blocks for which the peer has no room.
         let lacks_room = cx.pair.written_without.is_some() && cx.data.without_room.contains(&peer);
-        let may_sync = cx.files.is_raised && is_intact(cx) && !cx.pair.is_guarded && !lacks_room;
+        let is_held = cx.pair.is_guarded || cx.data.withholds_blocks || lacks_room;
+        let may_sync = cx.files.is_raised && is_intact(cx) && !is_held;
         let status = self.present_status(cx, peer).filter(|_| may_sync);
         let Some(round) = status.map(|it| it.round) else {
             self.sync = None;

@@ -206,8 +206,9 @@ impl Pair {
     }
 
     /// Returns the counter by which an overview reports the state.
-    pub(in crate::board) fn counter(cx: &Context) -> Option<(&'static str, u64)> {
+    pub(in crate::board) fn counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
         Some(match cx.pair.state {
+            _ if self.is_locked_out => (pair::COUNTER_LOCKED_OUT, 1),
             PairState::Ordinary => return None,
             PairState::Deciding => (pair::COUNTER_DECIDING, 1),
             PairState::Comparing => (pair::COUNTER_COMPARING, 1),
@@ -233,15 +234,16 @@ impl Pair {
             )
         });
         let elected = cx.pair.lone.map(|it| it.survivor).or(best.map(|it| it.id));
-        if elected.is_some_and(|it| it != cx.me) {
+        // A revoked board would take uploads that never reach the ring.
+        if self.is_locked_out || elected.is_some_and(|it| it != cx.me) {
             return Front::Other;
         }
         let has_majority = cx.storage_members().count() > 2 * cx.offline_storage_peers().len();
         match cx.marked_survivor().is_some()
             || (elected.is_some() && has_majority && !cx.is_behind())
         {
-            true if !self.is_locked_out => Front::Serving,
-            _ => Front::Yielding,
+            true => Front::Serving,
+            false => Front::Yielding,
         }
     }
 }

@@ -207,7 +207,7 @@ impl Repair {
         let count = replicas.len();
         let mut unconfirmed: BTreeSet<Id> =
             replicas.into_iter().filter(|id| *id != cx.me).collect();
-        if !reached {
+        if !reached || (!displaced && cx.data.withholds_blocks && is_block(&key)) {
             unconfirmed.clear();
         } else if !displaced {
             let wanted = |id: &Id| pass.targets.get(id).is_some_and(|s| s.covers(&key));

@@ -5,9 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Committer;
+use crate::store::block_writer::Job;
 use crate::store::db::{self, Db, OpenError};
 use crate::store::space::Kind;
-use crate::store::{State, StoreReply, format, journal, salvage};
+use crate::store::{State, StoreReply, format, journal, large, salvage};
 use roundel_base::integrity::{DiskEvent, Probe};
 use roundel_base::sync::read_lock;
 
@@ -32,6 +33,9 @@ impl Committer {
         self.resume_if_space();
         let (prober, state) = (&self.shared.prober, self.shared.status().state);
         if prober.run(Probe::Space).is_ok() && state == State::Open {
+            if *self.shared.is_raised.borrow() && !self.path.join(large::DIRECTORY).exists() {
+                self.shared.blocks.send(Job::Start);
+            }
             return;
         }
         let Err(reason) = prober.run(Probe::Write) else {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
+use roundel_base::integrity::META_PREVIOUS;
 use roundel_base::item::Item;
 use roundel_base::object::history::is_history_key;
 use roundel_base::store::{
@@ -24,8 +25,8 @@ use roundel_base::sync::{lock, read_lock, write_lock};
 use roundel_base::version::Stamp;
 
 use self::gathering::Expected;
-use super::block_writer::{INTERNAL, Job};
-use super::db::{Db, OpenError};
+use super::block_writer::{INTERNAL, Job, MOVED};
+use super::db::{Db, OpenError, PREVIOUS};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
 use super::space::{Kind, Space};
@@ -62,6 +63,8 @@ pub(super) struct Committer {
     next_watch: Option<Instant>,
     /// The sequence number in the file `committed`.
     recorded: Option<u64>,
+    /// The bytes of files when that number was last put into a name.
+    named_at: Option<i64>,
 }
 
 impl Committer {
@@ -90,6 +93,7 @@ impl Committer {
             marked_used: false,
             next_watch: None,
             recorded: None,
+            named_at: None,
         }
     }
 
@@ -126,6 +130,7 @@ impl Committer {
                 self.shared.blocks.send(job);
             }
         }
+        (self.recorded, self.named_at) = (None, None);
         self.record_committed();
         self.set_db(None);
     }
@@ -164,9 +169,14 @@ impl Committer {
         self.resume_if_space();
         let mut admitted = Vec::with_capacity(batches.len());
         for (id, batch) in batches {
+            let kind = match group::kind(&batch) {
+                // Its former place is about to be freed.
+                Kind::Block if id == MOVED => Kind::Put,
+                kind => kind,
+            };
             match self
                 .writable()
-                .and_then(|()| self.admit(group::kind(&batch)))
+                .and_then(|()| self.admit(kind))
                 .and_then(|()| self.check_format(&batch))
             {
                 Ok(()) => admitted.push((id, batch)),
@@ -377,6 +387,9 @@ impl Committer {
             metas.retain(|(name, _)| name != format);
             metas.extend(is_reached.then(|| (format.to_owned(), Bytes::new())));
         }
+        if self.path.join(PREVIOUS).is_dir() {
+            metas.push((META_PREVIOUS.to_owned(), Bytes::new()));
+        }
         if db.has_others() {
             metas.push((META_OTHERS.to_owned(), Bytes::new()));
         }
@@ -418,6 +431,10 @@ impl Committer {
         let last = read_lock(&self.shared.db).as_ref().and_then(Db::last_seqno);
         if let Some(number) = last.filter(|_| is_durable && last != self.recorded) {
             self.recorded = committed::write(&self.path, number).ok().and(last);
+            let file_bytes = Some(lock(&self.shared.counts).file_bytes);
+            if self.named_at != file_bytes && committed::rename(&self.path, number).is_ok() {
+                self.named_at = file_bytes;
+            }
         }
     }
 
@@ -450,7 +467,7 @@ impl Committer {
     }
 
     fn reply(&self, reply: StoreReply) {
-        if !matches!(reply, StoreReply::Stored(INTERNAL, _)) {
+        if !matches!(reply, StoreReply::Stored(INTERNAL | MOVED, _)) {
             // The driver may have stopped first.
             let _ = self.replies.send(reply);
         }

@@ -16,6 +16,7 @@ import * as owner from './owner.js';
  * @property {?number} [verified_ms]
  * @property {number} [damage_found]
  * @property {number} [set_aside]
+ * @property {?string} [kept]
  * @property {string[]} [problems]
  */
 
@@ -29,6 +30,8 @@ const MARKS = { verified: ['circle', 'good'], damaged: ['cross', 'bad'], failed:
 let boards = [];
 /** @type {{name: string}[]} */
 let files = [];
+/** @type {{name: string}[]} */
+let offline = [];
 /** The problems for which `files` was fetched. That call is audited, so it is not repeated. */
 let listedFor = '';
 
@@ -42,13 +45,25 @@ export function start() {
 async function load() {
   if (document.hidden || byId('check').offsetParent === null) return;
   boards = (await poll('_get_data_state'))?.boards ?? boards;
-  const damaged = boards.filter((it) => it.state === 'damaged' && owner.rules());
+  const damaged = boards.filter((it) => ['damaged', 'incomplete'].includes(it.state) && owner.rules());
   const problems = damaged.flatMap((it) => it.problems).join();
   if (problems !== listedFor) {
     const answer = problems ? await poll('_check_data') : {};
-    if (answer) [files, listedFor] = [answer.files ?? [], problems];
+    if (answer) [files, offline, listedFor] = [answer.files ?? [], answer.offline_files ?? [], problems];
   }
-  render(byId('check-state'), [boards, files, owner.rules()], build);
+  render(byId('check-state'), [boards, files, offline, owner.rules()], build);
+}
+
+/**
+ * @param {string} id
+ * @param {string} title
+ * @param {{name: string}[]} all
+ * @returns {HTMLElement[]}
+ */
+function list(id, title, all) {
+  const names = all.slice(0, FILES_SHOWN_MAX).map((it) => it.name);
+  if (all.length > FILES_SHOWN_MAX) names.push(`and ${all.length - FILES_SHOWN_MAX} more`);
+  return all.length ? [make('p', {}, title), make('ul', { id }, ...names.map((name) => make('li', {}, name)))] : [];
 }
 
 /** @param {BoardData} board */
@@ -76,11 +91,9 @@ function build() {
     const [shape, tone] = MARKS[board.state] ?? ['diamond', 'warn'];
     return make('div', { class: 'fact' }, icon(shape, tone), make('p', {}, make('b', {}, named(board.name)), `: ${describe(board)}`));
   });
-  if (files.length) {
-    const more = files.length > FILES_SHOWN_MAX ? [make('li', {}, `and ${files.length - FILES_SHOWN_MAX} more`)] : [];
-    parts.push(make('p', {}, 'These files are damaged on every board. Upload them again:'),
-      make('ul', { id: 'check-files' }, ...files.slice(0, FILES_SHOWN_MAX).map((it) => make('li', {}, it.name)), ...more));
-  }
+  parts.push(...boards.flatMap((it) => it.kept ? [make('p', { class: 'quiet' }, `${it.kept.split('. `')[0]}.`)] : []),
+    ...list('check-files', 'These files are damaged on every board. Upload them again:', files),
+    ...list('check-offline', 'These files are only on a board that is offline:', offline));
   if (!owner.rules()) return parts;
   const controls = [control('Check now', 'scrub', 'Every board reads all its data, and repairs what is damaged. The ring is slower meanwhile.')];
   const keeping = boards.filter((it) => it.set_aside || it.damage_found);

@@ -8,7 +8,7 @@ import * as owner from './owner.js';
 
 /**
  * @typedef {{hash: string, name: string, alive: boolean}} Board
- * @typedef {{id: string, bytes: number, modified_ms: number}} OldStore
+ * @typedef {{id: string, bytes: number, modified_ms: number, kind?: string, board?: string}} OldStore
  * @typedef {object} Disk
  * @property {string} id
  * @property {string} name
@@ -24,13 +24,21 @@ import * as owner from './owner.js';
  * @property {string[]} macs
  * @property {?number} temperature_c
  * @property {boolean} has_led
- * @property {{disks: Disk[], task: ?{state: string, text: string}}} storage
+ * @property {{disks: Disk[], task: ?{state: string, text: string}, state?: string}} storage
  */
 
 /** @type {Record<string, string>} */
 const FILE_SYSTEMS = { '': 'unknown data', vfat: 'FAT', exfat: 'exFAT', ntfs: 'NTFS', apfs: 'APFS', hfsplus: 'HFS+' };
 /** @type {Record<string, string>} */
 const TASK_STYLES = { running: 'quiet', done: 'done', failed: 'fault' };
+/** @type {Record<string, string>} */
+const STORE_NOTES = {
+  twin: 'It is a copy of this board’s store.',
+  pending: 'This board takes it over once it is in that store’s ring.',
+  taken: 'This board has taken it over.',
+};
+/** @type {Record<string, string>} */
+const DISK_NOTES = { failing: ' It is failing: plug in a new disk, and choose Erase and use for that.', missing: ' It cannot be read now.' };
 
 /** @type {Map<string, {report: Report, card: HTMLElement}>} */
 const machines = new Map();
@@ -71,17 +79,18 @@ export function show(boards, isAlone) {
  */
 function fill(card, board, report, isAlone) {
   const [head, hardware, list, status] = card.children;
-  const { disks, task } = report.storage;
+  const { disks, task, state = 'working' } = report.storage;
   const isOwner = owner.rules();
   const mayChange = isOwner && task?.state !== 'running';
   render(head, [called(board), isOwner, report.has_led], () => [make('h2', {}, called(board)), isOwner && controls(board, report)]);
   const facts = [report.model, report.host_name, ...report.macs, report.temperature_c !== null && `${report.temperature_c} °C`];
   render(hardware, facts, () => [facts.filter(Boolean).join(' · ')]);
-  render(list, [disks, mayChange, isAlone], () => disks.flatMap((disk) => [
-    row(disk.name, `${describe(disk)}. ${contents(disk)}`, mayChange && !disk.boot && !disk.in_use
-      ? [button('Erase and use…', () => erase(board, disk), null, `Erase and use ${disk.name}`)] : []),
-    ...disk.old_stores.map((store) => row(`Old store on ${disk.name}`, `${summary(store)}.`, mayChange
-      ? [button('Continue with it…', () => resume(board, store, isAlone)), button('Delete…', () => remove(board, store))] : [])),
+  render(list, [disks, state, mayChange, isAlone], () => disks.flatMap((disk) => [
+    row(disk.name, `${describe(disk)}. ${contents(disk)}${(disk.in_use && DISK_NOTES[state]) || ''}`, mayChange && !disk.boot && !disk.in_use
+      ? [button('Erase and use…', () => erase(board, disk, state), null, `Erase and use ${disk.name}`)] : []),
+    ...disk.old_stores.map((store) => row(`Old store on ${disk.name}`, `${summary(store)}. ${STORE_NOTES[store.kind ?? ''] ?? ''}`.trim(), mayChange
+      ? [button('Continue with it…', () => resume(board, store, isAlone || state !== 'working' || store.kind === 'twin')),
+        button('Delete…', () => remove(board, store))] : [])),
   ]));
   render(status, [task, isOwner], () => [
     task && make('p', { class: TASK_STYLES[task.state] }, `${task.text.charAt(0).toUpperCase()}${task.text.slice(1)}.`),
@@ -95,7 +104,8 @@ const row = (title, text, buttons) => make('li', {}, make('div', {}, make('b', {
 const describe = (disk) => [disk.model, bytes(disk.bytes)].filter(Boolean).join(', ');
 
 /** @type {(store: OldStore) => string} */
-const summary = (store) => `${bytes(store.bytes)}, last written on ${new Date(store.modified_ms).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}`;
+const summary = (store) => store.kind === 'damaged' ? 'It is damaged, and its size is unknown'
+  : `${bytes(store.bytes)}, last written${store.board ? ` by ${store.board}` : ''} on ${new Date(store.modified_ms).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}`;
 
 /**
  * @param {Disk} disk
@@ -106,7 +116,7 @@ function contents(disk) {
   if (disk.in_use) return 'It holds this board’s data.';
   const volumes = disk.volumes.map((it) => `${FILE_SYSTEMS[it.kind] ?? it.kind}${it.label && ` “${it.label}”`} (${bytes(it.bytes)})`);
   if (disk.old_stores.length) volumes.push('with an old store of roundel');
-  return volumes.length ? `It holds ${volumes.join(', ')}.` : 'No partition or file system was recognised on it.';
+  return volumes.length ? `It holds ${volumes.join(', ')}.` : 'No partition or file system was recognised on it. If it ever held your data, a computer may still find that.';
 }
 
 /**
@@ -130,9 +140,11 @@ function controls(board, report) {
 /**
  * @param {Board} board
  * @param {Disk} disk
+ * @param {string} state Of the board's own store.
  */
-function erase(board, disk) {
-  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} then moves its data to it.`;
+function erase(board, disk, state) {
+  const next = state === 'missing' ? 'then starts empty on it, because its own disk is missing. Only other boards can refill it' : 'then moves its data to it';
+  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} ${next}.`;
   edit({
     title: `Erase ${disk.name}?`,
     word: 'Erase and use',
@@ -144,16 +156,18 @@ function erase(board, disk) {
 /**
  * @param {Board} board
  * @param {OldStore} store
- * @param {boolean} isAlone
+ * @param {boolean} isSwitch Whether the board switches to the store. Otherwise it takes over its content.
  */
-function resume(board, store, isAlone) {
-  if (!isAlone) {
-    reveal('This board is in a ring', ['It gets its data from the other boards. If your keys and files are under Data, you can delete the old store.',
-      'If they are missing, switch the other boards off and remove them from the ring. Then continue with the old store.']);
+function resume(board, store, isSwitch) {
+  const submit = () => call('_use_old_store', { store: store.id }, board.hash);
+  const repair = 'A damaged file system is repaired first, unless the disk has read errors.';
+  if (!isSwitch) {
+    ask('Take over the old store?', [`${summary(store)}. If it is of this ring, ${called(board)} takes the keys and files that the ring lacks and has not removed.`,
+      `The old store is kept. ${repair}`], 'Take over', submit);
     return;
   }
   ask('Continue with the old store?', [`${called(board)} gets back the keys and files of this store: ${summary(store)}.`,
-    'What the board holds now is kept on the disk, as an old store.'], 'Continue', () => call('_use_old_store', { store: store.id }, board.hash));
+    `What the board holds now is kept, as an old store. ${repair}`], 'Continue', submit);
 }
 
 /**

@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::board::world::MemoryStore;
 use roundel_base::call::LeaveMode;
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
@@ -398,35 +397,9 @@ fn run(seed: u64) {
     }
 }
 
-/// Runs 200 seeds, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
 #[test]
 fn no_intact_record_is_lost_under_any_two_faults() {
-    let count = if std::env::var_os("ROUNDEL_LONG").is_some() {
-        10_000
-    } else {
-        200
-    };
-    let one = std::env::var("ROUNDEL_SEED")
-        .ok()
-        .and_then(|it| it.parse().ok());
-    let all = || {
-        REGRESSIONS
-            .into_iter()
-            .filter(|it| *it >= count)
-            .chain(0..count)
-            .collect()
-    };
-    let seeds: Vec<u64> = one.map_or_else(all, |seed| vec![seed]);
-    let failed = seeds.into_iter().filter(|seed| {
-        println!("seed {seed}");
-        std::panic::catch_unwind(|| run(*seed)).is_err()
-    });
-    let replay = "ROUNDEL_SEED=N cargo test -p roundel-proto --lib any_two_faults";
-    assert_eq!(
-        Vec::from_iter(failed.take(40)),
-        [0; 0],
-        "replay a seed with {replay}"
-    );
+    run_seeds(200, &REGRESSIONS, run);
 }
 
 #[test]

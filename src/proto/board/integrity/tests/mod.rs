@@ -1,7 +1,10 @@
 //! Tests of integrity with boards in memory: `scenario` has chosen faults, and `campaign` has pairs
-//! of faults drawn from a seed. They are unit tests so that they can disable a [`Rule`].
+//! of faults drawn from a seed. `returns` and `copies` do the same for old and small disks.
+//! They are unit tests so that they can disable a [`Rule`].
 
 mod campaign;
+mod copies;
+mod returns;
 mod scenario;
 
 use std::time::Duration;
@@ -10,7 +13,7 @@ use bytes::Bytes;
 
 use crate::board::context::Rule;
 use crate::board::context::rule::BROKEN;
-use crate::board::world::World;
+use crate::board::world::{MemoryStore, World};
 use roundel_base::call::{Call, CallError, Consistency, HealthProblem, Reply};
 use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding};
 use roundel_base::item::{Key, Value};
@@ -77,7 +80,16 @@ fn write(
 /// Writes a file of one block. Returns the versions of the block and of the record.
 fn put_file(world: &mut World, at: usize, number: u8) -> Result<[Version; 2], CallError> {
     // Large enough that a handoff reads the block by itself, and so meets its damage.
-    let (extent, size) = (Extent([number; 16]), 2_100);
+    put_sized(world, at, number, 2_100)
+}
+
+fn put_sized(
+    world: &mut World,
+    at: usize,
+    number: u8,
+    size: u64,
+) -> Result<[Version; 2], CallError> {
+    let extent = Extent([number; 16]);
     let object = Object {
         time_ms: 0,
         md5: [0; 16],
@@ -143,4 +155,49 @@ fn fails_without(rule: Rule, test: fn()) -> bool {
     let has_failed = std::panic::catch_unwind(test).is_err();
     BROKEN.set(None);
     has_failed
+}
+
+/// Runs `count` seeds and the regressions, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
+fn run_seeds(count: u64, regressions: &[u64], run: fn(u64)) {
+    let count = std::env::var_os("ROUNDEL_LONG").map_or(count, |_| 10_000);
+    let seeds = match std::env::var("ROUNDEL_SEED") {
+        Ok(seed) => vec![seed.parse().unwrap()],
+        Err(_) => regressions
+            .iter()
+            .copied()
+            .filter(|it| *it >= count)
+            .chain(0..count)
+            .collect(),
+    };
+    let failed = seeds.into_iter().filter(|seed| {
+        println!("seed {seed}");
+        std::panic::catch_unwind(|| run(*seed)).is_err()
+    });
+    assert_eq!(
+        Vec::from_iter(failed.take(40)),
+        [0; 0],
+        "replay one with ROUNDEL_SEED=N"
+    );
+}
+
+/// Stops a board and gives it another disk, which it returns. The SD card has the boot count.
+fn swap_disk(world: &mut World, board: usize, disk: MemoryStore) -> MemoryStore {
+    world.kill(board);
+    let storage = &mut world.nodes[board].storage;
+    std::mem::replace(
+        storage,
+        MemoryStore {
+            boot: storage.boot,
+            ..disk
+        },
+    )
+}
+
+/// Gives a board a new SD card, which finds the previous store on its disk.
+fn replace_card_only(world: &mut World, board: usize, identity: Vec<u8>) {
+    world.kill(board);
+    let previous = Box::new(world.nodes[board].storage.clone());
+    world.change_identity(board, identity);
+    world.nodes[board].storage.previous = Some(previous);
+    world.start(board);
 }

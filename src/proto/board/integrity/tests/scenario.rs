@@ -207,6 +207,39 @@ fn removed_file_of_an_old_image_is_kept_with_its_blocks_until_restored_or_accept
 }
 
 #[test]
+fn others_keep_the_blocks_of_a_file_that_a_small_board_has_set_aside() {
+    let mut world = filled(3);
+    world.nodes[1].blocks_max = 3;
+    put_file(&mut world, 0, 3).unwrap();
+    world.run_for(SECOND);
+    let image = world.nodes[1].storage.clone();
+    write(&mut world, 0, file_key(3), None).unwrap();
+    world.run_for(SECOND);
+    world.collect_tombstones();
+    world.kill(1);
+    world.damage(1, image);
+    world.start(1);
+    world.run_for(SECOND * 90);
+    survey(&mut world, 0, Action::Restore("ring:album/3".into()));
+    world.run_for(SECOND * 2);
+    assert!(has_file(&mut world, 0, 3));
+}
+
+#[test]
+fn lone_write_survives_damage_that_hides_the_partition() {
+    let mut world = filled(2);
+    let roster = world.nodes[0].storage.metas[META_ROSTER].clone();
+    world.kill(1);
+    world.run_for(SECOND * 10);
+    world.put(0, "alone", "v").unwrap();
+    lose_record(&mut world, 0, &named("k0"));
+    world.nodes[0].storage.metas.insert(META_ROSTER, roster);
+    world.start_all();
+    world.run_for(SECOND * 15);
+    assert_eq!(world.replicas_of("alone"), 2);
+}
+
+#[test]
 fn blocks_of_a_lost_record_stay_for_thirty_days() {
     let mut world = filled(1);
     lose_record(&mut world, 0, &file_key(0));
@@ -386,14 +419,17 @@ fn each_disabled_rule_is_caught() {
         ),
         (
             Rule::HorizonEndsOffline,
-            write_that_a_board_took_alone_survives_damage_beside_it,
+            lone_write_survives_damage_that_hides_the_partition,
         ),
         (Rule::WitnessProvesRemoval, kept),
         (
             Rule::ReturnSetsAside,
             board_that_ran_alone_after_leaving_brings_back_only_its_new_writes,
         ),
-        (Rule::FreeingMarksAside, kept),
+        (
+            Rule::FreeingMarksAside,
+            others_keep_the_blocks_of_a_file_that_a_small_board_has_set_aside,
+        ),
         (
             Rule::LossHoldsBlocks,
             blocks_of_a_lost_record_stay_for_thirty_days,

@@ -189,6 +189,21 @@ fn replacement_may_join_before_or_after_the_dead_board_is_removed() {
 }
 
 #[test]
+fn revoked_board_takes_neither_the_mark_nor_the_address() {
+    let mut home = with_file(0);
+    let without = Some(home.world.nodes[1].id);
+    home.world.request(0, Call::Rotate { without }).unwrap();
+    home.wait(30);
+    home.stop(0);
+    home.wait(30);
+    assert_eq!(
+        home.world.board(1).front(),
+        roundel_base::pair::Front::Other
+    );
+    assert!(!home.carry_on(1));
+}
+
+#[test]
 fn ring_of_three_becomes_a_pair_and_survives_a_second_loss() {
     let mut home = with_file(0);
     home.world.start(2);

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::{id, text};
 use crate::peer::integrity::{IntegrityMessage, Report};
-use roundel_base::integrity::{Action, DamagedFile, DataState, Finding};
-use roundel_base::member::IncarnationId;
+use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState, Finding};
+use roundel_base::member::{ClusterId, IncarnationId};
 use roundel_base::pair::{PairState, PairStatus};
 use roundel_base::version::Stamp;
 
@@ -50,7 +50,16 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         state: PairState::Waiting { synced_ms },
         ..PairStatus::default()
     });
+    let checkpoint = || {
+        any::<([u8; 16], u64)>().prop_map(|(id, number)| Checkpoint {
+            ring: ClusterId(id),
+            life: IncarnationId(id),
+            number,
+        })
+    };
     prop_oneof![
+        checkpoint().prop_map(IntegrityMessage::Reached),
+        checkpoint().prop_map(IntegrityMessage::Seen),
         Just(IntegrityMessage::CarryOn),
         (any::<[u8; 16]>(), any::<u64>(), status).prop_map(|(life, number, status)| {
             IntegrityMessage::Pair(IncarnationId(life), number, Box::new(status))

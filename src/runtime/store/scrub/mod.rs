@@ -4,6 +4,9 @@
 //! Damage to the database restarts the board for a `salvage`. Each step has a thread of its own,
 //! so that no client waits for it and an idle board has none.
 
+mod kept;
+mod takeover;
+
 use std::fs::File;
 use std::io;
 use std::ops::Bound;
@@ -23,9 +26,9 @@ use super::large::{self, ReadError};
 use super::space::{FreeSpaceLevels, Space};
 use super::{Shared, StoreReply, THREAD_STACK_BYTES, format, journal, manifest, names, salvage};
 use roundel_base::integrity::{Probe, ScrubStep};
-use roundel_base::item::Key;
+use roundel_base::item::{Item, Key};
 use roundel_base::object::key;
-use roundel_base::store::{LoadId, Loaded, StoreError};
+use roundel_base::store::{Change, LoadId, Loaded, StoreError};
 use roundel_base::sync::read_lock;
 use roundel_base::tree::Tree;
 
@@ -59,32 +62,77 @@ impl Scrubber {
         }
     }
 
-    fn reply(&self, id: LoadId, result: io::Result<Progress>) {
-        let result = result.map(|(next, bytes)| Loaded::Scrubbed { next, bytes });
+    fn reply(&self, id: LoadId, result: io::Result<Loaded>) {
         let result = result.map_err(|error| StoreError::Corrupt(error.to_string()));
         // The driver may have stopped first.
         let _ = self.replies.send(StoreReply::Loaded(id, result));
     }
 
-    fn run(&self, step: ScrubStep) -> io::Result<Progress> {
+    fn run(&self, step: ScrubStep) -> io::Result<Loaded> {
         let db = read_lock(&self.shared.db);
         let db = db.as_ref().ok_or(io::ErrorKind::Interrupted)?;
-        match step {
+        let (next, bytes) = match step {
             ScrubStep::Records => {
                 self.require(db, "the hash tree", || {
                     self.matches_tree(db).unwrap_or(false)
                 })?;
-                return Ok((Some(ScrubStep::Database(String::new())), 0));
+                (Some(ScrubStep::Database(String::new())), 0)
             }
-            ScrubStep::Database(after) => return self.verify_next_file(db, &after),
-            ScrubStep::Blocks(after) => return self.verify_blocks(db, &after),
+            ScrubStep::Database(after) => self.verify_next_file(db, &after)?,
+            ScrubStep::Blocks(after) => self.verify_blocks(db, &after)?,
             ScrubStep::DumpNames => {
                 let mut space = Space::new(self.path.clone(), self.levels);
                 names::dump(db, &self.path, &mut space, &|| self.check_open())?;
+                (None, 0)
             }
-            ScrubStep::DeleteDamaged => drop(salvage::remove_damaged(&self.path)),
+            ScrubStep::DeleteDamaged => {
+                salvage::remove_damaged(&self.path);
+                (None, 0)
+            }
+            ScrubStep::KeptBlocks(separates) => (
+                None,
+                self.sort_kept(db, separates).map_err(io::Error::other)?,
+            ),
+            ScrubStep::Takeover(step) => return self.take_over(db, step).map_err(io::Error::other),
+        };
+        Ok(Loaded::Scrubbed { next, bytes })
+    }
+
+    /// Returns the change that stores the block in a file, unless that is damaged.
+    fn link_block(&self, key: Key, file: &Path) -> io::Result<Option<Change>> {
+        let Ok(record) = large::read_file(file, &key) else {
+            return Ok(None);
+        };
+        let item = Item { key, record };
+        if large::value_of(&item).is_some() {
+            large::link(file, &large::path(&self.path, &item.key))?;
         }
-        Ok((None, 0))
+        Ok(Some(Change::Merge(item)))
+    }
+
+    /// Commits blocks that have moved in or out, once their files are durable, and waits for that.
+    fn commit_moves(&self, db: &Db, mut changes: Vec<Change>) -> io::Result<()> {
+        if !changes.is_empty() {
+            nix::unistd::syncfs(File::open(&self.path)?)?;
+        }
+        let has = |key: &Key| db.items.contains_key(key.to_bytes()).ok();
+        for poll in 0..DROP_POLLS.0 {
+            changes.retain(|change| match change {
+                Change::Merge(item) => has(&item.key) != Some(true),
+                Change::Drop { key, .. } => has(key) != Some(false),
+                _ => false,
+            });
+            if changes.is_empty() {
+                return Ok(());
+            }
+            // A busy committer refuses them.
+            for change in changes.iter().filter(|_| poll % 100 == 0) {
+                self.shared.blocks.send(Job::Moved(change.clone()));
+            }
+            self.check_open()?;
+            thread::sleep(DROP_POLLS.1);
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     /// Fails if the committer waits to close the database.
