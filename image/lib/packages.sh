@@ -5,7 +5,7 @@
 base_packages="busybox-static udev libc6 libudev1 libkmod2 libcap2 libacl1 libblkid1 libselinux1
 libpcre2-8-0 liblzma5 libzstd1 libssl3 e2fsprogs libext2fs2 libcom-err2 libuuid1
 rdate libbsd0 libmd0 fdisk libfdisk1 libsmartcols1 libreadline8 libtinfo6 rsync libpopt0 libxxhash0
-liblz4-1 zlib1g"
+liblz4-1 zlib1g util-linux"
 
 # What joins a wireless network, on a model with a radio; the firmware is the board's.
 wifi_packages="wpasupplicant iw wireless-regdb libdbus-1-3 libnl-3-200 libnl-genl-3-200

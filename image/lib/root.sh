@@ -2,7 +2,7 @@
 
 # Programs of packages that the root has; their libraries are found by what they name.
 root_programs="udev:bin/udevadm e2fsprogs:sbin/e2fsck e2fsprogs:sbin/mke2fs e2fsprogs:sbin/resize2fs
-rdate:usr/sbin/rdate fdisk:sbin/sfdisk rsync:usr/bin/rsync"
+rdate:usr/sbin/rdate fdisk:sbin/sfdisk rsync:usr/bin/rsync util-linux:usr/bin/addpart"
 
 # Copies a package's file, following what it links to.
 take() {

@@ -1,5 +1,6 @@
 # Part of `medium`: keeps the store's disk mounted. After any failure it unmounts the disk, resets its
-# adapter, checks it and mounts it again, for as long as that takes.
+# adapter, checks it and mounts it again, for as long as that takes. A disk that cannot be repaired or
+# written is mounted read-only, and the daemon serves what it can read there.
 # shellcheck shell=dash disable=SC2154,SC2034
 
 uuid='' folder=''
@@ -7,6 +8,10 @@ uuid='' folder=''
 # While the store's disk is mounted: its device, its directory below $disks, and ext4's error counters.
 store_device='' store_entry='' store_errors=''
 store_problem='' failures=0 failed_at=0 retry_at=0 retry_pause=5 adapter='' uas_id=''
+# `failing` while the disk is read-only, and `repair` if its next check must be a full one.
+failing='' next_check=''
+on_computer='A computer may still save the files: see Recovery in the manual'
+new_disk='plug in a new disk, and set that up under Boards on the web page'
 
 set_problem() {
     [ "$1" != "$store_problem" ] || return 0
@@ -14,25 +19,6 @@ set_problem() {
     [ -z "$1" ] || say "$1"
     publish
 }
-
-# attach DEVICE MOUNT: checks a file system of ours and mounts it. While the device is open, the kernel
-# cannot give its name to another disk.
-attach() {
-    local status
-    { probe "$1" && is_ours "$1"; } || return 1
-    e2fsck -p "/dev/$1" >/run/log/fsck.medium 2>&1
-    status=$?
-    # A full repair discards what it cannot read. So it is only for the store's own file system, and only
-    # if a dry run could read everything.
-    if [ $status -ge 4 ] && [ "$fs_uuid" = "$uuid" ] &&
-        ! { cat /run/log/fsck.medium && e2fsck -f -n "/dev/$1" 2>&1; } |
-        grep -qiE 'input/output|short read|error (reading|writing)|no such'; then
-        say "the file system of $1 is damaged; repairing it"
-        { e2fsck -f -y "/dev/$1" 2>&1; echo $?; } | tail -n 100 >/run/log/fsck.medium
-        status=$(tail -n 1 /run/log/fsck.medium)
-    fi
-    [ "$status" -lt 4 ] && mount -t ext4 -o noatime,nosuid,nodev,errors=remount-ro "/dev/$1" "$2"
-} 5<"/dev/$1"
 
 # read_errors DEVICE: sets `errors`. ext4 counts a failed write of file data as a warning.
 read_errors() {
@@ -52,6 +38,7 @@ is_offline() {
 is_working() {
     local path options
     is_attached "$store_entry" && ! is_offline "$store_entry" || return 1
+    [ -z "$failing" ] || return 0
     read_errors "$store_device"
     [ "$errors" = "$store_errors" ] || return 1
     while read -r _ path _ options _; do
@@ -65,8 +52,33 @@ detach() {
     ! mounted "$store" || umount "$store" || umount -l "$store"
     ! mounted "$at" || umount "$at" || umount -l "$at"
     bar
-    store_device='' store_entry=''
+    store_device='' store_entry='' failing='' changed=yes
     rm -f /run/medium.device
+}
+
+# Whether the mounted store was copied before this card last used its original.
+is_older() {
+    local known name count=0
+    read -r known name <"$mounts" && [ "$name" = "$folder" ] || return 1
+    # Damage may have destroyed the count.
+    read -r count _ <"$at/$folder/mounts" || [ -z "$failing$next_check" ] || return 1
+    [ "${count:-0}" -lt "$known" ]
+}
+
+# open_disk DEVICE: mounts the store's file system, for writing if that is safe.
+open_disk() {
+    failing=''
+    if attach "$1" "$at" "$next_check"; then
+        if [ -z "$next_check" ] && ! is_listable "$at/$folder/store"; then
+            umount "$at" && next_check=repair && open_disk "$1"
+            return
+        fi
+        gather_found "$at" "$folder"
+        true >"$at/$folder/used" && sync "$at/$folder" && return
+        umount "$at"
+    fi
+    failing=failing
+    mount_unchanged "$1" "$at"
 }
 
 # mount_store DIRECTORY DEVICE: makes the folder in the marker the daemon's store.
@@ -79,23 +91,27 @@ mount_store() {
         uas_id=$(cat "$adapter/idVendor"):$(cat "$adapter/idProduct")
     fi
     set_problem "the disk $name with this board's data is being checked; wait until that is done"
-    if ! attach "$2" "$at"; then
-        set_problem "the disk $name with this board's data cannot be mounted; check its cable and power \
-supply. The board keeps trying"
+    if ! open_disk "$2" || ! is_listable "$at/$folder/store"; then
+        detach
+        set_problem "the disk $name with this board's data cannot be read; check its cable and power supply, and \
+keep the disk. $on_computer. To go on without it, $new_disk"
         return 1
-    elif [ ! -d "$at/$folder/store" ]; then
-        umount "$at"
-        set_problem "this board's data (folder $folder) is no longer on the disk $name; flash the \
-$boot_medium again and the board joins as a new one"
-        return 1
+    elif is_older; then
+        detach
+        : >"$1/older"
+        rm -f "$1/stores"
+        return 0
     fi
     pause_daemon 30
-    if take; then
+    if if [ -n "$failing" ]; then mount -o bind "$at/$folder/store" "$store"; else count_mount && take; fi; then
         read_errors "$2"
-        store_device=$2 store_entry=$1 store_errors=$errors changed=yes
+        store_device=$2 store_entry=$1 store_errors=$errors changed=yes is_taking_over=''
+        [ ! -d "$store/previous" ] || is_taking_over=yes
+        [ -n "$failing" ] || next_check=''
         echo "/dev/$2" >/run/medium.device
-        rm -f "$1/stores" /run/medium.awaited
-        set_problem ''
+        rm -f "$disks"/*/stores /run/medium.awaited
+        set_problem "${failing:+the disk $name is failing, so this board only reads it; leave it attached, \
+$new_disk. All readable data then moves there. A computer may still save the rest}"
         say "the store is on /dev/$2, UUID $uuid, folder $folder"
     else
         detach
@@ -141,10 +157,13 @@ keep_mounted() {
     if [ -n "$store_device" ]; then
         is_working && return
         if is_attached "$store_entry"; then
+            # ext4 does not flag a file system for a failed read, so the quick check would pass.
+            is_offline "$store_entry" || next_check=repair
             set_problem "the disk with this board's data stopped responding; check its cable and power \
-supply. The board keeps trying"
+supply. If it has died, $new_disk"
         else
-            set_problem "the disk with this board's data was unplugged; plug it in again and the board resumes"
+            set_problem "the disk with this board's data was unplugged; plug it in again and the board \
+resumes. If it has died, $new_disk"
         fi
         # Killed, because an orderly stop needs the disk.
         pause_daemon 0 && detach
@@ -159,15 +178,19 @@ supply. The board keeps trying"
     [ "$now" -ge $retry_at ] || return 0
     for entry in "$disks"/*; do
         while read -r device id; do
-            [ "$id" = "$uuid" ] || continue
+            if [ "$id" != "$uuid" ] || [ -e "$entry/older" ]; then continue; fi
             mount_store "$entry" "$device" </dev/null || back_off
             return
         done <"$entry/ours"
     done
-    case $store_problem in
+    case $(echo "$disks"/*/older):$store_problem in
+    *[0-9]/older*) set_problem "an older copy of this board's disk is attached, and is not used; plug in the \
+original. If that is lost, continue with the copy under Boards on the web page"
+        return
+        ;;
     *unplugged* | *responding*) ;;
-    *) set_problem "the disk with this board's data (UUID $uuid) is missing; plug it in. If it is lost, \
-flash the $boot_medium again and the board joins as a new one" ;;
+    *) set_problem "the disk with this board's data (UUID $uuid) is missing; plug it in. If it is attached, do not \
+erase it. $on_computer. If it has died, $new_disk" ;;
     esac
     # The disk may have been unreadable when it was examined, or its adapter may not have come back.
     if [ "$now" -ge "${rescan_at:=$((now + 20))}" ]; then
