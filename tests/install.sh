@@ -53,8 +53,10 @@ s3cmd s3cmd
 litmus litmus
 cadaver cadaver
 keepalived keepalived
+rsync rsync
 etcdctl etcd-client
 LIST
+[ -e /usr/lib/python3/dist-packages/fusepy.py ] || missing="$missing python3-fusepy"
 [ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"
 if [ "${1:-}" = --log-writes ]; then
     missing="$missing $(tests/disk/log_writes.sh --missing)"

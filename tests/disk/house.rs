@@ -31,6 +31,8 @@ const RING_ADDRESS: &str = concat!(
 pub enum Defect {
     Unplugged,
     DeadCard,
+    /// The store is on a disk that still works.
+    DeadCardOnly,
     LooseDiskCable,
     DeadDisk,
     /// Another program has filled the disk.

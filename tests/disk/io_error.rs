@@ -186,6 +186,11 @@ fn read_only_file_system_stops_puts_and_is_reported() {
         );
         assert_reported(&board, &store);
         assert!(board.is_running());
+        until("the board reads the disk", READY_TIME_MAX * 2, || {
+            let read = board.call("get", json!({"key": "before"}));
+            read.map_err(|it| it.to_string())
+        });
+        assert_holds(&board, "before");
         kill_board(board);
         card.remount();
         let board = launch(&card.path().join("data")).start(READY_TIME_MAX);

@@ -21,6 +21,7 @@ mod key_file;
 mod log_writes;
 mod matrix;
 mod notify;
+mod pi;
 mod power;
 mod raise;
 mod recording;

@@ -103,7 +103,7 @@ fn a_lost_data_partition_leaves_the_board_diskless() {
         "data partition cannot be used, so this board stores no data",
     );
     let reported = problems(&guest);
-    assert!(reported.contains("flash the SD card again"), "{reported}");
+    assert!(reported.contains("use a new SD card"), "{reported}");
     let console = guest.console();
     assert!(
         console.contains("cannot be used"),

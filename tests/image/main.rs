@@ -27,6 +27,7 @@ mod memory;
 mod package;
 mod problem;
 mod release;
+mod replace;
 mod ring_address;
 mod rolling;
 mod script;

@@ -152,7 +152,6 @@ impl Year<'_> {
             .for_each(|at| self.house.power_off(at, SIGKILL));
         for machine in &self.house.machines {
             let saved = self.house.lab.directory().join(machine.name);
-            // A database that was damaged is kept, and may name files that are long removed.
             let (_, text) = extract(&[&machine.disk.data()], &saved);
             for file in files_below(&backup) {
                 let extracted = saved

@@ -14,8 +14,9 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::Year;
+use crate::card::Card;
 use crate::home::files_below;
-use crate::house::Defect;
+use crate::house::{Defect, shell};
 
 /// Free bytes that leave room for keys, and none for files.
 const SMALL_DISK_FREE_BYTES: u64 = 200 << 20;
@@ -31,11 +32,19 @@ pub enum Mishap {
     FullDisk,
     OutgrownDisk,
     MistakenDelete,
+    OldCopy,
+    VanishedBlocks,
+    ReadOnlyDisk,
+    /// The disk of a dead card goes to its successor.
+    NewCard,
 }
 
-/// The mishaps of ten months.
-pub const MISHAPS: [Mishap; 10] = [
-    Mishap::PowerCut,
+/// The mishaps of one year.
+pub const MISHAPS: [Mishap; 13] = [
+    Mishap::OldCopy,
+    Mishap::VanishedBlocks,
+    Mishap::ReadOnlyDisk,
+    Mishap::NewCard,
     Mishap::PowerCut,
     Mishap::PulledPlug,
     Mishap::NewRouter,
@@ -55,10 +64,11 @@ impl Year<'_> {
         super::say(&format!("{mishap:?} at {name}, worse: {is_worse}"));
         match mishap {
             Mishap::PowerCut => (0..=u8::from(is_worse)).for_each(|_| self.cut_power()),
-            Mishap::PulledPlug | Mishap::DeadCard => {
+            Mishap::PulledPlug | Mishap::DeadCard | Mishap::NewCard => {
                 self.house.power_off(at, SIGKILL);
                 self.house.machines[at].defect = Some(match mishap {
                     Mishap::PulledPlug => Defect::Unplugged,
+                    Mishap::NewCard => Defect::DeadCardOnly,
                     _ => Defect::DeadCard,
                 });
                 if is_worse {
@@ -72,6 +82,16 @@ impl Year<'_> {
                 let defects = [Defect::LooseDiskCable, Defect::DeadDisk];
                 machine.defect = Some(defects[usize::from(is_worse)]);
             }
+            Mishap::ReadOnlyDisk => {
+                self.house.machines[at].disk.turn_read_only();
+                self.house.machines[at].defect = Some(Defect::LooseDiskCable);
+            }
+            Mishap::OldCopy => self.run_from_copy(at, is_worse),
+            Mishap::VanishedBlocks => {
+                self.on_disk(at, "mv data/store/large gone && rm -r gone");
+                // A board looks at its directories every five seconds.
+                sleep(Duration::from_secs(7));
+            }
             Mishap::FlippedBits => self.flip_bits(at, is_worse),
             Mishap::FullDisk => self.fill(at, 1 << 20, Defect::Junk),
             Mishap::OutgrownDisk => self.fill(at, SMALL_DISK_FREE_BYTES, Defect::SmallDisk),
@@ -79,6 +99,40 @@ impl Year<'_> {
                 self.house.command("rm -r --yes ring:photos/");
                 self.has_blundered = true;
                 self.house.command("history ring:photos --now");
+            }
+        }
+    }
+
+    fn on_disk(&self, at: usize, script: &str) {
+        shell(
+            self.house.laptop(),
+            &self.house.machines[at].disk.path(),
+            script,
+        )
+        .unwrap();
+    }
+
+    /// Runs a board from an earlier copy of its data, and then from the original, which may have
+    /// taken uploads alone.
+    fn run_from_copy(&mut self, at: usize, was_alone: bool) {
+        let (other, mut spare) = ((at + 1) % self.house.machines.len(), Card::new(640));
+        self.house.power_off(at, SIGKILL);
+        self.on_disk(
+            at,
+            &format!("cp -a data '{0}' && sync -f '{0}'", spare.data().display()),
+        );
+        self.house.power_on(at);
+        self.recover();
+        if was_alone {
+            self.house.power_off(other, SIGKILL);
+        }
+        for _ in 0..2 {
+            sleep(Duration::from_secs(25));
+            self.house.power_off(at, SIGKILL);
+            std::mem::swap(&mut self.house.machines[at].disk, &mut spare);
+            self.house.power_on(at);
+            if self.house.machines[other].daemon.is_none() {
+                self.house.power_on(other);
             }
         }
     }

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal::SIGTERM;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use roundel_test_support::inbox::Inbox;
 use roundel_test_support::lab::router::{Internet, Router};
@@ -52,6 +52,8 @@ struct Year<'a> {
     inbox: Inbox,
     rng: StdRng,
     has_blundered: bool,
+    /// The problems that the owner has read.
+    read: Vec<String>,
 }
 
 thread_local! {
@@ -151,6 +153,7 @@ impl Year<'_> {
                     problem,
                     &mut self.has_blundered,
                 );
+                self.read.push(problem.to_owned());
             }
         }
     }
@@ -205,6 +208,7 @@ fn live(seed: u64, boards: usize, previous: &Path) {
         inbox: Inbox::serve(labs[1].board(1).agent().run(listen)),
         rng: StdRng::seed_from_u64(seed * 4 + boards as u64),
         has_blundered: false,
+        read: Vec::new(),
     };
     let footprint = thread::scope(|scope| {
         let _stop = Stop(&family.is_over);
@@ -216,8 +220,16 @@ fn live(seed: u64, boards: usize, previous: &Path) {
         mishaps.shuffle(&mut year.rng);
         for (month, mishap) in (2..).zip(mishaps) {
             year.suffer(mishap);
+            // The owner also acts on old messages, and deletes what `status` shows as kept.
+            for problem in year.read.sample(&mut year.rng, 2) {
+                owner::follow_again(&year.house, problem);
+            }
             year.recover();
-            if matches!(mishap, Mishap::DeadCard | Mishap::DyingDisk) {
+            year.house.command("check --accept");
+            if matches!(
+                mishap,
+                Mishap::DeadCard | Mishap::NewCard | Mishap::DyingDisk
+            ) {
                 year.restart_aunt();
             }
             year.pass_time(month);

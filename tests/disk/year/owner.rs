@@ -6,10 +6,12 @@ use std::fs;
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::house::{Defect, House};
+use crate::house::{Defect, House, shell};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 8] = [
+const INFORMATION: [&str; 10] = [
+    "Do not erase that board",
+    "Do not erase its disk",
     "are comparing them",
     // Each of those boards has a message of its own.
     "Switch the offline ones on",
@@ -35,11 +37,18 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.machines[at].defect = None;
             house.power_on(at);
         }
-        Some((at, Defect::DeadCard)) if says("add a new board") => {
+        Some((at, defect @ (Defect::DeadCard | Defect::DeadCardOnly)))
+            if says("add a new board") =>
+        {
             if says("nodes --forget") {
                 run_quoted(house, problem, "nodes --forget");
             }
-            house.replace_disk(at);
+            let hand_on = "mv data/store previous && rm -r data && mkdir -p data/store
+                mv previous data/store/";
+            match defect {
+                Defect::DeadCard => house.replace_disk(at),
+                _ => drop(shell(house.laptop(), &house.machines[at].disk.path(), hand_on).unwrap()),
+            }
             house.machines[at].defect = None;
             house.power_on(at);
         }
@@ -65,17 +74,32 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
         _ if says("The copy of the bucket backup") && says("to accept the removals") => {
             aunt.command("site keep home backup --accept-removals");
         }
+        _ if says("check --accept") => run_quoted(house, problem, "check --accept"),
         _ if says("roundel undo") => match std::mem::take(has_blundered) {
             true => run_quoted(house, problem, "undo"),
             false => run_quoted(house, problem, "history"),
         },
-        _ if says("may have come back") && !says("may be lost") => {
+        _ if says("may have come back") => {
             run_quoted(house, problem, "check --dismiss");
         }
         _ => {
             let hardware = ["Check its power", "Free some space", "use a larger"];
             let is_known = is_about_disk || INFORMATION.into_iter().chain(hardware).any(says);
             assert!(is_known, "the owner does not know what to do: {problem}");
+        }
+    }
+}
+
+/// Runs every command that an earlier message has quoted for boards and their data.
+pub fn follow_again(house: &House, problem: &str) {
+    for verb in [
+        "nodes --forget",
+        "nodes --carry-on",
+        "check --dismiss",
+        "check --accept",
+    ] {
+        if problem.contains(&format!("`roundel {verb}")) {
+            run_quoted(house, problem, verb);
         }
     }
 }

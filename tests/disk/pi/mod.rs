@@ -1,0 +1,70 @@
+//! The card's own scripts for disks, with real boards on loop devices. `cases.sh` has the steps.
+
+use roundel_test_support::lab::node;
+use roundel_test_support::namespace;
+use roundel_test_support::process::bound_command;
+
+use crate::ROUNDEL;
+
+fn run(case: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = bound_command("unshare");
+    command.args(["-mnpf", "--mount-proc", "--kill-child"]);
+    command.arg(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/disk/pi/cases.sh"
+    ));
+    command.args(case.split(' ')).current_dir(&directory);
+    let output = command
+        .env("ROUNDEL", node::binary(ROUNDEL))
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{case}: {}",
+        namespace::text(&output)
+    );
+}
+
+macro_rules! cases {
+    ($($(#[$attribute:meta])* $name:ident,)*) => {$(
+        #[test]
+        $(#[$attribute])*
+        fn $name() {
+            run(stringify!($name));
+        }
+    )*};
+}
+
+cases! {
+    failing_disk_is_read_and_moved,
+    new_card_repairs_the_old_disk_with_consent,
+    new_card_takes_over_the_store_on_its_disk,
+    dead_disk_is_replaced_with_the_same_card,
+    old_copy_that_is_unpacked_over_a_store_is_noticed,
+    vanished_blocks_come_back,
+    #[ignore = "./tests/run --long"]
+    extract_puts_removed_files_apart,
+    #[ignore = "./tests/run --long"]
+    old_copy_keeps_removed_files_to_itself,
+    #[ignore = "./tests/run --long"]
+    read_only_disk_is_read_and_moved,
+    #[ignore = "./tests/run --long"]
+    ring_replaces_the_block_that_a_move_cannot_read,
+    #[ignore = "./tests/run --long"]
+    older_clone_waits_for_the_owner,
+    #[ignore = "./tests/run --long"]
+    swapped_disks_are_named_and_kept,
+}
+
+#[test]
+#[ignore = "takes minutes: ./tests/run --long"]
+fn each_structure_of_ext4_is_zeroed_and_unreadable_in_turn() {
+    for row in include_str!("structures.txt").lines().skip(1) {
+        let words = Vec::from_iter(row.split_whitespace());
+        std::thread::scope(|scope| {
+            scope.spawn(|| run(&format!("structure zeroed {} {}", words[0], words[1])));
+            run(&format!("structure unreadable {} {}", words[0], words[2]));
+        });
+    }
+}
