@@ -102,6 +102,7 @@ impl Integrity {
         if std::mem::replace(&mut cx.data.has_failed, has_failed) != has_failed {
             // The other board of two writes without this one, although it is online.
             if has_failed && self.end_all_horizons(cx.clock.high_water()) {
+                self.synced_since_start.clear();
                 self.save(cx);
                 self.broadcast(cx);
             }

@@ -73,6 +73,7 @@ impl Integrity {
             return;
         }
         if stamp.is_some_and(|it| self.end_all_horizons(Stamp(it.0.saturating_sub(1)))) {
+            self.synced_since_start.clear();
             self.save(cx);
             self.broadcast(cx);
         }

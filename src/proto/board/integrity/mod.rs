@@ -70,7 +70,7 @@ const RETRY_TIMES: (Duration, Duration) = (Duration::from_millis(100), Duration:
 pub(super) struct Integrity {
     ledger: Ledger,
     saved: ledger::Saved,
-    /// Boards with which this one has been in sync since it started.
+    /// Boards with which this one has been in sync since it started, or its disk last failed.
     synced_since_start: BTreeSet<Id>,
     reports: report::Reports,
     hang: hang::Hang,

@@ -117,6 +117,8 @@ struct OfferedItem {
     unconfirmed: BTreeSet<Id>,
     /// Number of replicas that lack this block and have no room for it.
     without_room: usize,
+    /// This board was removed, and a replica has taken the item from it.
+    is_brought_back: bool,
 }
 
 impl OfferedItem {

@@ -112,11 +112,12 @@ impl Repair {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
                 cx.counters.count("items_handed_over");
-                let item = &pass.page[position];
+                let item = &mut pass.page[position];
                 let is_lacked = item.head.size.is_some() && *result == WriteResult::Stored;
+                // One replica spreads the item, even if the others do not answer.
                 if cx.is_rejoining()
                     && is_lacked
-                    && item.unconfirmed.is_empty()
+                    && !std::mem::replace(&mut item.is_brought_back, true)
                     && shown_name(&item.key).is_some()
                 {
                     let stamp = item.head.version.stamp;
@@ -140,6 +141,11 @@ impl Repair {
                 let key = pass.page[position].key.clone();
                 cx.counters.count("stamps_quarantined");
                 cx.notify(Notice::FutureStamp(key));
+            }
+            // A removed board gets no reports, so it cannot know of a small disk. It keeps its
+            // blocks, and offers them again as a member.
+            _ if cx.is_rejoining() && is_block(&pass.page[position].key) => {
+                pass.page[position].unconfirmed.remove(&from);
             }
             _ => {
                 if pass.failed.insert(from) && is_block(&pass.page[position].key) {

@@ -190,6 +190,7 @@ impl Repair {
                 replicas: 0,
                 unconfirmed: BTreeSet::new(),
                 without_room: 0,
+                is_brought_back: false,
             };
         }
         let replicas = pass.view.target(&key.point());
@@ -223,6 +224,7 @@ impl Repair {
             replicas: count,
             unconfirmed,
             without_room: 0,
+            is_brought_back: false,
         }
     }
 

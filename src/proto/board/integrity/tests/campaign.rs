@@ -17,7 +17,9 @@ use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
 /// Seeds that have found a fault.
-const REGRESSIONS: [u64; 8] = [271, 636, 2_414, 3_639, 4_843, 5_671, 7_069, 7_861];
+const REGRESSIONS: [u64; 10] = [
+    271, 511, 636, 2_414, 3_639, 4_418, 4_843, 5_671, 7_069, 7_861,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {

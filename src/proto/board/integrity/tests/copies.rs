@@ -11,7 +11,7 @@ use super::*;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
 /// Seeds that have found a fault.
-const REGRESSIONS: [u64; 0] = [];
+const REGRESSIONS: [u64; 2] = [2_245, 6_661];
 
 struct Run {
     world: World,
