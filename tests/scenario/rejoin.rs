@@ -211,6 +211,8 @@ fn partition_record_is_cleared_after_sync_and_idle_boards_write_nothing() {
         (0..4).all(|at| !world.was_partitioned(at)),
         "all is confirmed"
     );
+    // The checkpoint of the last write follows within this time.
+    world.run_for(world.tombstone_age / 2);
     let before = world.commits;
     world.run_for(SECOND * 600);
     assert_eq!(world.commits, before, "an idle ring writes nothing");

@@ -211,7 +211,11 @@ impl BlockWriter {
     fn begin_sweep(&mut self) {
         let directory = self.inventory.path.join(large::DIRECTORY);
         // A disk that was unmounted must not get its directories on the one below.
-        if !directory.exists() && self.inventory.shared.prober.test(Probe::Space).is_ok() {
+        let is_raised = || super::format_in_use(&self.inventory.path) > 2;
+        if !directory.exists()
+            && is_raised()
+            && self.inventory.shared.prober.test(Probe::Space).is_ok()
+        {
             let _ = large::create_directory(&directory);
         }
         self.directories.clear();

@@ -28,6 +28,7 @@ use roundel_base::call::{
 };
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
+use roundel_base::member::Standing;
 use roundel_base::store::{Batch, Change, META_HISTORY, META_RAISED, StoreError};
 use roundel_base::time::Time;
 use roundel_wire::peer::file::FileMessage;
@@ -143,7 +144,10 @@ impl Files {
         if !format.is_allowed(cx) {
             return Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&cx.me)).into());
         }
-        let offline = cx.offline_members();
+        let mut offline = cx.offline_members();
+        // A board that was joining may have gone to the other ring, and would be awaited for ever.
+        offline
+            .retain(|id| !self.raise.is_for_merge || cx.standing_of(id) != Some(Standing::Joining));
         if !offline.is_empty() {
             return Err(needs_boards(cx, &offline));
         }

@@ -12,7 +12,7 @@ use roundel_base::store::{Load, Loaded, StoreError};
 
 /// The state of the kept blocks.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct KeptBlocks {
     is_requested: bool,
     /// The argument of the running step.
     running: Option<bool>,
@@ -23,7 +23,7 @@ pub(super) struct Kept {
     pub(super) retry: Backoff,
 }
 
-impl Kept {
+impl KeptBlocks {
     pub(super) fn request(&mut self, cx: &Context, has_removed_records: bool) {
         self.is_requested = cx.files.is_raised;
         self.is_mixed = self.is_requested && has_removed_records;

@@ -26,8 +26,8 @@ pub(super) struct Ledger {
     pub(super) horizons: BTreeMap<Id, Stamp>,
     /// The ring as this board knew it when its store was damaged or its records were set aside.
     pub(super) origin: Option<Origin>,
-    /// Since then, a ring has admitted this board as a new one, or has run with a copy of its store.
-    /// So only the members of the origin can be witnesses.
+    /// Since then, a ring has admitted this board as a new one, or has run with a copy of its
+    /// store. So only the members of the origin can be witnesses.
     pub(super) was_taken_for_new: bool,
     /// Set while some record that is set aside has no verdict.
     pub(super) undecided: Option<AsideReason>,

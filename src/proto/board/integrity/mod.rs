@@ -78,7 +78,7 @@ pub(super) struct Integrity {
     review: aside::Review,
     scrub: scrub::Scrub,
     audit: audit::Audit,
-    kept: kept::Kept,
+    kept: kept::KeptBlocks,
     shed: shed::Shed,
     takeover: Option<takeover::Takeover>,
     leave: Option<leave::Leave>,

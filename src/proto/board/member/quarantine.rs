@@ -187,6 +187,9 @@ impl Member {
         cx.view = None;
         cx.pointers = None;
         self.membership.quarantine = Quarantine::No;
+        // In a ring of its own, this board would report that nobody has its records.
+        self.membership.since = cx.now.time + DISCOVERY_WINDOW;
+        self.membership.has_met_ring = true;
         self.store_metas(cx, &[(META_ROSTER, None), (META_DAMAGE, None)]);
         cx.notify(Notice::DropLinks);
         cx.rearm(cx.now.time, Timer::Bootstrap);
