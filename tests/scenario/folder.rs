@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use roundel_base::object::history::Settings;
 use roundel_proto::object::folder::{Lock, Relocation};
-use roundel_proto::object::{ObjectError, Objects};
+use roundel_proto::object::{Condition, ObjectError, Objects};
 
 use crate::driver::World;
-use crate::driver::task::TaskRing;
+use crate::driver::task::{self, TaskRing};
 use crate::file::{bucket, get, name, put, ring, run, run_with};
 use crate::{SECOND, all};
 
@@ -109,21 +109,29 @@ fn file_is_at_its_source_or_destination_after_any_failure_and_a_retry_completes_
 
 #[test]
 fn upload_survives_a_move_of_its_name() {
-    let mut world = world(false);
-    for round in 0..CALLS_MAX {
-        let [from, to] = ["from", "to"].map(|it| format!("{it}{round}/a"));
-        put(&mut world, 0, &from, (1, SIZE)).unwrap();
-        let upload = |world: &mut World| put(world, 1, &from, (2, SIZE)).unwrap();
-        let Some(moved) = interrupted(&mut world, round, upload, async move |it| {
-            move_folder(it, round).await
-        }) else {
-            break;
-        };
-        assert_eq!(moved, Ok(true));
-        assert!(
-            [from, to].iter().any(|it| get(&mut world, 2, it) == Ok(2)),
-            "{round}"
-        );
+    for (has_history, is_upload_first) in [(false, false), (true, false), (true, true)] {
+        let mut world = world(has_history);
+        for round in 0..CALLS_MAX {
+            let [from, to] = ["from", "to"].map(|it| format!("{it}{round}/a"));
+            put(&mut world, 0, &from, (1, SIZE)).unwrap();
+            let step = |is_upload: bool| {
+                let from = name(&from);
+                async move |it: &Objects<TaskRing>| match is_upload {
+                    true => task::put(it, &from, (2, SIZE), &Condition::None)
+                        .await
+                        .is_ok(),
+                    false => move_folder(it, round).await.unwrap(),
+                }
+            };
+            let rival = |world: &mut World| assert!(run(world, 1, step(!is_upload_first)));
+            let Some(is_done) = interrupted(&mut world, round, rival, step(is_upload_first)) else {
+                break;
+            };
+            assert!(
+                is_done && [from, to].iter().any(|it| get(&mut world, 2, it) == Ok(2)),
+                "{round}"
+            );
+        }
     }
 }
 

@@ -45,6 +45,7 @@ mod room;
 mod safety;
 mod schedule;
 mod strong;
+mod undo;
 mod version;
 
 use std::time::Duration;

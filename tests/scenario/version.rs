@@ -21,10 +21,10 @@ use crate::file::{
 use crate::{SECOND, all, problems};
 
 /// The size of a file with one block.
-const SIZE: usize = 9_000;
+pub const SIZE: usize = 9_000;
 /// The most that one step adds to the counter, with the freeing delay of [`ring`].
-const PERIOD: Duration = Duration::from_secs(120);
-const KEEP_PERIODS: u32 = 5;
+pub const PERIOD: Duration = Duration::from_secs(120);
+pub const KEEP_PERIODS: u32 = 5;
 
 fn switch_on(world: &mut World, at: usize) -> Result<(), ObjectError> {
     let settings = Settings {
@@ -38,7 +38,7 @@ fn switch_on(world: &mut World, at: usize) -> Result<(), ObjectError> {
 }
 
 /// A ring whose files `0`, `1`, ... are older than its history. Each has its number as its id.
-fn with_files(boards: usize, files: u64) -> World {
+pub fn with_files(boards: usize, files: u64) -> World {
     let mut world = ring(boards);
     (0..files).for_each(|id| put(&mut world, 0, &id.to_string(), (id, SIZE)).unwrap());
     switch_on(&mut world, 0).unwrap();
@@ -52,7 +52,7 @@ fn raised(world: &World) -> Vec<bool> {
 }
 
 /// Returns a time after all writes so far, and before all later ones.
-fn moment(world: &mut World) -> Stamp {
+pub fn moment(world: &mut World) -> Stamp {
     world.run_for(SECOND);
     put(world, 0, "clock", (0, 0)).unwrap();
     let row = run(world, 0, async |it| it.current(&name("clock")).await);
@@ -61,12 +61,12 @@ fn moment(world: &mut World) -> Stamp {
     Stamp::new(row.unwrap().unwrap().id.time_ms() + 500, 0)
 }
 
-fn tidy(world: &mut World) -> Tidied {
+pub fn tidy(world: &mut World) -> Tidied {
     run(world, 0, async |it| it.tidy(&bucket(), true).await).unwrap()
 }
 
 /// Lets the counter advance by some periods, and runs a pass.
-fn pass_after(world: &mut World, periods: u32) -> Tidied {
+pub fn pass_after(world: &mut World, periods: u32) -> Tidied {
     count(world, periods);
     tidy(world)
 }
@@ -81,7 +81,7 @@ fn count(world: &mut World, periods: u32) {
     });
 }
 
-fn undo(world: &mut World, path: &'static str, time: Option<Stamp>) -> Undone {
+pub fn undo(world: &mut World, path: &'static str, time: Option<Stamp>) -> Undone {
     let done = run(world, 0, async move |it| {
         let undo = Undo {
             path,
@@ -184,6 +184,28 @@ fn older_board_stays_outside_and_is_named_and_a_new_one_joins() {
     assert_eq!(raised(&world), [true, true, false]);
     let is_named = |it: &HealthProblem| matches!(it, HealthProblem::CannotStoreFiles(_));
     assert!((0..2).any(|at| problems(&mut world, at).iter().any(is_named)));
+}
+
+#[test]
+fn ring_whose_joiner_has_vanished_merges_with_a_raised_one() {
+    let mut world = World::new(3);
+    world.partition(&[&[0], &[1, 2]]);
+    (0..2).for_each(|it| world.start(it));
+    world.run_for(SECOND * 5);
+    put(&mut world, 0, "a", (1, SIZE)).unwrap();
+    world.start(2);
+    assert!((0..5_000).any(|_| {
+        world.run_for(SECOND / 1_000);
+        world.overview(1).members.len() == 2
+    }));
+    world.kill(2);
+    world.run_for(SECOND * 10);
+    world.heal();
+    for at in [0, 1, 0, 1] {
+        world.announce(at);
+        world.run_for(SECOND * 5);
+    }
+    assert_eq!(get(&mut world, 1, "a"), Ok(1));
 }
 
 #[test]
@@ -297,9 +319,11 @@ fn many_overwrites_are_thinned_and_never_displace_the_original() {
     let before = moment(&mut world);
     (1..=40).for_each(|id| put(&mut world, 0, "0", (id, SIZE)).unwrap());
     (41..=60).for_each(|id| put(&mut world, 0, "0", (id, 0)).unwrap());
-    pass_after(&mut world, 3);
+    // An hour is thinned once it is over. Ten empty entries stay, ten contents, and the oldest.
+    count(&mut world, 30);
+    tidy(&mut world);
     let versions = keys(&mut world, View::All).len();
-    assert!((12..=14).contains(&versions), "{versions}");
+    assert!((21..=23).contains(&versions), "{versions}");
     world.run_for(CYCLES * 2);
     undo(&mut world, "", Some(before));
     assert_eq!(get(&mut world, 0, "0"), Ok(0));

@@ -5,8 +5,9 @@ use std::time::Duration;
 use crate::copy::{count, pass_with, problem};
 use crate::world::{World, bucket};
 use roundel_base::id::Id;
+use roundel_base::object::{Stored, key};
 use roundel_base::site::CopyProblem;
-use roundel_proto::site::copy::Outcome;
+use roundel_proto::site::copy::{CopyState, Outcome};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -93,6 +94,44 @@ fn month_of_rotating_dumps_and_a_few_edits_is_not_held() {
         world.source.put(&format!("{:02}.jpg", night % 3), &[1_000]);
         assert_eq!(world.pass(), Outcome::Whole, "night {night}");
     }
+}
+
+#[test]
+fn originals_that_are_removed_one_pass_after_their_encrypted_copies_are_held() {
+    let mut world = copied(20);
+    (0..20).for_each(|it| world.source.put(&format!("{it:02}.jpg.locked"), &[1_100]));
+    world.wait(HOUR);
+    assert_eq!(world.pass(), Outcome::Whole);
+    (0..20).for_each(|it| world.source.remove(&format!("{it:02}.jpg")));
+    world.wait(HOUR);
+    world.pass();
+    assert!(is_held(&world));
+}
+
+#[test]
+fn one_large_archive_may_rotate_but_not_vanish() {
+    let mut world = copied(10);
+    for night in 0..5 {
+        world.source.put(&format!("{}.tar", night + 1), &[100_000]);
+        world.source.remove(&format!("{night}.tar"));
+        world.wait(DAY);
+        assert_eq!(world.pass(), Outcome::Whole, "night {night}");
+    }
+    world.source.remove("5.tar");
+    world.pass();
+    assert!(is_held(&world));
+}
+
+#[test]
+fn hold_of_an_older_release_stays_in_force() {
+    let mut world = copied(10);
+    let key = key::copy_state(&bucket("home.copy"));
+    let mut state = CopyState::from_value(world.ring.store().value(&key).unwrap()).unwrap();
+    state.held_cost = Some(12_000);
+    world.ring.store().set(&key, Some(state.to_value()));
+    world.source.remove("00.jpg");
+    world.wait(DAY * 30);
+    assert_eq!([world.pass(), world.pass()], [Outcome::Blocked; 2]);
 }
 
 /// The pack, index and snapshot of a night.

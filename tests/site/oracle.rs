@@ -60,7 +60,7 @@ impl Oracle {
         let rules = pass.plan.rules.clone();
         if [
             key::copy_state(&bucket),
-            Key::own(&format!("rs{bucket}/baselines")).unwrap(),
+            Key::own(&format!("rs{bucket}/past")).unwrap(),
         ]
         .contains(key)
             && rules.is_some()
@@ -182,10 +182,12 @@ fn check_restored_key(scene: &Scene, prefix: &str, Change { key, after, .. }: &C
     );
 }
 
-/// Returns half of the cost of a bucket's objects.
+/// Returns half of the cost of a bucket's objects, and that of the two largest: they may rotate.
 pub fn half_of(store: &Store, bucket: &BucketName) -> u64 {
     let objects = store.objects(bucket);
-    objects.iter().map(|(key, it)| cost(key, it)).sum::<u64>() / 2
+    let mut costs = Vec::from_iter(objects.iter().map(|(key, it)| cost(key, it)));
+    costs.sort_unstable();
+    costs.iter().sum::<u64>() / 2 + costs.iter().rev().take(2).sum::<u64>()
 }
 
 /// Returns the size by which an object counts towards a hold.

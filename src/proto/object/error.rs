@@ -19,7 +19,10 @@ pub enum ObjectError {
     #[error("this upload was completed, aborted or never begun; begin a new one")]
     NoSuchUpload,
     /// The bucket to delete has objects.
-    #[error("this bucket is not empty; remove its files first")]
+    #[error(
+        "this bucket is not empty; remove its files first. With S3 versioning, also drop its old \
+         versions: `roundel history ring:BUCKET --purge --versions`"
+    )]
     BucketNotEmpty,
     /// The condition of a write does not hold. Nothing was written.
     #[error("the file exists or has changed, so nothing was written; read it and try again")]

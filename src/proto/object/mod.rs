@@ -19,6 +19,7 @@
 
 mod bucket;
 mod condition;
+pub(crate) mod detector;
 mod error;
 #[doc(hidden)]
 pub mod folder;

@@ -8,7 +8,9 @@ use md5::{Digest, Md5};
 
 use super::complete::pass_before;
 use crate::object::history::Selector;
-use crate::object::{ListRequest, ObjectError, Objects, Ring, after_all, before, unexpected_reply};
+use crate::object::{
+    Entry, ListRequest, ObjectError, Objects, Ring, after_all, before, unexpected_reply,
+};
 use roundel_base::call::{Call, CallError, Consistency, PageRequest, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
@@ -85,13 +87,7 @@ impl<R: Ring> Collection<'_, R> {
             ..ListRequest::first(HEADS_MAX)
         };
         let listing = self.objects.list_at(bucket, &request, time).await?;
-        let heads = listing.entries.into_iter().map(|entry| Head {
-            key: entry.key,
-            size: entry.size,
-            etag: entry.etag,
-            time_ms: entry.time_ms,
-            metadata_bytes: entry.metadata_bytes as u16,
-        });
+        let heads = listing.entries.into_iter().map(head_of);
         Ok((heads.collect(), listing.next))
     }
 
@@ -135,9 +131,15 @@ impl<R: Ring> Collection<'_, R> {
                 Request::Compare { origin, .. } | Request::Read { origin, .. },
                 Share::Bucket(bucket),
             ) => match origin.part() {
-                (_, Some(time_ms)) => {
-                    Some(Box::pin(pass_before(self.objects, bucket, time_ms)).await?)
-                }
+                (_, Some(time_ms)) => Some(
+                    Box::pin(pass_before(
+                        self.objects,
+                        bucket,
+                        time_ms,
+                        origin.is_partial(),
+                    ))
+                    .await?,
+                ),
                 _ => None,
             },
             _ => None,
@@ -175,7 +177,10 @@ impl<R: Ring> Collection<'_, R> {
                     length: u64::from(*length),
                 };
                 let (description, bytes) = match self.share {
-                    Share::Bucket(bucket) => self.read_object(bucket, (key, time), wanted).await?,
+                    Share::Bucket(bucket) => {
+                        self.read_object(bucket, (key, time.map(Selector::AsOf)), wanted)
+                            .await?
+                    }
                     Share::Keys(prefix) => self.read_key(prefix, key, wanted).await?,
                 };
                 let description = (*offset == 0).then_some(description);
@@ -184,16 +189,16 @@ impl<R: Ring> Collection<'_, R> {
         }
     }
 
-    async fn read_object(
+    pub(super) async fn read_object(
         &self,
         bucket: &BucketName,
-        (key, time): (&str, Option<Stamp>),
+        (key, selector): (&str, Option<Selector>),
         wanted: Wanted<'_>,
     ) -> Result<(Description, Bytes), Refusal> {
         let name = ObjectName::new(bucket.clone(), key).map_err(|_| Refusal::Removed)?;
         let object = self
             .objects
-            .get_version(&name, time.map(Selector::AsOf))
+            .get_version(&name, selector)
             .await
             .map_err(refusal)?;
         let parts = object.content.parts().iter().map(|part| part.size);
@@ -254,10 +259,10 @@ pub fn bounds(prefix: &str) -> [Option<String>; 2] {
 
 /// The bytes that a read asks for.
 #[derive(Clone, Copy)]
-struct Wanted<'a> {
-    etag: Option<&'a str>,
-    offset: u64,
-    length: u64,
+pub(super) struct Wanted<'a> {
+    pub(super) etag: Option<&'a str>,
+    pub(super) offset: u64,
+    pub(super) length: u64,
 }
 
 impl Wanted<'_> {
@@ -271,7 +276,7 @@ impl Wanted<'_> {
     }
 }
 
-fn compare(mut heads: Vec<Head>, has_more: bool, digest: Id, now_ms: u64) -> Comparison {
+pub(super) fn compare(mut heads: Vec<Head>, has_more: bool, digest: Id, now_ms: u64) -> Comparison {
     let is_same =
         !has_more && (Head::dated_digest(&heads) == digest || Head::digest(&heads) == digest);
     let (count, mut bytes) = (heads.len(), 0);
@@ -286,10 +291,20 @@ fn compare(mut heads: Vec<Head>, has_more: bool, digest: Id, now_ms: u64) -> Com
     }
 }
 
-fn refusal(error: ObjectError) -> Refusal {
+pub(super) fn refusal(error: ObjectError) -> Refusal {
     match error {
         ObjectError::NoSuchKey | ObjectError::NoSuchBucket => Refusal::Removed,
         error => Refusal::Unavailable(reason(&error)),
+    }
+}
+
+pub(super) fn head_of(entry: Entry) -> Head {
+    Head {
+        key: entry.key,
+        size: entry.size,
+        etag: entry.etag,
+        time_ms: entry.time_ms,
+        metadata_bytes: entry.metadata_bytes as u16,
     }
 }
 

@@ -38,10 +38,12 @@ impl CompletePasses {
 }
 
 /// Returns the end of the last complete pass before a time, which is in milliseconds since 1970.
+/// If there is none, `is_partial` accepts what is left of that time.
 pub(super) async fn pass_before<R: Ring>(
     objects: &Objects<R>,
     bucket: &BucketName,
     time_ms: u64,
+    is_partial: bool,
 ) -> Result<Stamp, Refusal> {
     let passes = match CompletePasses::read(objects, bucket).await {
         Err(ObjectError::History(HistoryError::Off(_))) => {
@@ -51,13 +53,14 @@ pub(super) async fn pass_before<R: Ring>(
         passes => passes.map_err(|it| Refusal::Unavailable(roundel_wire::site::reason(&it)))?,
     };
     let found = passes.0.iter().rfind(|it| it.wall_ms() <= time_ms);
-    found.copied().ok_or_else(|| {
+    let rest = is_partial.then(|| Stamp::new(time_ms.min((1 << 47) - 1), u16::MAX));
+    found.copied().or(rest).ok_or_else(|| {
         Refusal::Unavailable(match passes.0.first() {
             Some(first) => format!(
-                "its oldest state is from {} UTC",
+                "its oldest state is from {} UTC; add --partial to get what is left",
                 WallTime(first.wall_ms() + 999)
             ),
-            None => "its copy has not been complete since its history began".into(),
+            None => "its copy has not been complete since its history began; add --partial".into(),
         })
     })
 }

@@ -14,3 +14,4 @@ pub mod collection;
 mod complete;
 pub mod copy;
 pub mod link;
+mod versions;

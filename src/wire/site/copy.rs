@@ -50,6 +50,16 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// Precedes the prefix of a part whose state may have expired in part. Older sites ignore it.
+    #[doc(hidden)]
+    pub const PARTIAL: char = '\u{1}';
+
+    /// Returns whether the prefix has that mark.
+    #[doc(hidden)]
+    pub fn is_partial(&self) -> bool {
+        matches!(self, Origin::Part { prefix, .. } if prefix.starts_with(Self::PARTIAL))
+    }
+
     /// Returns the share that the objects come from.
     pub fn share(&self) -> &Share {
         let (Origin::Share(share)
@@ -65,7 +75,7 @@ impl Origin {
         match self {
             Origin::Part {
                 prefix, time_ms, ..
-            } => (prefix, *time_ms),
+            } => (prefix.trim_start_matches(Self::PARTIAL), *time_ms),
             _ => ("", None),
         }
     }

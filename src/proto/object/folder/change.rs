@@ -180,14 +180,7 @@ impl<R: Ring> Objects<R> {
     ) -> Result<Option<Version>, ObjectError> {
         let change = self.change(&name, None, None).await?;
         if change.at.is_some() {
-            return match self
-                .current(&name)
-                .await?
-                .is_some_and(|it| it.id == copied.source)
-            {
-                true => self.delete(&name, &Condition::None).await,
-                false => Ok(None),
-            };
+            return self.remove_moved(&name, copied.source, change).await;
         }
         let [_, version] = copied.source.versions_above();
         self.write_at(key::object(&name), None, version, None)

@@ -10,13 +10,15 @@
 //! | `purge` | drops old versions at the owner's request |
 //! | `pass` | the upkeep: retires, expires and adds up |
 //! | `thinning` | selects the versions of a name that is written very often |
-//! | `warning` | detects that much of a bucket has changed at once |
+//! | `warning` | records that much of a bucket has changed, and the owner's answer |
+//! | `moves` | guesses which removed files were renamed |
 //!
 //! No acknowledged version is lost, because each writer logs its own version under a key that no
 //! other writer uses. Concurrent writers, and the sides of a partition, compete only for the head.
 //!
 //! Age is counted, and never read from a clock: wrong dates and outages only lengthen retention.
 
+mod moves;
 mod pass;
 mod purge;
 mod thinning;
@@ -29,14 +31,17 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub use super::detector::Burst;
 pub use super::error::HistoryError;
+pub use moves::Moves;
 pub(crate) use pass::COPY_HORIZON_STEP_MS;
 pub use pass::Tidied;
 pub use purge::{Purge, Purged};
-pub use undo::{Undo, Undone};
+pub use undo::{LeftOut, Undo, Undone};
 pub use view::{Listed, Selector, View};
 pub use walk::Row;
-pub use warning::Moves;
+pub use warning::Changes;
+use warning::{Answers, Findings};
 
 use super::list::Cursor;
 use super::{ObjectError, Objects, Ring, unexpected_reply};
@@ -45,7 +50,7 @@ use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::object::history::{
     BucketRecord, Counter, Dismissal, HistoryCall, Horizon, RECORDS, Role, RunningTime, Settings,
-    Totals, Versioning, Warning, WriteMark,
+    Totals, Versioning, WriteMark,
 };
 use roundel_base::object::{BucketName, FileCall, FileReply, Stored};
 use roundel_base::time::Time;
@@ -66,6 +71,8 @@ pub struct History {
     pub mark: Option<WriteMark>,
     horizon_ms: u64,
     dismissed_ms: u64,
+    findings: Findings,
+    answers: Answers,
 }
 
 impl History {
@@ -85,6 +92,8 @@ impl History {
             mark: get(records)?,
             horizon_ms: get(records)?.map_or(0, |Horizon(ms)| ms),
             dismissed_ms: get(records)?.map_or(0, |Dismissal(ms)| ms),
+            findings: get(records)?.unwrap_or_default(),
+            answers: get(records)?.unwrap_or_default(),
         }))
     }
 
@@ -96,16 +105,6 @@ impl History {
     /// Returns the time of the oldest complete state, in milliseconds since 1970.
     pub fn oldest_ms(&self) -> u64 {
         self.horizon_ms.max(self.counter.began_ms)
-    }
-
-    /// Returns the warning, unless the owner has dismissed it.
-    pub fn warning(&self) -> Option<Warning> {
-        let warning = self.totals?.warning.filter(|_| self.warns());
-        warning.filter(|it| it.time_ms >= self.dismissed_ms)
-    }
-
-    fn warns(&self) -> bool {
-        self.settings.is_some_and(|it| it.warns && it.keep_s > 0)
     }
 
     /// Returns a lower bound of the running time since a reading, or `None` for that of another
@@ -139,6 +138,8 @@ impl<R: Ring> Objects<R> {
             (WriteMark::KIND, WriteMark::key(bucket)),
             (Horizon::KIND, Horizon::key(bucket)),
             (Dismissal::KIND, Dismissal::key(bucket)),
+            (Findings::KIND, Findings::key(bucket)),
+            (Answers::KIND, Answers::key(bucket)),
         ] {
             let value = self.read_value(key, Consistency::Quorum).await?;
             records.extend(value.map(|value| (kind, value)));
@@ -257,16 +258,6 @@ impl<R: Ring> Objects<R> {
             },
         };
         self.write_record(Some(bucket), &counter, to).await
-    }
-
-    /// Ends the warning. Changes until now cause no other.
-    ///
-    /// # Errors
-    /// If too few replicas answer.
-    pub async fn dismiss(&self, bucket: &BucketName) -> Result<(), ObjectError> {
-        let now = Dismissal(self.next_version().await?.stamp.wall_ms());
-        self.write_record(Some(bucket), &now, Consistency::Quorum)
-            .await
     }
 
     /// Records that the bucket was written, so that a pass follows.

@@ -13,10 +13,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::History;
-use super::thinning::Thinning;
+use super::moves::Moves;
+use super::thinning::{Thinning, hour_of};
 use super::undo::CONCURRENT_WRITES_MAX;
 use super::walk::{Name, Place, Row, Walk};
-use super::warning::{FirstContent, Losses, Moves, WINDOW_MS, is_scratch_file};
+use super::warning::Survey;
 use crate::object::pipeline::Pipeline;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
@@ -52,10 +53,10 @@ pub struct Tidied {
 struct Pass<'a, R> {
     objects: &'a Objects<R>,
     may_expire: bool,
-    /// Changes before this time, in milliseconds since 1970, cause no warning.
-    since_ms: u64,
     moves: Moves,
-    losses: Losses,
+    survey: Survey,
+    /// The next horizon is rounded up by this much. It doubles with each, so that few are written.
+    horizon_step_ms: u64,
     result: Tidied,
     writes: Pipeline<Result<(), ObjectError>>,
     has_dropped: bool,
@@ -68,6 +69,7 @@ struct Chunk {
     drawn: Version,
     role: Role,
     history: History,
+    has_warning: bool,
 }
 
 /// Everything that the newer entries of a name have shown.
@@ -87,7 +89,8 @@ struct Newer {
     is_misdated_removal: Option<bool>,
     extents: Vec<Extent>,
     thinning: Thinning,
-    content: FirstContent,
+    /// The end of an expired marker. No state is lost with it, unless an older file stays.
+    expired_marker_ms: Option<u64>,
 }
 
 impl Chunk {
@@ -100,6 +103,7 @@ impl Chunk {
             hold,
             drawn: objects.next_version().await?,
             role,
+            has_warning: history.warning().is_some(),
             history,
         })
     }
@@ -115,7 +119,7 @@ impl Chunk {
     }
 
     fn is_expired(&self, at: RunningTime) -> bool {
-        let keep_s = self.history.keep_s() << u32::from(self.history.warning().is_some());
+        let keep_s = self.history.keep_s() << u32::from(self.has_warning);
         let age = self.history.age(at, &self.role).unwrap_or_default();
         self.history.settings.is_some() && age >= Duration::from_secs(keep_s)
     }
@@ -133,13 +137,12 @@ impl<R: Ring> Objects<R> {
     pub async fn tidy(&self, bucket: &BucketName, may_expire: bool) -> Result<Tidied, ObjectError> {
         let chunk = Chunk::read(self, bucket).await?;
         let (history, now_ms) = (&chunk.history, chunk.drawn.stamp.wall_ms());
-        let since_ms = history.oldest_ms().max(history.dismissed_ms);
         let mut pass = Pass {
             objects: self,
             may_expire,
-            since_ms: since_ms.max(now_ms.saturating_sub(WINDOW_MS)),
             moves: self.moves(bucket, history.oldest_ms()).await?,
-            losses: Losses::default(),
+            survey: Survey::new(history, now_ms),
+            horizon_step_ms: 1,
             result: Tidied::default(),
             writes: Pipeline::new(),
             has_dropped: false,
@@ -150,20 +153,18 @@ impl<R: Ring> Objects<R> {
             self.note_garbage().await;
         }
         walked?;
-        let (stored, mut result) = (self.history(bucket).await?, pass.result);
-        let found = pass
-            .losses
-            .warning()
-            .filter(|it| stored.warns() && it.time_ms >= stored.dismissed_ms);
-        result.new_warning = found.filter(|_| stored.warning().is_none());
-        // A warning keeps its time until it is dismissed, while its figures may grow.
-        result.totals.warning = match (stored.warning(), found) {
-            (Some(old), Some(new)) if new.files > old.files => Some(Warning {
-                time_ms: old.time_ms.min(new.time_ms),
-                ..new
-            }),
-            (old, new) => old.or(new),
-        };
+        let (mut stored, mut result) = (self.history(bucket).await?, pass.result);
+        let known_ms = stored.warning().map(|it| it.time_ms);
+        let findings = pass
+            .survey
+            .finish(&stored, self.next_version().await?.stamp.wall_ms());
+        if stored.findings != findings {
+            self.write_record(Some(bucket), &findings, Consistency::Quorum)
+                .await?;
+            stored.findings = findings;
+        }
+        result.totals.warning = stored.warning();
+        result.new_warning = stored.warning().filter(|it| Some(it.time_ms) != known_ms);
         if stored.totals != Some(result.totals) {
             self.write_record(Some(bucket), &result.totals, Consistency::Quorum)
                 .await?;
@@ -208,11 +209,7 @@ impl<R: Ring> Pass<'_, R> {
         self.carry_out(name, &mut decided, &mut newer.extents)
             .await?;
         self.reconcile_head(name, &newer).await?;
-        if !is_scratch_file(name.name.key()) {
-            newer
-                .content
-                .count(name.object(), &self.moves, &mut self.losses);
-        }
+        self.survey.end_name(name);
         Ok(())
     }
 
@@ -230,22 +227,34 @@ impl<R: Ring> Pass<'_, R> {
         );
         if !row.is_misdated() {
             newer.last = Some((row.id.time_ms(), row.entry.is_undo));
-            newer.content.add(row, self.since_ms);
             self.result.newest = self.result.newest.max(row.id.stamp);
         }
         let is_replaced = self.note_place(name, row, newer);
         let (is_whole, is_copy) = (self.chunk.role.is_whole, self.chunk.is_copy());
-        let may_thin =
-            is_whole && !(is_copy || is_undone || row.entry.is_undo || row.entry.is_numbered);
+        let now = hour_of(self.chunk.drawn.stamp, self.chunk.history.counter.now);
+        // The longest-lived content of an hour is known only once that is over.
+        let may_thin = is_whole
+            && hour_of(row.id.stamp, row.entry.at) != now
+            && !(is_copy || is_undone || row.entry.is_undo || row.entry.is_numbered);
         let is_dropped = match row.place {
             Place::Trash(at, _) => is_whole && self.may_expire && self.chunk.is_expired(at),
             _ => is_replaced && self.chunk.history.keep_s() == 0,
         };
+        let (bucket, dated_ms) = (name.name.bucket(), ended_ms.filter(|_| !row.is_misdated()));
+        match (is_dropped, &row.entry.object) {
+            (true, None) => newer.expired_marker_ms = newer.expired_marker_ms.max(dated_ms),
+            (true, Some(_)) => self.advance_horizon(bucket, dated_ms).await?,
+            (false, Some(_)) => {
+                self.advance_horizon(bucket, newer.expired_marker_ms.take())
+                    .await?
+            }
+            (false, None) => {}
+        }
         if is_dropped {
-            self.advance_horizon(name.name.bucket(), ended_ms.filter(|_| !row.is_misdated()))
-                .await?;
             self.drop_entry(&name.name, row).await?;
             return Ok(None);
+        } else if !row.is_misdated() {
+            self.survey.add(name, row);
         }
         match row.place {
             Place::Log if is_replaced && may_thin => return Ok(Some(true)),
@@ -433,7 +442,8 @@ impl<R: Ring> Pass<'_, R> {
                 true => COPY_HORIZON_STEP_MS,
                 false => role.period().as_millis() as u64,
             };
-            let rounded_ms = (ended_ms + step_ms).min(drawn.stamp.wall_ms());
+            self.horizon_step_ms = (2 * self.horizon_step_ms).min(step_ms);
+            let rounded_ms = (ended_ms + self.horizon_step_ms).min(drawn.stamp.wall_ms());
             history.horizon_ms = rounded_ms.max(ended_ms);
             self.objects
                 .advance_horizon(bucket, history.horizon_ms)

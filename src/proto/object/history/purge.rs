@@ -46,7 +46,7 @@ impl<R: Ring> Objects<R> {
         bucket: &BucketName,
         purge: &Purge<'_>,
     ) -> Result<Purged, ObjectError> {
-        if purge.is_applied && purge.written_after.is_none() {
+        if purge.is_applied && purge.written_after.is_none_or(|it| it == Stamp(0)) {
             let now_ms = self.next_version().await?.stamp.wall_ms();
             match self.advance_horizon(bucket, now_ms).await {
                 Err(_) if self.usage().await?.writable_bytes == 0 => {}
@@ -132,6 +132,9 @@ impl Purge<'_> {
             (Place::Trash(..), _) => true,
             _ if name.is_current(row) && row.entry.object.is_some() => false,
             (Place::Misdated, time) => time.is_some() || !row.entry.is_numbered,
+            (Place::Log, Some(Stamp(0))) => {
+                is_below_head && (has_newer || row.entry.object.is_none())
+            }
             (Place::Log, Some(_)) => is_below_head && (has_newer || is_numbered_marker),
             (Place::Log, None) => is_below_head && has_newer_null && !row.entry.is_numbered,
             (Place::Head { .. }, _) => false,

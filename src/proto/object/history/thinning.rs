@@ -1,19 +1,26 @@
 //! Thinning: bounds the versions of a name that is written very often.
 //!
-//! Thinning keeps the ten newest distinct, non-empty contents, the last content of each hour, the
-//! oldest content, and the marker that follows each of them. An attacker can therefore displace
-//! only what was written in the same hour, and never a file that is written once, as backups are.
+//! Thinning keeps the ten newest entries and the ten newest distinct, non-empty contents; the last
+//! and the longest-lived content of each hour; the oldest content; and the marker that follows each
+//! of them. An attacker can therefore displace only what was written in the same hour and lived
+//! shorter than their own file, and never a file that is written once, as backups are.
 //!
 //! Two versions share an hour only if their timestamps and the counter both say so: the counter may
 //! stand still for months, and so may a clock.
 
+use super::moves::Fingerprint;
 use super::walk::Row;
-use super::warning::Fingerprint;
+use roundel_base::object::history::RunningTime;
+use roundel_base::version::Stamp;
 
-const NEWEST_KEPT: usize = 10;
+pub(super) const NEWEST_KEPT: usize = 10;
 
 /// An hour by the timestamp, and by the counter with its epoch.
 type Hour = (u64, u64, u32);
+
+pub(super) fn hour_of(stamp: Stamp, at: RunningTime) -> Hour {
+    (stamp.wall_ms() / 3_600_000, at.seconds / 3_600, at.epoch)
+}
 
 /// Decides about the entries of one name, which it is given from the newest to the oldest.
 #[derive(Debug, Default)]
@@ -21,53 +28,93 @@ pub(super) struct Thinning {
     newest: Vec<Fingerprint>,
     /// The hour of the previous content that is not empty, and of the previous empty one.
     hours: [Option<Hour>; 2],
-    /// A content that is dropped if an older one follows.
-    content: Option<Row>,
+    /// The number of entries so far, and the time of the last.
+    seen: (usize, u64),
+    /// A content that stays if it is the oldest, and otherwise competes with `longest`.
+    content: Option<Candidate>,
+    /// The longest-lived content of its hour so far. The last of an hour and the oldest take no
+    /// part: they seem to live longer once their successors are dropped.
+    longest: Option<Candidate>,
     /// A marker that is dropped if the next older entry that stays is a marker too.
     marker: Option<Row>,
+}
+
+#[derive(Debug)]
+struct Candidate {
+    hour: Hour,
+    life_ms: u64,
+    /// `None` if the entry stays for another reason.
+    row: Option<Row>,
 }
 
 impl Thinning {
     /// Takes the next entry. If `may_drop`, it is passed to `decide` now or later, with whether it
     /// is dropped.
     pub(super) fn add(&mut self, row: &Row, may_drop: bool, decide: &mut impl FnMut(Row, bool)) {
-        let held = may_drop.then(|| row.clone());
+        let life_ms = self.seen.1.saturating_sub(row.id.time_ms());
+        self.seen = (self.seen.0 + 1, row.id.time_ms());
+        let mut held = may_drop.then(|| row.clone());
         let Some(object) = &row.entry.object else {
-            // If a content lies between them, it may turn out to be the oldest.
-            let is_redundant = self.content.is_none();
+            // If a content lies between them, it may turn out to stay.
+            let is_redundant = self.content.as_ref().is_none_or(|it| it.row.is_none());
             if let Some(newer) = std::mem::replace(&mut self.marker, held) {
-                decide(newer, is_redundant);
+                decide(newer, is_redundant && self.seen.0 > NEWEST_KEPT + 1);
             }
             return;
         };
-        let at = row.entry.at;
-        let hour = (row.id.time_ms() / 3_600_000, at.seconds / 3_600, at.epoch);
+        let hour = hour_of(row.id.stamp, row.entry.at);
         let (is_empty, fingerprint) = (object.size() == 0, Fingerprint::of(object));
         let is_last_of_hour = self.hours[usize::from(is_empty)].replace(hour) != Some(hour);
         let is_newest =
             !is_empty && self.newest.len() < NEWEST_KEPT && !self.newest.contains(&fingerprint);
         self.newest.extend(is_newest.then_some(fingerprint));
         if !is_empty && let Some(newer) = self.content.take() {
-            decide(newer, true);
+            self.compete(newer, decide);
         }
-        match held {
-            Some(row) if !(is_last_of_hour || is_newest) => match is_empty {
-                true => decide(row, true),
-                false => self.content = Some(row),
-            },
-            held => [self.marker.take(), held]
+        if !may_drop || is_last_of_hour || is_newest || self.seen.0 <= NEWEST_KEPT {
+            [self.marker.take(), held.take()]
                 .into_iter()
                 .flatten()
-                .for_each(|it| decide(it, false)),
+                .for_each(|it| decide(it, false));
+        }
+        if is_empty {
+            held.into_iter().for_each(|it| decide(it, true));
+        } else if may_drop && !is_last_of_hour {
+            self.content = Some(Candidate {
+                hour,
+                life_ms,
+                row: held,
+            });
+        }
+    }
+
+    fn compete(&mut self, new: Candidate, decide: &mut impl FnMut(Row, bool)) {
+        let rival_ms = self
+            .longest
+            .as_ref()
+            .filter(|it| it.hour == new.hour)
+            .map(|it| it.life_ms);
+        let other = match rival_ms > Some(new.life_ms) {
+            true => Some(new),
+            false => {
+                self.marker
+                    .take()
+                    .into_iter()
+                    .for_each(|it| decide(it, false));
+                self.longest.replace(new)
+            }
+        };
+        if let Some(row) = other.and_then(|it| it.row) {
+            decide(row, rival_ms.is_some());
         }
     }
 
     /// Keeps the entries that are still undecided.
     pub(super) fn finish(self, decide: &mut impl FnMut(Row, bool)) {
-        [self.content, self.marker]
+        let contents = [self.content, self.longest]
             .into_iter()
-            .flatten()
-            .for_each(|it| decide(it, false));
+            .filter_map(|it| it?.row);
+        contents.chain(self.marker).for_each(|it| decide(it, false));
     }
 }
 
@@ -77,9 +124,8 @@ mod tests {
 
     use super::super::walk::Place;
     use super::*;
-    use roundel_base::object::history::{Entry, RunningTime, VersionId};
+    use roundel_base::object::history::{Entry, VersionId};
     use roundel_base::object::{Content, Object};
-    use roundel_base::version::Stamp;
 
     const HOUR_S: u64 = 3_600;
 
@@ -121,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn camera_keeps_one_version_an_hour() {
+    fn camera_keeps_two_versions_an_hour() {
         let writes = Vec::from_iter((0..5 * HOUR_S).map(|it| (it, it, Some(it as u32 + 1))));
         let kept = thin(&writes);
-        assert_eq!(kept.len(), 1 + 4 + NEWEST_KEPT);
-        assert_eq!([kept[0].0, kept[1].0], [0, HOUR_S - 1]);
+        assert_eq!(kept.len(), 1 + 4 + 5 + NEWEST_KEPT);
+        assert_eq!([kept[0].0, kept[2].0], [0, HOUR_S - 1]);
     }
 
     #[test]
@@ -145,6 +191,23 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn longest_lived_content_of_each_hour_outlasts_every_later_pass(
+            pauses in prop::collection::vec(1..300_u64, 20..120),
+        ) {
+            let mut now = 0;
+            let writes = Vec::from_iter((1..).zip(pauses).map(|(content, pause)| {
+                now += pause;
+                (now, now, Some(content))
+            }));
+            let hours = writes.chunk_by(|a, b| a.0 / HOUR_S == b.0 / HOUR_S);
+            let kept = hours.clone().fold(Vec::new(), |kept, hour| thin(&[&kept, hour].concat()));
+            for hour in hours {
+                let longest = hour.windows(2).rev().max_by_key(|it| it[1].0 - it[0].0);
+                prop_assert!(longest.is_none_or(|it| kept.contains(&it[0])));
+            }
+        }
+
         #[test]
         fn state_at_the_end_of_each_hour_and_the_first_content_stay(
             steps in prop::collection::vec((1..400_u64, prop::option::of(0..40_u32)), 1..200),

@@ -3,7 +3,8 @@
 
 use super::Moves;
 use super::walk::{Name, Walk};
-use super::warning::is_scratch_file;
+use crate::object::detector::WINDOW_MS;
+use crate::object::detector::name::{is_lock, is_temporary};
 use crate::object::pipeline::Pipeline;
 use crate::object::{Condition, ObjectError, Objects, Ring};
 use roundel_base::object::{BucketName, Hold, Object, ObjectName};
@@ -51,20 +52,53 @@ pub struct Undone {
     pub next: Option<String>,
 }
 
+/// The files that a step has not restored, although the owner may want them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeftOut {
+    /// Removed files whose content was written under another name shortly before.
+    pub renamed: u64,
+    /// Removed files that have the name of a lock or of a temporary file.
+    pub temporary: u64,
+    /// Files that were replaced or removed in the two weeks before the time.
+    pub earlier: u64,
+    /// Files that were written after the time, and then replaced or removed.
+    pub later: u64,
+    /// Files whose version at that time may have been thinned.
+    pub thinned: u64,
+    /// The number of names at the path, now or in the history.
+    pub names: u64,
+    /// Without a time: the last removal that is undone, in milliseconds since 1970.
+    pub removed_ms: Option<u64>,
+}
+
 impl<R: Ring> Objects<R> {
     /// Takes one step of an undo.
     ///
     /// # Errors
     /// As [`Objects::list`] and [`Objects::put`]. The step may then be repeated.
     pub async fn undo(&self, bucket: &BucketName, undo: &Undo<'_>) -> Result<Undone, ObjectError> {
-        let hold = self.hold(Vec::new(), None).await?;
+        Ok(self.undo_with_account(bucket, undo, false).await?.0)
+    }
+
+    /// Like [`Objects::undo`]. `wants_all` includes the files that seem renamed or temporary.
+    ///
+    /// # Errors
+    /// As [`Objects::undo`].
+    pub async fn undo_with_account(
+        &self,
+        bucket: &BucketName,
+        undo: &Undo<'_>,
+        wants_all: bool,
+    ) -> Result<(Undone, LeftOut), ObjectError> {
+        let (hold, mut left) = (self.hold(Vec::new(), None).await?, LeftOut::default());
         let (mut walk, mut done) = (Walk::new(self, bucket, undo.path), Undone::default());
         undo.after.inspect(|key| walk.skip_key(key));
         let (mut writes, mut counts) = (Pipeline::new(), (0, 0));
         while done.next.is_none()
             && let Some(name) = walk.next_name().await?
         {
-            let wanted = undo.wanted(&mut walk, &name, &mut done).await?;
+            let earlier = undo.earlier(&mut walk, &name, wants_all, &mut left).await?;
+            let wanted = earlier.and_then(|it| undo.wanted(it, name.object(), &mut done));
             if let Some(object) = wanted.filter(|_| undo.is_applied) {
                 if writes.len() == CONCURRENT_WRITES_MAX {
                     done.written
@@ -84,7 +118,7 @@ impl<R: Ring> Objects<R> {
         while let Some(written) = writes.pop().await {
             done.written.extend(written?);
         }
-        Ok(done)
+        Ok((done, left))
     }
 
     async fn write_again(
@@ -102,35 +136,67 @@ impl<R: Ring> Objects<R> {
 }
 
 impl Undo<'_> {
-    /// Returns what must be written under the walk's name, if anything, and counts it.
-    async fn wanted<R: Ring>(
+    /// Returns the object that the walk's name had, if any, or `None` if the name is left as it is.
+    async fn earlier<R: Ring>(
         &self,
         walk: &mut Walk<'_, R>,
         name: &Name,
-        done: &mut Undone,
+        wants_all: bool,
+        left: &mut LeftOut,
     ) -> Result<Option<Option<Object>>, ObjectError> {
-        let (key, current) = (name.name.key(), name.object());
-        let is_named = key == self.path;
+        let key = name.name.key();
         let is_folder = self.path.is_empty() || self.path.ends_with('/');
-        if !(is_named || is_folder || key[self.path.len()..].starts_with('/')) {
+        if !(key == self.path || is_folder || key[self.path.len()..].starts_with('/')) {
             return Ok(None);
         }
-        let earlier = match self.time {
-            Some(time) => walk.row_at(time).await?.and_then(|row| row.entry.object),
-            None if current.is_some() => return Ok(None),
-            None => walk.last_object().await?.and_then(|(row, removed_ms)| {
-                let is_moved = |it: &Object| match key.ends_with('/') && it.size() == 0 {
-                    true => self.moves.has_marker(it, removed_ms),
-                    false => self.moves.has(it, removed_ms),
-                };
-                let is_missed = |it: &Object| !is_scratch_file(key) && !is_moved(it);
-                row.entry.object.filter(|it| is_named || is_missed(it))
-            }),
-        };
+        left.names += 1;
+        let may_guess = !wants_all && key != self.path && name.object().is_none();
+        if let Some(time) = self.time {
+            let state = walk.state_at(time).await?;
+            let is_recent = state.row.as_ref().is_some_and(|it| {
+                !it.entry.is_undo && it.id.time_ms() + WINDOW_MS > time.wall_ms()
+            });
+            let object = state.row.and_then(|it| it.entry.object);
+            if !is_temporary(key) {
+                left.thinned += u64::from(state.is_thinned);
+                left.later += u64::from(state.has_later_loss);
+                left.earlier += u64::from(is_recent && has_other(walk, object.as_ref()).await?);
+            }
+            let is_left = may_guess && object.is_some() && is_lock(key);
+            left.temporary += u64::from(is_left);
+            return Ok((!is_left).then_some(object));
+        }
+        if name.object().is_none()
+            && let Some((row, removed_ms)) = walk.last_object().await?
+            && let Some(object) = row.entry.object
+        {
+            if may_guess && is_temporary(key) {
+                left.temporary += 1;
+            } else if may_guess
+                && self
+                    .moves
+                    .is_renamed((key, &object), row.id.time_ms(), removed_ms)
+            {
+                left.renamed += 1;
+            } else {
+                left.removed_ms = left.removed_ms.max(removed_ms);
+                return Ok(Some(Some(object)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns what must be written under a name, if anything, and counts it.
+    fn wanted(
+        &self,
+        earlier: Option<Object>,
+        current: Option<&Object>,
+        done: &mut Undone,
+    ) -> Option<Option<Object>> {
         let is_same = |one: &Object, other: &Object| {
             (one.md5, one.size(), &one.metadata) == (other.md5, other.size(), &other.metadata)
         };
-        Ok(match (earlier, current) {
+        match (earlier, current) {
             (None, None) => None,
             (None, Some(_)) => {
                 done.newer += 1;
@@ -143,6 +209,19 @@ impl Undo<'_> {
                 done.bytes = done.bytes.saturating_add(earlier.size());
                 Some(Some(earlier))
             }
-        })
+        }
     }
+}
+
+/// Returns whether the next older content that is not empty differs from this one.
+async fn has_other<R: Ring>(
+    walk: &mut Walk<'_, R>,
+    object: Option<&Object>,
+) -> Result<bool, ObjectError> {
+    while let Some(row) = walk.next_row().await? {
+        if let Some(older) = row.entry.object.filter(|it| it.size() > 0) {
+            return Ok(object.is_none_or(|it| it.md5 != older.md5));
+        }
+    }
+    Ok(false)
 }

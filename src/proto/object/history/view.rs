@@ -80,9 +80,26 @@ struct Page<'a> {
     /// The position after the last entry or folder.
     last: Option<String>,
     examined: usize,
+    /// The number of listed files whose version at that time may have been thinned.
+    thinned: u64,
 }
 
-impl Page<'_> {
+impl<'a> Page<'a> {
+    fn new(request: &'a ListRequest) -> Self {
+        let listing = Listing {
+            entries: Vec::new(),
+            folders: Vec::new(),
+            next: None,
+        };
+        Page {
+            request,
+            listing,
+            last: None,
+            examined: 0,
+            thinned: 0,
+        }
+    }
+
     /// Adds an entry, or its folder. Returns whether later entries of its name may follow.
     fn add<R: Ring>(&mut self, walk: &mut Walk<'_, R>, listed: Listed, position: String) -> bool {
         let Listing {
@@ -131,8 +148,9 @@ impl<R: Ring> Objects<R> {
             Selector::AsOf(time) => {
                 walk.next_name().await?;
                 let row = walk
-                    .row_at(time)
+                    .state_at(time)
                     .await?
+                    .row
                     .filter(|it| it.entry.object.is_some());
                 return row.ok_or(ObjectError::NoSuchKey);
             }
@@ -207,19 +225,38 @@ impl<R: Ring> Objects<R> {
         request: &ListRequest,
         time: Option<Stamp>,
     ) -> Result<Listing<Entry>, ObjectError> {
+        Ok(self.list_thinned(bucket, request, time).await?.0)
+    }
+
+    /// Like [`Objects::list_at`]. Also returns the number of files whose version at that time may
+    /// have been thinned, so that the listing has an earlier one.
+    ///
+    /// # Errors
+    /// As [`Objects::list`].
+    pub async fn list_thinned(
+        &self,
+        bucket: &BucketName,
+        request: &ListRequest,
+        time: Option<Stamp>,
+    ) -> Result<(Listing<Entry>, u64), ObjectError> {
         let Some(time) = time else {
-            return self.list(bucket, request).await;
+            return Ok((self.list(bucket, request).await?, 0));
         };
-        let listing = Box::pin(self.list_history(bucket, request, View::AsOf(time))).await?;
-        Ok(Listing {
-            entries: listing
-                .entries
-                .into_iter()
-                .filter_map(|it| it.file)
-                .collect(),
-            folders: listing.folders,
-            next: listing.next,
-        })
+        let page = Box::pin(self.history_page(bucket, request, View::AsOf(time))).await?;
+        let Listing {
+            entries,
+            folders,
+            next,
+        } = page.listing;
+        let entries = entries.into_iter().filter_map(|it| it.file).collect();
+        Ok((
+            Listing {
+                entries,
+                folders,
+                next,
+            },
+            page.thinned,
+        ))
     }
 
     /// Lists entries by key, and those of one key from the newest. A prefix that ends in NUL
@@ -233,6 +270,15 @@ impl<R: Ring> Objects<R> {
         request: &ListRequest,
         view: View,
     ) -> Result<Listing<Listed>, ObjectError> {
+        Ok(self.history_page(bucket, request, view).await?.listing)
+    }
+
+    async fn history_page<'a>(
+        &self,
+        bucket: &BucketName,
+        request: &'a ListRequest,
+        view: View,
+    ) -> Result<Page<'a>, ObjectError> {
         let mut walk = Walk::new(self, bucket, &request.prefix);
         if view == View::S3 {
             walk = walk.without_trash();
@@ -247,24 +293,19 @@ impl<R: Ring> Objects<R> {
             Some((name, _)) => walk.start_at(name),
             None => walk.skip_key(key),
         }
-        let listing = Listing {
-            entries: Vec::new(),
-            folders: Vec::new(),
-            next: None,
-        };
-        let mut page = Page {
-            request,
-            listing,
-            last: None,
-            examined: 0,
-        };
+        let mut page = Page::new(request);
         while request.limit > 0
             && page.listing.next.is_none()
             && let Some(name) = walk.next_name().await?
         {
             let key = name.name.key().to_owned();
             let found = match view {
-                View::AsOf(time) => walk.row_at(time).await?.map(|row| (row, None)),
+                View::AsOf(time) => {
+                    let state = walk.state_at(time).await?;
+                    let has_room = page.listing.entries.len() < request.limit;
+                    page.thinned += u64::from(state.is_thinned && has_room);
+                    state.row.map(|row| (row, None))
+                }
                 View::Removed if name.object().is_none() => walk.last_object().await?,
                 View::Removed => None,
                 View::All | View::S3 => {
@@ -289,7 +330,7 @@ impl<R: Ring> Objects<R> {
                 page.listing.next = page.listing.next.or(reached);
             }
         }
-        Ok(page.listing)
+        Ok(page)
     }
 
     /// Adds the entries of the walk's name that are older than `after`.

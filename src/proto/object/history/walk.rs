@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 
+use super::thinning::NEWEST_KEPT;
+use crate::object::detector::HOUR_MS;
 use crate::object::list::{Cursor, PAGE_ITEMS_MIN, after_all};
 use crate::object::{ObjectError, Objects, Ring, decode};
 use roundel_base::item::Value;
@@ -123,6 +125,17 @@ impl Name {
     }
 }
 
+/// The state of a name at a time.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// The entry that was in force.
+    pub(super) row: Option<Row>,
+    /// The entry that really was in force may have been thinned.
+    pub(super) is_thinned: bool,
+    /// A later content was replaced or removed by something other than an undo.
+    pub(super) has_later_loss: bool,
+}
+
 /// The records with one first letter, a page at a time.
 pub(super) struct Stream {
     letter: &'static str,
@@ -189,7 +202,18 @@ impl Stream {
         objects: &Objects<R>,
         name: &str,
     ) -> Result<Option<Row>, ObjectError> {
-        let (mut position, mut misdated) = (name.to_owned(), None);
+        self.entry_before(objects, name, None).await
+    }
+
+    /// Like [`Stream::first_entry`], among the entries that are older than one.
+    pub(super) async fn entry_before<R: Ring>(
+        &mut self,
+        objects: &Objects<R>,
+        name: &str,
+        newer: Option<VersionId>,
+    ) -> Result<Option<Row>, ObjectError> {
+        let mut position = newer.map_or(name.to_owned(), |id| format!("{name}\0{id}"));
+        let mut misdated = None;
         loop {
             self.seek(objects, &position).await?;
             let Some(id) = self.id_of(name)? else {
@@ -379,27 +403,52 @@ impl<'a, R: Ring> Walk<'a, R> {
         Ok(row)
     }
 
-    /// Returns the entry of the current name that was in force at a time.
-    pub(super) async fn row_at(&mut self, time: Stamp) -> Result<Option<Row>, ObjectError> {
-        self.skip_newer(VersionId::first_at(time.next()));
+    /// Returns the state of the current name at a time. Of many newer entries it reads only a few.
+    pub(super) async fn state_at(&mut self, time: Stamp) -> Result<State, ObjectError> {
+        let (mut state, mut newer, mut is_lost) = (State::default(), 0, false);
+        let hour_end = Stamp::new(time.wall_ms() / HOUR_MS * HOUR_MS + HOUR_MS - 1, u16::MAX);
         while let Some(row) = self.next_row().await? {
-            if !row.is_misdated() && row.deleted_at().is_none_or(|at| at > time) {
-                return Ok(Some(row));
+            if row.id.stamp > time {
+                newer += 1;
+                let has_content = row.entry.object.as_ref().is_some_and(|it| it.size() > 0);
+                state.has_later_loss |= is_lost && has_content && !row.entry.is_undo;
+                is_lost = !row.entry.is_undo;
+                if newer >= NEWEST_KEPT {
+                    // Thinning leaves that many entries, and a later one in the same hour.
+                    state.is_thinned = row.id.stamp <= hour_end;
+                    let until = if state.is_thinned { time } else { hour_end };
+                    self.skip_newer(VersionId::first_at(until.next()));
+                }
+            } else if !row.is_misdated() && row.deleted_at().is_none_or(|at| at > time) {
+                state.row = Some(row);
+                break;
             }
         }
-        Ok(None)
+        state.is_thinned &= state.row.is_some();
+        Ok(state)
     }
 
-    /// Returns the newest object of the current name, with the time at which it was removed.
+    /// Returns the object that was current last under the current name, with the time of its removal.
     pub(super) async fn last_object(&mut self) -> Result<Option<(Row, Option<u64>)>, ObjectError> {
-        let mut newer_ms = None;
+        /// A client that deletes all versions uncovers each older one for a moment.
+        const MOMENT_MS: u64 = 1_000;
+        let (mut removed_ms, mut last_ms, mut found) = (None, None, None);
         while let Some(row) = self.next_row().await? {
-            if row.entry.object.is_some() {
-                let ended_ms = row.ended_ms(newer_ms);
-                return Ok(Some((row, ended_ms)));
+            if row.entry.object.is_none() {
+                removed_ms = Some(row.id.time_ms());
+                continue;
             }
-            newer_ms = Some(row.id.time_ms());
+            let (ended_ms, is_deleted) = (row.ended_ms(removed_ms), row.deleted_at().is_some());
+            let was_uncovered = !matches!(row.place, Place::Trash(_, Reason::Replaced))
+                && ended_ms > last_ms.map(|it| it + MOMENT_MS * u64::from(ended_ms != removed_ms));
+            if found.is_none() || was_uncovered {
+                found = Some((row, ended_ms));
+            }
+            last_ms = last_ms.max(ended_ms);
+            if !is_deleted {
+                break;
+            }
         }
-        Ok(None)
+        Ok(found)
     }
 }

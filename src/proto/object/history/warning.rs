@@ -1,296 +1,374 @@
-//! Detects that much of a bucket was replaced or removed, and finds the time before that.
+//! The warnings of a bucket, and the owner's answers to them. `object/detector` finds the bursts.
 //!
-//! Each name counts with the first content that it had since a week ago. That content is *lost* if
-//! it is no longer current under any name. A warning is due if, at some time, at least three files
-//! and over a third of the files or bytes had a content that is lost now. Files that came later do
-//! not dilute that share.
+//! Passes write the [`Findings`] and the owner's calls the [`Answers`], so neither undoes the
+//! other. Older releases ignore both, and read the latest warning from the totals.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::walk::Row;
-use crate::object::list::Cursor;
+use serde::{Deserialize, Serialize};
+
+use super::History;
+use super::walk::{Name, Place, Row};
+use crate::object::detector::name::is_temporary;
+use crate::object::detector::{Burst, Detector, End, File, HOUR_MS, Sample, WINDOW_MS, hash};
 use crate::object::{ObjectError, Objects, Ring};
-use roundel_base::object::history::{Head, Warning};
-use roundel_base::object::{BucketName, Object, key};
-use roundel_base::{limit, mtime};
+use roundel_base::call::Consistency;
+use roundel_base::object::history::{BucketRecord, Dismissal, Warning};
+use roundel_base::object::{BucketName, Stored};
 
-const HOUR_MS: u64 = 3_600_000;
-/// Changes count for this long.
-pub(super) const WINDOW_MS: u64 = 7 * 24 * HOUR_MS;
-const FILES_MIN: u64 = 3;
-/// Times are rounded so that they have at most this many values.
-const BINS_MAX: usize = 8_192;
-/// The recent writes that are remembered, at 16 bytes each. Older moves count as removals.
-const MOVES_MAX: usize = 131_072;
+/// Beyond this number of bursts, the first and the latest stay.
+const BURSTS_MAX: usize = 16;
+/// The latest hours with changes that are stored.
+const HOURS_MAX: usize = 336;
 
-/// Identifies a content. A client cannot choose other bytes that have the same one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Fingerprint(u64);
+/// The changes of one hour, without temporary and empty files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changes {
+    /// The last time before the first replacement or removal, in milliseconds since 1970.
+    pub before_ms: Option<u64>,
+    /// The number of files that were written, including those that replaced another.
+    pub written: u64,
+    /// The number of files that were overwritten.
+    pub replaced: u64,
+    /// The number of files that were removed or renamed.
+    pub removed: u64,
+}
 
-impl Fingerprint {
-    pub(super) fn of(object: &Object) -> Self {
-        let md5 = u128::from_le_bytes(object.md5);
-        Fingerprint(md5 as u64 ^ (md5 >> 64) as u64 ^ object.size().rotate_left(32))
-    }
+/// The results of the passes, besides the totals.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Findings {
+    /// The oldest write that the first pass with any file has found.
+    first_ms: Option<u64>,
+    /// From the oldest. One that the owner has answered stays for [`WINDOW_MS`].
+    bursts: Vec<Burst>,
+    /// By the hour's beginning, in milliseconds since 1970.
+    hours: BTreeMap<u64, Changes>,
+    /// The number and the bytes of S3's numbered versions that are not current.
+    numbered: (u64, u64),
+}
 
-    /// Identifies a folder's marker, which is empty, by its date. A move keeps that.
-    fn of_marker(object: &Object) -> Self {
-        let nanos = object.header(mtime::FIELD).and_then(mtime::parse);
-        Fingerprint(nanos.map_or(object.time_ms, |it| (it / 1_000_000) as u64))
+/// The owner's answers to single warnings. A [`Dismissal`] answers all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Answers {
+    /// The times of the bursts that are accepted or undone.
+    ended: Vec<u64>,
+    /// The last undo of the whole bucket: the time that it went back to, and its own.
+    undo: Option<(u64, u64)>,
+    /// The versions that this undo has displaced were dropped.
+    is_purged: bool,
+}
+
+impl Stored for Findings {}
+impl BucketRecord for Findings {
+    const KIND: char = 'f';
+}
+
+impl Stored for Answers {}
+impl BucketRecord for Answers {
+    const KIND: char = 'a';
+}
+
+impl From<Burst> for Warning {
+    fn from(
+        Burst {
+            time_ms,
+            files,
+            bytes,
+            ..
+        }: Burst,
+    ) -> Self {
+        Warning {
+            time_ms,
+            files,
+            bytes,
+        }
     }
 }
 
-/// Returns whether programs create and remove this file all the time: macOS's, and restic's locks.
-pub(super) fn is_scratch_file(key: &str) -> bool {
-    let mut names = key.rsplit('/');
-    let name = names.next().unwrap_or_default();
-    name.starts_with("._")
-        || name == ".DS_Store"
-        || (names.next() == Some("locks") && name.len() == 64)
-}
-
-/// The contents that were written lately, each with the time of its last write. Clients move a
-/// file by a copy and a removal, so only its content shows that it still exists.
-#[derive(Debug, Default)]
-pub struct Moves(Vec<(Fingerprint, u64)>);
-
-impl Moves {
-    /// Returns whether an object that was removed at this time lives on under another name.
-    pub(super) fn has(&self, object: &Object, removed_ms: Option<u64>) -> bool {
-        self.has_fingerprint(Fingerprint::of(object), removed_ms)
+impl History {
+    /// Returns the latest warning that the owner has not answered.
+    pub fn warning(&self) -> Option<Warning> {
+        self.warnings().pop().map(Warning::from)
     }
 
-    /// As [`Moves::has`], for the marker of a folder.
-    pub(super) fn has_marker(&self, object: &Object, removed_ms: Option<u64>) -> bool {
-        self.has_fingerprint(Fingerprint::of_marker(object), removed_ms)
+    /// Returns the bursts that the owner has not answered, from the oldest.
+    pub fn warnings(&self) -> Vec<Burst> {
+        self.bursts()
+            .into_iter()
+            .filter(|it| self.stands(it))
+            .collect()
     }
 
-    fn has_fingerprint(&self, fingerprint: Fingerprint, removed_ms: Option<u64>) -> bool {
-        let last = self.0[..self.0.partition_point(|it| it.0 <= fingerprint)].last();
-        let copied = last.filter(|it| it.0 == fingerprint).zip(removed_ms);
-        copied.is_some_and(|((_, copied_ms), removed_ms)| copied_ms + HOUR_MS >= removed_ms)
+    /// Returns the changes of the latest hours that had any, by the hour's beginning.
+    pub fn changes(&self) -> &BTreeMap<u64, Changes> {
+        &self.findings.hours
+    }
+
+    /// Returns the number and the bytes of the old versions that only a deletion by id ends.
+    pub fn numbered(&self) -> (u64, u64) {
+        self.findings.numbered
+    }
+
+    /// Returns the time before which old versions may be the only good files: that of the latest
+    /// warning, or of the latest burst whose files an undo to an earlier one has not restored.
+    pub fn needed_until_ms(&self) -> Option<u64> {
+        let skipped = self.undone().into_iter().skip(1);
+        skipped.chain(self.warnings()).map(|it| it.time_ms).max()
+    }
+
+    /// Returns the time from which the old versions are the work of a burst that was undone.
+    pub fn unwanted_after_ms(&self) -> Option<u64> {
+        let last = self.undone().pop().filter(|_| !self.answers.is_purged)?;
+        last.main_ms
+            .or(Some(last.time_ms))
+            .filter(|it| Some(*it) >= self.needed_until_ms())
+    }
+
+    fn undone(&self) -> Vec<Burst> {
+        let undo = self.answers.undo.filter(|it| it.1 >= self.dismissed_ms);
+        let is_undone =
+            |it: &Burst| undo.is_some_and(|(from, to)| (from..to).contains(&it.time_ms));
+        self.bursts().into_iter().filter(is_undone).collect()
+    }
+
+    /// Returns the stored bursts, with the warning that an older release has stored.
+    fn bursts(&self) -> Vec<Burst> {
+        let mut bursts = self.findings.bursts.clone();
+        if let Some(Warning {
+            time_ms,
+            files,
+            bytes,
+        }) = self.totals.and_then(|it| it.warning)
+            && bursts.iter().all(|it| it.end_ms.max(it.time_ms) < time_ms)
+        {
+            bursts.push(Burst {
+                time_ms,
+                end_ms: time_ms + HOUR_MS,
+                files,
+                bytes,
+                ..Burst::default()
+            });
+        }
+        bursts
+    }
+
+    fn stands(&self, burst: &Burst) -> bool {
+        self.settings.is_some_and(|it| it.warns && it.keep_s > 0)
+            && burst.time_ms >= self.answered_ms(burst)
+            && !self.answers.ended.contains(&burst.time_ms)
+    }
+
+    /// Returns the time of the last answer that covers a burst without naming it.
+    fn answered_ms(&self, burst: &Burst) -> u64 {
+        let undo = self.answers.undo.filter(|it| it.0 <= burst.time_ms);
+        self.dismissed_ms.max(undo.map_or(0, |it| it.1))
     }
 }
 
 impl<R: Ring> Objects<R> {
-    /// Collects the current contents that were written after a time.
+    /// Ends all warnings. Changes until now cause no other.
     ///
     /// # Errors
-    /// As [`Objects::list`].
-    pub async fn moves(&self, bucket: &BucketName, since_ms: u64) -> Result<Moves, ObjectError> {
-        let (mut heads, mut moves) = (Cursor::new(key::OBJECTS, &format!("{bucket}/")), Vec::new());
-        while let Some(page) = heads.next_records(self, limit::PAGE_ITEMS_MAX).await? {
-            if moves.len() + page.len() > MOVES_MAX {
-                moves.sort_unstable_by_key(|(_, time_ms)| Reverse(*time_ms));
-                moves.truncate(MOVES_MAX / 2);
-            }
-            for (name, value, version) in page {
-                let time_ms = version.stamp.wall_ms();
-                if time_ms + HOUR_MS >= since_ms
-                    && let Some(Head::Object(object, Some(_))) = Head::from_value(&value)
-                {
-                    if object.size() > 0 {
-                        moves.push((Fingerprint::of(&object), time_ms));
-                    } else if name.ends_with('/') {
-                        moves.push((Fingerprint::of_marker(&object), time_ms));
-                    }
-                }
-            }
+    /// If too few replicas answer.
+    pub async fn dismiss(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        let now = Dismissal(self.next_version().await?.stamp.wall_ms());
+        self.write_record(Some(bucket), &now, Consistency::Quorum)
+            .await
+    }
+
+    /// Ends the warning of one time, if there is one.
+    ///
+    /// # Errors
+    /// As [`Objects::history`].
+    pub async fn dismiss_one(&self, bucket: &BucketName, time_ms: u64) -> Result<(), ObjectError> {
+        self.answer(bucket, |it| it.ended.push(time_ms)).await
+    }
+
+    /// Ends the warnings that an undo of the whole bucket has covered. The undo causes no other.
+    ///
+    /// # Errors
+    /// As [`Objects::history`].
+    pub async fn note_undo(&self, bucket: &BucketName, time_ms: u64) -> Result<(), ObjectError> {
+        let undo = Some((time_ms, self.next_version().await?.stamp.wall_ms()));
+        self.answer(bucket, |it| (it.undo, it.is_purged) = (undo, false))
+            .await
+    }
+
+    /// Records that the versions from [`History::unwanted_after_ms`] on are dropped.
+    ///
+    /// # Errors
+    /// As [`Objects::history`].
+    pub async fn note_purge(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        self.answer(bucket, |it| it.is_purged = true).await
+    }
+
+    async fn answer(
+        &self,
+        bucket: &BucketName,
+        change: impl FnOnce(&mut Answers),
+    ) -> Result<(), ObjectError> {
+        let mut history = self.history(bucket).await?;
+        let ended = history
+            .bursts()
+            .into_iter()
+            .filter(|it| !history.stands(it));
+        history.answers.ended = ended.map(|it| it.time_ms).collect();
+        change(&mut history.answers);
+        self.write_record(Some(bucket), &history.answers, Consistency::Quorum)
+            .await?;
+        // Older releases know only the dismissal.
+        let last_ms = history.bursts().last().map_or(0, |it| it.time_ms + 1);
+        let until_ms = history.answers.undo.map_or(0, |it| it.1).max(last_ms);
+        if history.warning().is_none() && until_ms > history.dismissed_ms {
+            self.write_record(Some(bucket), &Dismissal(until_ms), Consistency::Quorum)
+                .await?;
         }
-        moves.sort_unstable();
-        Ok(Moves(moves))
+        Ok(())
     }
 }
 
-/// Finds the first content of a name since a time, given its entries from the newest.
-#[derive(Debug, Default)]
-pub(super) struct FirstContent {
-    /// The previous entry: its time, its content, and when that content was replaced.
-    newer: Option<(u64, Option<Fingerprint>, Option<u64>)>,
-    /// The oldest so far: the object, the time of its write and that of its replacement.
-    first: Option<(Object, u64, Option<u64>)>,
+/// Collects the findings of a pass.
+pub(super) struct Survey {
+    detector: Detector,
+    found: Findings,
+    /// The oldest content of the current name so far, which older entries may prolong.
+    open: Option<(File<'static>, Option<End>)>,
+    /// The end that the previous entry gives to the next older one.
+    newer: Option<End>,
 }
 
-impl FirstContent {
-    pub(super) fn add(&mut self, row: &Row, since_ms: u64) {
+impl Survey {
+    pub(super) fn new(history: &History, now_ms: u64) -> Self {
+        let times = [
+            history.oldest_ms(),
+            history.dismissed_ms,
+            history.answers.undo.map_or(0, |it| it.1),
+            // The rest of a burst that the owner has accepted is a new one.
+            history
+                .bursts()
+                .last()
+                .map_or(0, |it| it.end_ms + u64::from(!history.stands(it))),
+        ];
+        let since_ms = times
+            .into_iter()
+            .fold(now_ms.saturating_sub(WINDOW_MS), u64::max);
+        Survey {
+            detector: Detector::new(since_ms, Sample::default()),
+            found: Findings::default(),
+            open: None,
+            newer: None,
+        }
+    }
+
+    /// Takes the entries of a name, from the newest.
+    pub(super) fn add(&mut self, name: &Name, row: &Row) {
         let (object, written_ms) = (row.entry.object.as_ref(), row.id.time_ms());
-        let content = object.map(Fingerprint::of);
-        let ended_ms = match self.newer {
-            Some((_, newer, ended_ms)) if newer == content => ended_ms,
-            newer => row.ended_ms(newer.map(|it| it.0)),
-        };
-        self.newer = Some((written_ms, content, ended_ms));
-        if let Some(object) = object.filter(|it| it.size() > 0)
-            && ended_ms.is_none_or(|ended_ms| ended_ms > since_ms)
+        let is_removal = self.newer.is_none_or(|it| it.is_removal);
+        let ended_ms = row
+            .ended_ms(self.newer.map(|it| it.time_ms))
+            .filter(|_| !name.is_current(row));
+        self.newer = Some(End {
+            time_ms: written_ms,
+            is_removal: object.is_none(),
+        });
+        if let Some(object) = object
+            .filter(|_| row.entry.is_numbered && row.place == Place::Log && !name.is_current(row))
         {
-            self.first = Some((object.clone(), written_ms.max(since_ms), ended_ms));
+            let (count, bytes) = self.found.numbered;
+            self.found.numbered = (count + 1, bytes.saturating_add(object.size()));
+        }
+        let file = object.filter(|it| it.size() > 0).map(|it| File {
+            key: "",
+            content: hash(it.size(), &it.md5),
+            bytes: it.size(),
+            written_ms,
+        });
+        match (&mut self.open, file) {
+            (Some((open, _)), Some(file)) if open.content == file.content => *open = file,
+            _ => {
+                self.close(name);
+                self.open = file.map(|it| {
+                    (
+                        it,
+                        ended_ms.map(|time_ms| End {
+                            time_ms,
+                            is_removal,
+                        }),
+                    )
+                });
+            }
         }
     }
 
-    /// Counts the name, whose object is now `current`.
-    pub(super) fn count(self, current: Option<&Object>, moves: &Moves, losses: &mut Losses) {
-        let Some((first, written_ms, ended_ms)) = self.first else {
+    pub(super) fn end_name(&mut self, name: &Name) {
+        self.close(name);
+        self.newer = None;
+    }
+
+    fn close(&mut self, name: &Name) {
+        let key = name.name.key();
+        let Some((file, end)) = self.open.take().filter(|_| !is_temporary(key)) else {
             return;
         };
-        let is_current = current.map(Fingerprint::of) == Some(Fingerprint::of(&first));
-        let lost_ms = ended_ms.filter(|_| !is_current && !moves.has(&first, ended_ms));
-        losses.add(written_ms, lost_ms, first.size());
-    }
-}
-
-/// A number of files, and their bytes.
-type Amount = [u64; 2];
-
-fn add(sum: &mut Amount, more: Amount) {
-    *sum = [sum[0] + more[0], sum[1].saturating_add(more[1])];
-}
-
-/// The events within a short time.
-#[derive(Clone, Copy, Debug, Default)]
-struct Bin {
-    /// Contents that were written, and are still current.
-    intact: Amount,
-    /// Contents that were written, and are lost now.
-    written: Amount,
-    /// Contents that were lost, and the time of the first of them.
-    lost: Amount,
-    first_loss_ms: Option<u64>,
-}
-
-/// The first contents of all names, over time.
-#[derive(Debug, Default)]
-pub(super) struct Losses {
-    /// By the time in milliseconds, shifted right by `shift`.
-    bins: BTreeMap<u64, Bin>,
-    shift: u32,
-}
-
-impl Losses {
-    fn add(&mut self, written_ms: u64, lost_ms: Option<u64>, bytes: u64) {
-        let mut bin = Bin::default();
-        match lost_ms {
-            Some(_) => bin.written = [1, bytes],
-            None => bin.intact = [1, bytes],
+        self.detector.add(File { key, ..file }, end);
+        let Findings {
+            first_ms, hours, ..
+        } = &mut self.found;
+        *first_ms = Some(first_ms.unwrap_or(u64::MAX).min(file.written_ms));
+        hours
+            .entry(file.written_ms / HOUR_MS * HOUR_MS)
+            .or_default()
+            .written += 1;
+        if let Some(End {
+            time_ms,
+            is_removal,
+        }) = end
+        {
+            let hour = hours.entry(time_ms / HOUR_MS * HOUR_MS).or_default();
+            hour.before_ms = Some(
+                hour.before_ms
+                    .unwrap_or(u64::MAX)
+                    .min(time_ms.saturating_sub(1)),
+            );
+            hour.removed += u64::from(is_removal);
+            hour.replaced += u64::from(!is_removal);
         }
-        self.merge(written_ms >> self.shift, bin);
-        if let Some(lost_ms) = lost_ms.map(|it| it.max(written_ms)) {
-            let bin = Bin {
-                lost: [1, bytes],
-                first_loss_ms: Some(lost_ms),
-                ..Bin::default()
-            };
-            self.merge(lost_ms >> self.shift, bin);
-        }
-        while self.bins.len() > BINS_MAX {
-            self.shift += 1;
-            for (at, bin) in std::mem::take(&mut self.bins) {
-                self.merge(at >> 1, bin);
-            }
+        while hours.len() > HOURS_MAX {
+            hours.pop_first();
         }
     }
 
-    fn merge(&mut self, at: u64, more: Bin) {
-        let bin = self.bins.entry(at).or_default();
-        add(&mut bin.intact, more.intact);
-        add(&mut bin.written, more.written);
-        add(&mut bin.lost, more.lost);
-        bin.first_loss_ms = bin
-            .first_loss_ms
-            .into_iter()
-            .chain(more.first_loss_ms)
-            .min();
-    }
-
-    /// Returns the first run of times, each just before a loss, at which too much was present that
-    /// is lost now.
-    fn alarming(&self) -> Vec<Warning> {
-        let (mut intact, mut doomed, mut run) = (Amount::default(), Amount::default(), Vec::new());
-        for bin in self.bins.values() {
-            add(&mut intact, bin.intact);
-            add(&mut doomed, bin.written);
-            if let Some(lost_ms) = bin.first_loss_ms {
-                let [files, bytes] = doomed;
-                if files >= FILES_MIN && (files > intact[0] / 2 || bytes > intact[1] / 2) {
-                    let time_ms = lost_ms.saturating_sub(1);
-                    run.push(Warning {
-                        time_ms,
-                        files,
-                        bytes,
-                    });
-                } else if !run.is_empty() {
-                    break;
-                }
-            }
-            doomed = [0, 1].map(|it| doomed[it].saturating_sub(bin.lost[it]));
-        }
-        run
-    }
-
-    /// Returns the warning, if one is due. Its time precedes the burst in which nearly all losses
-    /// happened, so that an undo keeps the ordinary changes of the days before.
-    pub(super) fn warning(&self) -> Option<Warning> {
-        let run = self.alarming();
-        let (peak, most) = run
-            .iter()
-            .map(|it| it.files)
-            .enumerate()
-            .max_by_key(|it| it.1)?;
-        let mut at = run.iter().rposition(|it| it.files >= most - most / 20)?;
-        while at > peak && run[at].time_ms - run[at - 1].time_ms < HOUR_MS {
-            at -= 1;
-        }
-        Some(run[at])
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DAY_MS: u64 = 24 * HOUR_MS;
-
-    /// Each group is a number of files, the time of their write and that of the first one's loss.
-    fn warning(groups: &[(u64, u64, Option<u64>)]) -> Option<(u64, u64)> {
-        let mut losses = Losses::default();
-        for &(count, written_ms, lost_ms) in groups {
-            (0..count).for_each(|it| losses.add(written_ms, lost_ms.map(|ms| ms + it * 50), 10));
-        }
-        assert!(losses.bins.len() <= BINS_MAX);
-        losses.warning().map(|it| (it.time_ms, it.files))
-    }
-
-    #[test]
-    fn over_a_third_and_three_files_cause_a_warning() {
-        assert_eq!(warning(&[(2, 0, Some(9))]), None);
-        assert_eq!(warning(&[(3, 0, Some(9)), (6, 0, None)]), None);
-        assert_eq!(warning(&[(3, 0, Some(9)), (5, 0, None)]), Some((8, 3)));
-    }
-
-    #[test]
-    fn new_files_do_not_dilute_the_loss() {
-        assert_eq!(
-            warning(&[(10, 0, Some(9)), (1_000, 600, None)]),
-            Some((8, 10))
+    /// Returns the findings. `history` was read after the walk.
+    pub(super) fn finish(self, history: &History, now_ms: u64) -> Findings {
+        let (mut bursts, first_ms) = (
+            history.bursts(),
+            history.findings.first_ms.or(self.found.first_ms),
         );
-    }
-
-    #[test]
-    fn time_follows_the_last_backup_and_the_edits_of_earlier_days() {
-        let attack = 5 * DAY_MS;
-        let groups = [
-            (50_000, 0, Some(attack)),
-            (40, 0, Some(DAY_MS)),
-            (7, attack - 5_000, Some(attack + 700)),
-        ];
-        assert_eq!(warning(&groups), Some((attack - 1, 50_007)));
-    }
-
-    #[test]
-    fn junk_that_comes_and_goes_afterwards_does_not_move_the_time() {
-        assert_eq!(
-            warning(&[(10, 0, Some(9)), (500, 900, Some(1_000))]),
-            Some((8, 10))
-        );
+        // A clock that was ahead must not hide the bursts that follow.
+        bursts
+            .iter_mut()
+            .for_each(|it| it.end_ms = it.end_ms.min(now_ms));
+        if history.settings.is_some_and(|it| it.warns && it.keep_s > 0) {
+            let is_first = bursts.is_empty() && history.dismissed_ms == 0;
+            self.detector
+                .finish(first_ms.filter(|_| is_first))
+                .extend(&mut bursts);
+        }
+        bursts.retain(|it| {
+            history.stands(it) || it.end_ms.max(history.answered_ms(it)) + WINDOW_MS > now_ms
+        });
+        while bursts.len() > BURSTS_MAX {
+            bursts.remove(
+                bursts
+                    .iter()
+                    .position(|it| !history.stands(it))
+                    .unwrap_or(1),
+            );
+        }
+        Findings {
+            first_ms,
+            bursts,
+            ..self.found
+        }
     }
 }

@@ -73,10 +73,58 @@ impl<R: Ring> Objects<R> {
                 _ => self.check_reserve().await?,
             }
         }
-        let version = self.next_version().await?;
-        let (head, copies) = self.log_change(name, change, version).await?;
+        let mut version = self.next_version().await?;
+        let (mut head, mut copies) = self.log_change(name, change, version).await?;
+        // Either a move finds this entry (`remove_moved`), or this read finds the move's removal.
+        if exists
+            && head.is_some()
+            && change.versioning != Versioning::Enabled
+            && matches!(
+                self.read_record(key::object(name)).await,
+                Err(CallError::NotFound)
+            )
+        {
+            version = self.next_version().await?;
+            (head, copies) = self.log_change(name, change, version).await?;
+        }
         let written = self.write_at(key::object(name), head, version, change.hold);
         Ok(Some((version, written.await?.min(copies))))
+    }
+
+    /// Removes the version that a move has copied. An upload that came between them stays current.
+    pub(in crate::object) async fn remove_moved(
+        &self,
+        name: &ObjectName,
+        source: VersionId,
+        change: Change<'_>,
+    ) -> Result<Option<Version>, ObjectError> {
+        self.log_head(name, change.hold).await?;
+        if self.current(name).await?.is_none_or(|it| it.id != source) {
+            return Ok(None);
+        }
+        // The second version replaces only the marker, and no write that follows it.
+        let (version, above) = (self.next_version().await?, self.next_version().await?);
+        self.log_change(name, change, version).await?;
+        self.write_at(key::object(name), None, version, change.hold)
+            .await?;
+        let mut log = Stream::new(LOG, &format!("{name}\0"), true);
+        let older = log
+            .entry_before(self, &name.to_string(), Some(VersionId::of(version)))
+            .await?;
+        let Some(upload) = older
+            .filter(|it| it.id > source)
+            .and_then(|it| it.entry.object)
+        else {
+            return Ok(Some(version));
+        };
+        let change = Change {
+            object: Some(&upload),
+            ..change
+        };
+        let (head, _) = self.log_change(name, change, above).await?;
+        self.write_at(key::object(name), head, above, change.hold)
+            .await?;
+        Ok(None)
     }
 
     /// Refuses to add a record where blocks are refused, so that room is left for an undo.

@@ -3,17 +3,19 @@
 //! | Form | Examples |
 //! |---|---|
 //! | an age | `3d`, `90m`, `2 hours ago` |
-//! | a day, with or without a time | `yesterday 18:00`, `last tuesday`, `2026-12-22` |
+//! | a day, with or without a time | `yesterday 18:00`, `last tuesday`, `2026-12-22`, `Dec 22` |
 //! | a time of day, the last one that has passed | `18:00`, `6pm` |
 //! | RFC 3339 | `2026-12-22T18:00:00+01:00` |
+//! | as roundel prints it | `Tuesday 2026-12-22 18:00:00 Europe/Berlin` |
 //!
-//! A day without a time means its end; today means its beginning.
+//! A day without a time means its end; today means its beginning. Seconds that are followed by the
+//! name of a zone mean their end too, so the time beside a listed file includes that file.
 
 use tz::{TimeZone, UtcDateTime};
 
 use super::{DAY_SECONDS, offset, parse_zone, to_utc};
 
-const TEXT_BYTES_MAX: usize = 64;
+const TEXT_BYTES_MAX: usize = 96;
 const DAY_MS: i64 = DAY_SECONDS * 1_000;
 /// From Thursday, the weekday of 1 January 1970.
 const WEEKDAYS: [&str; 7] = [
@@ -25,13 +27,17 @@ const WEEKDAYS: [&str; 7] = [
     "tuesday",
     "wednesday",
 ];
-const UNITS: [(&str, i64); 5] = [
+const UNITS: [(&str, i64); 7] = [
     ("s sec secs second seconds", 1),
     ("m min mins minute minutes", 60),
     ("h hr hrs hour hours", 3_600),
     ("d day days", DAY_SECONDS),
     ("w week weeks", 7 * DAY_SECONDS),
+    ("mo month months", 30 * DAY_SECONDS),
+    ("y yr year years", 365 * DAY_SECONDS),
 ];
+const MONTHS: &str =
+    "january february march april may june july august september october november december";
 
 /// The reason why a text is not a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,12 +61,22 @@ pub enum MomentError {
 /// # Errors
 /// Any [`MomentError`].
 pub fn parse(text: &str, zone: &str, now_ms: u64) -> Result<u64, MomentError> {
-    let zone = parse_zone(zone).unwrap_or_else(TimeZone::utc);
-    let words = text
-        .split_whitespace()
-        .take(TEXT_BYTES_MAX)
-        .filter(|it| *it != "at");
-    let text = Vec::from_iter(words).join(" ").to_ascii_lowercase();
+    let words = text.split_whitespace().take(TEXT_BYTES_MAX);
+    let mut words = Vec::from_iter(words.filter(|it| *it != "at"));
+    let is_zone = |it: &&&str| it.contains('/') || **it == "UTC" || **it == zone;
+    let named = words.last().filter(is_zone).and_then(|it| parse_zone(it));
+    words.truncate(words.len() - usize::from(named.is_some()));
+    let mut text = words.join(" ").to_ascii_lowercase();
+    if named.is_some()
+        && text.matches(':').count() == 2
+        && !text.contains(['.', '+'])
+        && text.ends_with(char::is_numeric)
+    {
+        text += ".999";
+    }
+    let zone = named
+        .or_else(|| parse_zone(zone))
+        .unwrap_or_else(TimeZone::utc);
     let time_ms = i64::try_from(now_ms)
         .ok()
         .filter(|_| text.len() <= TEXT_BYTES_MAX)
@@ -107,13 +123,15 @@ fn day_and_time(text: &str, zone: &TimeZone, now_ms: i64) -> Option<i64> {
         local_ms.div_euclid(DAY_MS),
         text.strip_prefix("last ").unwrap_or(text),
     );
-    let dated = text
-        .split_at_checked(10)
-        .and_then(|(day, rest)| Some((date(day)?, rest.strip_prefix('t').unwrap_or(rest))));
     let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
     let weekday = WEEKDAYS
         .iter()
         .position(|it| word.len() >= 3 && it.starts_with(word));
+    let date_text = weekday.map_or(text, |_| rest);
+    let dated = date_text
+        .split_at_checked(10)
+        .and_then(|(day, rest)| Some((date(day)?, rest.strip_prefix('t').unwrap_or(rest))))
+        .or_else(|| date_with_month(date_text, today));
     let (day, time) = match (dated, word, weekday) {
         (Some((day, time)), ..) => (Some(day), time.trim()),
         (_, "today", _) => (Some(today), rest),
@@ -161,6 +179,39 @@ fn date(text: &str) -> Option<i64> {
     Some(midnight.unix_time() / DAY_SECONDS)
 }
 
+/// Reads `dec 22`, `22 december` or `dec 22, 2026`. Returns the days since 1970, and the rest of the
+/// text. Without a year it is the last such day.
+fn date_with_month(text: &str, today: i64) -> Option<(i64, &str)> {
+    fn word(text: &str) -> (&str, &str) {
+        let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
+        (word.trim_end_matches([',', '.']), rest)
+    }
+    let month = |word: &str| {
+        MONTHS
+            .split(' ')
+            .position(|it| word.len() >= 3 && it.starts_with(word))
+    };
+    let ((first, _), (second, rest)) = (word(text), word(word(text).1));
+    let (month, day) = month(first)
+        .zip(number(second))
+        .or(month(second).zip(number(first)))?;
+    let in_year = |year: i64| date(&format!("{year}-{}-{day}", month + 1));
+    let now = i64::from(
+        UtcDateTime::from_timespec(today * DAY_SECONDS, 0)
+            .ok()?
+            .year(),
+    );
+    match number(word(rest).0).filter(|it| *it > 999) {
+        Some(year) => Some((in_year(year)?, word(rest).1)),
+        None => Some((
+            (now - 4..=now)
+                .filter_map(in_year)
+                .rfind(|it| *it <= today)?,
+            rest,
+        )),
+    }
+}
+
 /// Reads `18:00`, `18:00:30.250` or `6:30 pm`.
 fn time_of_day_ms(text: &str) -> Option<i64> {
     let half = ["am", "pm"].iter().position(|it| text.ends_with(it));
@@ -206,6 +257,14 @@ mod tests {
             ("11:30", "10-27 10:30:00"),
             ("12:30", "10-26 11:30:00"),
             ("12am", "10-26 23:00:00"),
+            ("Oct 22", "10-22 21:59:59"),
+            ("22 October 2026 8:15", "10-22 06:15:00"),
+            ("Oct 22, 6 pm", "10-22 16:00:00"),
+            ("1mo", "09-27 11:00:00"),
+            (
+                "Thursday 2026-10-22 08:15:30.250 Asia/Tokyo",
+                "10-21 23:15:30",
+            ),
             ("2026-10-22", "10-22 21:59:59"),
             ("2026-10-22T08:15", "10-22 06:15:00"),
             ("2026-10-22 08:15:30 UTC", "10-22 08:15:30"),
@@ -219,6 +278,11 @@ mod tests {
             );
         }
         assert_eq!(parse("1970-01-01T00:00:01.0259Z", "", NOW_MS), Ok(1_025));
+        assert_eq!(
+            parse("1970-01-01 00:00:01 UTC", "Asia/Tokyo", NOW_MS),
+            Ok(1_999)
+        );
+        assert_eq!(parse("Dec 22", "", NOW_MS), parse("2025-12-22", "", NOW_MS));
         assert_eq!(weekday(NOW_MS), "Tuesday");
     }
 
@@ -241,7 +305,7 @@ mod tests {
             "-3d",
             "99999w",
             "tomorrow",
-            "3 months",
+            "Feb 30",
         ];
         for text in invalid {
             assert_eq!(
@@ -255,7 +319,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_text_panics(
-            text in "([0-9]{1,10}|[-:./ tzé+]|am|pm|sun|2026-10-22|w){0,8}",
+            text in "([0-9]{1,10}|[-:./ tzé+]|am|pm|sun|dec| UTC|2026-10-22|w){0,8}",
             now_ms in 0..1_u64 << 48,
         ) {
             let _ = parse(&text, "Pacific/Auckland", now_ms);

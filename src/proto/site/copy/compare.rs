@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::hold::{Baselines, Departure, Restic};
+use super::hold::Census;
 use super::{Pass, Stop};
 use crate::object::Ring;
+use crate::object::detector::name::Restic;
 use crate::site::collection::{Collection, bounds};
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
 use roundel_wire::site::{Comparison, Head, Origin, Request};
@@ -60,19 +61,17 @@ pub(super) struct Difference {
     /// The oldest of the lacking objects, by time and key.
     pub(super) wanted: BTreeMap<(u64, String), Wanted>,
     /// The first removed objects. They go from the last one, so that none outlasts what it needs.
-    pub(super) removals: BTreeMap<(Option<Restic>, u64, String), (Head, Departure)>,
+    pub(super) removals: BTreeMap<(Option<Restic>, u64, String), Head>,
     /// The first objects of which only the date or the metadata differs.
     pub(super) touched: Vec<Head>,
-    /// The stored baselines, with the losses of this comparison.
-    pub(super) baselines: Baselines,
-    /// The cost of the removed objects that belonged to a restic repository.
-    pub(super) pruned_cost: u64,
-    /// The source still has one of the copy's restic snapshots.
-    pub(super) keeps_snapshot: bool,
+    /// All objects of both sides, unless this is a restore.
+    pub(super) census: Option<Census>,
+    /// A removed object belonged to a restic repository.
+    pub(super) is_pruned: bool,
+    /// The source may be out of date, so its list cannot end a hold.
+    pub(super) is_stale: bool,
     /// A pack or index of restic was written during the comparison, and is left for the next.
     pub(super) is_repacking: bool,
-    /// The date of the copy's newest object, apart from any in the future.
-    pub(super) newest_ms: u64,
     /// The number of objects that the source has listed.
     listed: u64,
     /// The source's clock at its first response.
@@ -82,28 +81,20 @@ pub(super) struct Difference {
 }
 
 impl Difference {
-    /// Returns the cost of the source's objects.
-    pub(super) fn source_cost(&self) -> u64 {
-        let gone = self.removed.cost + self.replaced.cost;
-        self.present
-            .cost
-            .saturating_sub(gone)
-            .saturating_add(self.lacking.cost)
+    fn count(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
+        if let Some(census) = &mut self.census {
+            census.add(mine, theirs);
+        }
     }
 
-    /// Adds an object that the source no longer has. `next` is the source's key that follows it.
-    fn add_removed(&mut self, mine: Head, next: &str) {
+    /// Adds an object that the source no longer has.
+    fn add_removed(&mut self, mine: Head) {
         let role = Restic::of(&mine.key);
-        let departure = match next.strip_prefix(&mine.key) {
-            Some(added) if added.starts_with('.') => Departure::Rewritten,
-            _ if role.is_some() => Departure::Pruned,
-            _ => Departure::Removed,
-        };
         self.removed.add(&mine);
-        self.pruned_cost += u64::from(departure == Departure::Pruned) * cost(&mine);
-        self.baselines.add(departure, mine.time_ms, cost(&mine));
+        self.is_pruned |= role.is_some();
+        self.count(Some(&mine), None);
         self.removals
-            .insert((role, mine.time_ms, mine.key.clone()), (mine, departure));
+            .insert((role, mine.time_ms, mine.key.clone()), mine);
         if self.removals.len() > BATCH_MAX {
             self.removals.pop_first();
         }
@@ -113,8 +104,6 @@ impl Difference {
         self.lacking.add(&head);
         if let Some(mine) = mine {
             self.replaced.add(mine);
-            self.baselines
-                .add(Departure::Rewritten, mine.time_ms, cost(mine));
         }
         let replaces = mine.cloned();
         let order = (head.time_ms, head.key.clone());
@@ -128,24 +117,20 @@ impl Difference {
     fn merge(&mut self, theirs: Vec<Head>, mine: &mut VecDeque<Head>, now_ms: u64, is_copy: bool) {
         let began_ms = *self.began_ms.get_or_insert(now_ms);
         self.source_ms = Some(now_ms);
-        let dates = mine.iter().map(|it| it.time_ms).filter(|it| *it <= now_ms);
-        self.newest_ms = dates.fold(self.newest_ms, u64::max);
         for head in theirs {
             self.listed += 1;
             while mine.front().is_some_and(|it| it.key < head.key) {
                 let removed = mine.pop_front().filter(|_| is_copy);
-                removed
-                    .into_iter()
-                    .for_each(|it| self.add_removed(it, &head.key));
+                removed.into_iter().for_each(|it| self.add_removed(it));
             }
             let is_known = mine.front().is_some_and(|it| it.key == head.key);
             let known = is_known.then(|| mine.pop_front()).flatten();
             // Such an object may refer to others in ranges that were compared before they were
             // written. One from the future has a wrong date, and would wait forever.
             let is_new = head.time_ms > began_ms && head.time_ms <= now_ms;
+            self.count(known.as_ref(), Some(&head));
             match &known {
                 Some(it) if !is_copy || (it.size, &it.etag) == (head.size, &head.etag) => {
-                    self.keeps_snapshot |= Restic::of(&it.key) == Some(Restic::Snapshot);
                     if *it != head && self.touched.len() < BATCH_MAX {
                         self.touched.push(head);
                     }
@@ -169,8 +154,11 @@ impl<R: Ring> Pass<'_, R> {
         };
         let (mut difference, [mut after, last]) =
             (Difference::default(), bounds(self.plan.origin.part().0));
-        difference.baselines = self.baselines.clone().unwrap_or_default();
-        difference.baselines.open();
+        let has_keys = !self.copies_bucket();
+        difference.census = self
+            .past
+            .as_mut()
+            .map(|it| it.census(self.began_ms, has_keys));
         if let Share::Keys(_) = self.plan.origin.share() {
             // No key counts as new, or a busy one would never be copied.
             difference.began_ms = Some(u64::MAX);
@@ -230,12 +218,13 @@ impl<R: Ring> Pass<'_, R> {
             after = theirs.last().map(|head| head.key.clone());
             difference.merge(theirs, &mut mine, comparison.now_ms, is_copy);
             difference.touched.retain(|_| !is_stale);
+            difference.is_stale |= is_stale;
             if difference.listed > listed_max {
                 return Err(CopyProblem::TooMany.into());
             }
             if !comparison.has_more {
                 let removed = mine.into_iter().filter(|_| is_copy);
-                removed.for_each(|head| difference.add_removed(head, ""));
+                removed.for_each(|head| difference.add_removed(head));
                 return Ok(());
             }
         }

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use super::compare::{Wanted, cost};
 use super::download::Download;
-use super::hold::{Departure, Restic};
 use super::{Host, Pass, Response, Stop};
+use crate::object::detector::name::Restic;
 use crate::object::{Condition, ObjectError, Ring};
 use crate::site::collection::restoring_call;
 use crate::site::link::BULK_REQUESTS_MAX;
@@ -267,7 +267,7 @@ impl<'a, R: Ring> Pass<'a, R> {
                     let more = size.saturating_sub(one.head.size);
                     budget.limit_left = budget.limit_left.saturating_sub(more);
                     if let Some(old) = &one.replaces {
-                        self.count_loss(old, Departure::Rewritten).await?;
+                        self.count_loss(old, false).await?;
                     }
                 }
                 Err(Miss::Stop(stop)) => return Err(stop),

@@ -1,164 +1,128 @@
 //! Decides whether the source has lost so much that the copy must wait for its owner.
 //!
-//! A pass that finds losses records what the copy holds, as a *baseline*. The copy is held if the
-//! losses since a baseline, with those of the pass, are over half of it.
-//!
-//! | A file that is | Counts |
-//! |---|---|
-//! | overwritten, or renamed by adding an extension | for [`WINDOW_MS`] |
-//! | removed | for [`REMOVAL_WINDOW_MS`], and then as far as the source has shrunk |
-//! | pruned from a restic repository that keeps a snapshot | as far as the source has shrunk |
+//! `object/detector` has the rules. A copy need not have history, so it stores a sample of the
+//! files that have left it lately. A file counts as lost at the pass that finds it missing.
 
 use serde::{Deserialize, Serialize};
 
+use super::compare::cost;
+use crate::object::detector::{Detector, End, File, Sample, WINDOW_MS, hash, name};
 use roundel_base::object::Stored;
+use roundel_wire::site::Head;
 
-const HOUR_MS: u64 = 3_600_000;
-/// Two weeks, so that the first losses are still among the old objects when the hold begins.
-const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
-/// Three nightly runs, so that a week of rotating dumps is not held.
-const REMOVAL_WINDOW_MS: u64 = 60 * HOUR_MS;
-/// Baselines are this far apart, unless the copy has grown by an eighth.
-const SPACING_MS: u64 = 12 * HOUR_MS;
-const BASELINES_MAX: usize = 64;
-/// Fewer files than this change in ordinary use, whatever their size.
-const FILES_MIN: u64 = 5;
-/// From this many on, half of the files count like half of the bytes.
-const MANY_FILES: u64 = 20;
+/// The departures that are stored, at about 40 bytes each.
+const DEPARTURES_MAX: usize = 4_096;
 
-/// How a file leaves the copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Departure {
-    Rewritten,
-    Removed,
-    Pruned,
-}
-
-/// The losses of a baseline.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Losses {
-    /// Both are indexed by [`Departure`].
-    objects: [u64; 3],
-    cost: [u64; 3],
-    /// The cost of the largest rewritten file, which may be a nightly dump.
-    largest: u64,
-}
-
-/// An earlier state of the copy, against which later changes are measured.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Baseline {
-    /// The keeper's wall clock then.
-    at_ms: u64,
-    /// The source's date of the newest file then.
-    newest_ms: u64,
-    objects: u64,
-    cost: u64,
-    lost: Losses,
-}
-
-/// The baselines of a copy, oldest first.
+/// The stored past of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Baselines(Vec<Baseline>);
+pub(crate) struct Past {
+    departures: Sample,
+    /// The date of the oldest file that the first pass found; 0 once the owner has accepted losses.
+    first_ms: Option<u64>,
+    /// The number of files that the source had lost when the hold began; 0 if unknown.
+    held_files: u64,
+}
 
-impl Stored for Baselines {}
+impl Stored for Past {}
 
-impl Baselines {
-    /// Drops the baselines that have left the window.
-    pub(super) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|it| now_ms.abs_diff(it.at_ms) <= WINDOW_MS);
-    }
+/// The files of one comparison.
+#[derive(Debug, Default)]
+pub(crate) struct Census {
+    detector: Detector,
+    now_ms: u64,
+    oldest_ms: Option<u64>,
+    /// The files are keys, whose values are replaced all the time, and are often equal.
+    has_keys: bool,
+}
 
-    /// Returns the time of the newest baseline.
-    pub(super) fn newest_at(&self) -> Option<u64> {
-        self.0.last().map(|it| it.at_ms)
-    }
-
-    /// Adds a baseline for the copy as it is, against which all that a comparison finds is counted.
-    pub(super) fn open(&mut self) {
-        self.0.push(Baseline {
-            newest_ms: u64::MAX,
-            ..Baseline::default()
-        });
-    }
-
-    /// Gives that baseline its time and size, after the comparison.
-    pub(super) fn close(&mut self, at_ms: u64, objects: u64, cost: u64) {
-        if let Some(last) = self.0.last_mut() {
-            (last.at_ms, last.objects, last.cost) = (at_ms, objects, cost);
+impl Past {
+    /// Returns the past of a copy whose losses the owner has accepted.
+    pub(crate) fn accepted() -> Self {
+        Past {
+            first_ms: Some(0),
+            ..Past::default()
         }
     }
 
-    /// Adds a baseline, unless a recent one is like it.
-    pub(super) fn begin(&mut self, at_ms: u64, newest_ms: u64, objects: u64, cost: u64) {
-        let is_like =
-            |it: &Baseline| at_ms.abs_diff(it.at_ms) < SPACING_MS && cost <= it.cost + it.cost / 8;
-        if !self.0.last().is_some_and(is_like) {
-            self.0.truncate(BASELINES_MAX - 1);
-            let lost = Losses::default();
-            self.0.push(Baseline {
-                at_ms,
-                newest_ms,
-                objects,
-                cost,
-                lost,
-            });
+    /// Begins a comparison.
+    pub(crate) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
+        self.departures.expire(now_ms, DEPARTURES_MAX);
+        let detector = Detector::new(now_ms.saturating_sub(WINDOW_MS), self.departures.clone());
+        Census {
+            detector,
+            now_ms,
+            oldest_ms: None,
+            has_keys,
         }
     }
 
-    /// Counts a file of this date against the baselines that had it. Returns whether one did.
-    pub(super) fn add(&mut self, departure: Departure, time_ms: u64, cost: u64) -> bool {
-        let mut is_counted = false;
-        for Baseline { lost, .. } in self.0.iter_mut().filter(|it| time_ms <= it.newest_ms) {
-            lost.objects[departure as usize] += 1;
-            lost.cost[departure as usize] += cost;
-            if departure == Departure::Rewritten {
-                lost.largest = lost.largest.max(cost);
+    /// Returns whether the copy is held. A hold lasts until most of its files are back.
+    pub(crate) fn judge(&mut self, census: Census, was_held: bool) -> bool {
+        self.first_ms = self
+            .first_ms
+            .or(census.oldest_ms.filter(|_| !census.has_keys));
+        let losses = census.detector.finish(self.first_ms);
+        let files = losses.count_at(census.now_ms);
+        if was_held && files > self.held_files / 2 {
+            return true;
+        }
+        let is_held = files > 0 && losses.alarm(0, 1).is_some();
+        self.held_files = if is_held { files } else { 0 };
+        is_held
+    }
+
+    /// Records that an object has left the copy in the pass of `time_ms`.
+    pub(crate) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
+        if !name::is_temporary(&head.key) {
+            let end = End {
+                time_ms,
+                is_removal,
+            };
+            self.departures
+                .add(file_of(head, time_ms), Some(end), DEPARTURES_MAX);
+        }
+    }
+}
+
+impl Census {
+    /// Adds a name, with the object of the copy and that of the source.
+    pub(crate) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
+        let [mine, theirs] = [mine, theirs].map(|head| {
+            let file = file_of(head?, self.now_ms);
+            match self.has_keys {
+                true => Some(File {
+                    content: hash(0, file.key.as_bytes()),
+                    written_ms: self.now_ms.saturating_sub(1),
+                    ..file
+                }),
+                false => Some(file).filter(|it| !name::is_temporary(it.key)),
             }
-            is_counted = true;
-        }
-        is_counted
-    }
-
-    /// Returns whether over half of a baseline is lost. The source now has `source_cost`.
-    pub(super) fn is_half_lost(&self, now_ms: u64, source_cost: u64) -> bool {
-        self.0.iter().any(|it| {
-            let Losses {
-                objects,
-                cost,
-                largest,
-            } = it.lost;
-            let in_full = 1 + usize::from(now_ms.abs_diff(it.at_ms) <= REMOVAL_WINDOW_MS);
-            let sum = |all: &[u64]| all.iter().sum::<u64>();
-            let shrunk = it.cost.saturating_sub(source_cost);
-            let lost = sum(&cost[..in_full]).max(sum(&cost).min(shrunk + cost[0]));
-            let files = sum(&objects[..in_full]);
-            sum(&objects) >= FILES_MIN && lost - largest > it.cost.saturating_sub(largest) / 2
-                || files >= MANY_FILES && files > it.objects / 2
-        })
+        });
+        let written_ms = mine.or(theirs).map(|it| it.written_ms);
+        self.oldest_ms = self.oldest_ms.into_iter().chain(written_ms).min();
+        let is_same = mine.map(|it| it.content) == theirs.map(|it| it.content);
+        let end = End {
+            time_ms: self.now_ms,
+            is_removal: theirs.is_none(),
+        };
+        mine.inspect(|it| self.detector.add(*it, (!is_same).then_some(end)));
+        theirs
+            .filter(|_| !is_same)
+            .inspect(|it| self.detector.add_pending(*it));
     }
 }
 
-/// The role of a file in a restic repository. Each refers only to those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Restic {
-    Pack,
-    Index,
-    Snapshot,
-    Lock,
-}
-
-impl Restic {
-    pub(super) fn of(key: &str) -> Option<Self> {
-        let mut names = key.rsplit('/');
-        names
-            .next()
-            .filter(|it| it.len() == 64 && it.bytes().all(|it| it.is_ascii_hexdigit()))?;
-        match (names.next()?, names.next()) {
-            ("index", _) => Some(Restic::Index),
-            ("snapshots", _) => Some(Restic::Snapshot),
-            ("locks", _) => Some(Restic::Lock),
-            (_, Some("data")) => Some(Restic::Pack),
-            _ => None,
-        }
+fn file_of(head: &Head, now_ms: u64) -> File<'_> {
+    // Empty files are all equal, so that one is no sign of a move.
+    let identity = if head.size == 0 {
+        &head.key
+    } else {
+        &head.etag
+    };
+    File {
+        key: &head.key,
+        content: hash(head.size, identity.as_bytes()),
+        bytes: cost(head),
+        written_ms: head.time_ms.min(now_ms.saturating_sub(1)),
     }
 }

@@ -6,7 +6,7 @@
 //! | Step | Module | Work |
 //! |---|---|---|
 //! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
-//! | judge | `hold` | holds the copy if the source has lost over half of it |
+//! | judge | `hold` | holds the copy if the source has lost much of it |
 //! | expire | `old` | deletes the old objects whose days have passed |
 //! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
 //! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
@@ -23,7 +23,7 @@ mod compare;
 mod download;
 mod fetch;
 mod history;
-mod hold;
+pub(crate) mod hold;
 mod metadata;
 mod old;
 mod state;
@@ -38,7 +38,7 @@ pub use state::CopyState;
 use crate::object::history::Stopwatch;
 use crate::object::{ObjectError, Objects, Ring};
 use compare::Difference;
-use hold::Baselines;
+use hold::Past;
 use old::Folder;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
@@ -169,8 +169,12 @@ struct Pass<'a, R> {
     folder: Option<Folder>,
     /// An object was written or removed.
     has_written: bool,
-    /// `None` unless this is the copy of a bucket whose losses count.
-    baselines: Option<Baselines>,
+    /// The wall clock at the beginning, in milliseconds since 1970.
+    began_ms: u64,
+    /// `None` for a restore, and while the owner's acceptance counts.
+    past: Option<Past>,
+    /// The number of changes to `past` that are not stored.
+    unstored: usize,
     /// The copy was held when the pass began.
     was_held: bool,
     /// The copy's history keeps the removed and replaced objects.
@@ -196,7 +200,9 @@ pub async fn run<R: Ring>(
         status,
         folder: None,
         has_written: false,
-        baselines: None,
+        began_ms: host.now().wall.0,
+        past: None,
+        unstored: 0,
         was_held: false,
         skips_old: false,
         newest_entry: None,
@@ -204,6 +210,8 @@ pub async fn run<R: Ring>(
     pass.status.running = true;
     host.report(&pass.status);
     let result = pass.run().await;
+    let stored = pass.store_past().await;
+    let result = result.and_then(|outcome| Ok(stored.map(|()| outcome)?));
     pass.status.running = false;
     let outcome = match result {
         Ok(outcome) => {
@@ -229,10 +237,9 @@ pub async fn run<R: Ring>(
 
 impl<R: Ring> Pass<'_, R> {
     async fn run(&mut self) -> Result<Outcome, Stop> {
-        let began_ms = self.host.now().wall.0;
         let is_accepted = self.check_rules().await?;
-        if self.copies_bucket() {
-            self.load_baselines(is_accepted).await?;
+        if self.plan.rules.is_some() {
+            self.load_past(is_accepted).await?;
         }
         let mut difference = self.compare().await?;
         self.status = CopyStatus {
@@ -243,7 +250,7 @@ impl<R: Ring> Pass<'_, R> {
             problem: None,
             ..self.status.clone()
         };
-        let held = self.check_hold(&mut difference, is_accepted).await?;
+        let held = self.check_hold(&mut difference).await?;
         let old_cost = self.expire_old(held.is_some()).await?;
         let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(held.is_some())).await?);
         self.status.problem = held.map(CopyProblem::Held);
@@ -259,16 +266,19 @@ impl<R: Ring> Pass<'_, R> {
             (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
             // Removed objects must begin to age, or there would never be room again.
             (Err(Stop::Problem(problem)), None) if lacks_room(&problem) => {
-                match self.remove_all(&difference).await? {
-                    true => Err(problem.into()),
-                    false => Ok(Outcome::More),
+                if !self.remove_all(&difference).await? {
+                    return Ok(Outcome::More);
+                } else if problem.large_key().is_some() {
+                    // The copy has all that it can take, and must be restorable as such.
+                    Box::pin(self.record_complete()).await?;
                 }
+                Err(problem.into())
             }
             (Err(stop), _) => Err(stop),
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
             (_, Some(count)) => Err(CopyProblem::Held(count).into()),
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
-            (Ok(_), None) => self.finish(difference, began_ms, used).await,
+            (Ok(_), None) => self.finish(difference, used).await,
         }
     }
 
@@ -279,22 +289,17 @@ impl<R: Ring> Pass<'_, R> {
 
     /// Removes what the source has removed. Returns false if more is left for the next pass.
     async fn remove_all(&mut self, difference: &Difference) -> Result<bool, Stop> {
-        if difference.is_repacking && difference.pruned_cost > 0 {
+        if difference.is_repacking && difference.is_pruned {
             return Ok(false);
         }
-        for (head, departure) in difference.removals.values().rev() {
-            self.remove(head, *departure).await?;
+        for head in difference.removals.values().rev() {
+            self.remove(head).await?;
         }
         Ok(difference.removals.len() as u64 == difference.removed.objects)
     }
 
     /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
-    async fn finish(
-        &mut self,
-        difference: Difference,
-        began_ms: u64,
-        used: u64,
-    ) -> Result<Outcome, Stop> {
+    async fn finish(&mut self, difference: Difference, used: u64) -> Result<Outcome, Stop> {
         let mut is_whole = self.remove_all(&difference).await?;
         if let Some(rules) = self.plan.rules.as_ref().filter(|_| self.copies_bucket()) {
             let mut room = rules
@@ -314,7 +319,7 @@ impl<R: Ring> Pass<'_, R> {
         }
         Box::pin(self.record_complete()).await?;
         let earlier_ms = self.plan.origin.part().1.and(difference.source_ms);
-        self.status.whole_at = earlier_ms.or(Some(began_ms));
+        self.status.whole_at = earlier_ms.or(Some(self.began_ms));
         Ok(Outcome::Whole)
     }
 
@@ -338,40 +343,19 @@ impl<R: Ring> Pass<'_, R> {
         }
     }
 
-    /// Returns the number of objects that the pass would remove or replace, if they are over half
-    /// of the copy, alone or with earlier losses. Values of keys and a single file, such as a
-    /// nightly dump, are replaced in the normal course of things, so that does not count.
-    async fn check_hold(
-        &mut self,
-        difference: &mut Difference,
-        is_accepted: bool,
-    ) -> Result<Option<u64>, Stop> {
-        let (removed, replaced) = (difference.removed, difference.replaced);
-        let (present, source_cost) = (difference.present, difference.source_cost());
-        let counts = u64::from(self.copies_bucket() && replaced.objects > 1);
-        // restic's prune moves what is still needed into new packs.
-        let moved = difference
-            .pruned_cost
-            .saturating_sub(present.cost.saturating_sub(source_cost));
-        let cost =
-            removed.cost + counts * replaced.cost - u64::from(difference.keeps_snapshot) * moved;
-        let judged_at = self.baselines.as_ref().map(|it| self.judged_at(it));
-        let mut is_half_lost = false;
-        if let Some((baselines, now_ms)) = self.baselines.as_mut().zip(judged_at)
-            && removed.objects + replaced.objects > 0
-        {
-            baselines.begin(now_ms, difference.newest_ms, present.objects, present.cost);
-            difference
-                .baselines
-                .close(now_ms, present.objects, present.cost);
-            is_half_lost = difference.baselines.is_half_lost(now_ms, source_cost);
+    /// Returns the number of objects that the pass would remove or replace, if the copy is held.
+    async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
+        let mut is_held = false;
+        if let Some((past, census)) = self.past.as_mut().zip(difference.census.take()) {
+            let before = past.clone();
+            is_held = past.judge(census, self.was_held) || (self.was_held && difference.is_stale);
+            self.unstored += usize::from(*past != before);
         }
-        let update = |state: &mut CopyState| {
-            let whole = present.cost.min(state.held_cost.unwrap_or(u64::MAX));
-            state.held_cost = (!is_accepted && (is_half_lost || cost > whole / 2)).then_some(whole);
-        };
-        let state = self.update_state(update).await?;
-        Ok(state.held_cost.map(|_| removed.objects + replaced.objects))
+        self.store_past().await?;
+        let cost = difference.present.cost;
+        self.update_state(|it| it.held_cost = is_held.then(|| it.held_cost.unwrap_or(cost)))
+            .await?;
+        Ok(is_held.then_some(difference.removed.objects + difference.replaced.objects))
     }
 }
 

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use super::compare::Total;
-use super::hold::Departure;
 use super::{Pass, Stop};
 use crate::object::{Condition, ObjectError, Ring};
 use crate::site::collection::Collection;
@@ -117,7 +116,7 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Moves an object to the old objects.
-    pub(super) async fn remove(&mut self, head: &Head, departure: Departure) -> Result<(), Stop> {
+    pub(super) async fn remove(&mut self, head: &Head) -> Result<(), Stop> {
         let Share::Bucket(bucket) = &self.plan.target else {
             return Ok(());
         };
@@ -127,7 +126,7 @@ impl<R: Ring> Pass<'_, R> {
             self.status.objects = self.status.objects.saturating_sub(1);
             self.status.bytes = self.status.bytes.saturating_sub(size);
             self.host.report(&self.status);
-            self.count_loss(head, departure).await?;
+            self.count_loss(head, true).await?;
         }
         Ok(())
     }

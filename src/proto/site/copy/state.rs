@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Pass;
-use super::compare::cost;
-use super::hold::{Baselines, Departure};
+use super::hold::Past;
 use crate::object::{ObjectError, Objects, Ring, decode, unexpected_reply};
 use roundel_base::item::Key;
 use roundel_base::member::ClusterId;
@@ -14,6 +13,8 @@ use roundel_wire::site::Head;
 
 /// The stored time of the last complete copy may lag by this much while nothing changes: a week.
 const WHOLE_AT_LAG_MS_MAX: u64 = 7 * 86_400_000;
+/// A pass that is cut off forgets at most this many of the objects that have left the copy.
+const UNSTORED_MAX: usize = 512;
 
 /// The state of a copy, under the own key `rs` and its bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,8 +27,7 @@ pub struct CopyState {
     pub binding: u64,
     /// The last [`Rules::acceptance`](super::Rules::acceptance) that is used up.
     pub acceptance: u64,
-    /// While removals are held, the size that the copy had when the hold began. New objects are
-    /// still fetched, and must not end the hold by making the copy larger.
+    /// While removals are held, the size that the copy had when the hold began.
     pub held_cost: Option<u64>,
     /// The running time by which old objects age, in milliseconds.
     pub running_ms: u64,
@@ -75,41 +75,46 @@ async fn read<T: Stored + Default, R: Ring>(
 }
 
 impl<R: Ring> Pass<'_, R> {
-    /// Returns the key of the baselines, beside that of the state. Older releases ignore it.
-    fn baselines_key(&self) -> Key {
-        Key::own(&format!("rs{}/baselines", self.plan.target)).expect("a bucket's name is short")
+    /// Returns the key of the copy's past, beside that of the state. Older releases ignore it.
+    fn past_key(&self) -> Key {
+        Key::own(&format!("rs{}/past", self.plan.target)).expect("a bucket's name is short")
     }
 
-    /// Reads the baselines, or clears them if the owner has accepted the losses.
-    pub(super) async fn load_baselines(&mut self, is_accepted: bool) -> Result<(), ObjectError> {
-        let (key, none) = (self.baselines_key(), Baselines::default());
-        let mut stored: Baselines = read(self.objects, key.clone()).await?;
+    /// Reads the past, or clears it if the owner has accepted the losses.
+    pub(super) async fn load_past(&mut self, is_accepted: bool) -> Result<(), ObjectError> {
+        let stored: Past = read(self.objects, self.past_key()).await?;
         if !is_accepted {
-            stored.expire(self.judged_at(&stored));
-            self.baselines = Some(stored);
-        } else if stored != none {
-            self.objects.write(key, none.to_value()).await?;
+            self.past = Some(stored);
+        } else if stored != Past::accepted() {
+            self.objects
+                .write(self.past_key(), Past::accepted().to_value())
+                .await?;
         }
         Ok(())
     }
 
-    /// Returns the time at which the losses are judged. It stands still during a hold.
-    pub(super) fn judged_at(&self, baselines: &Baselines) -> u64 {
-        let began_ms = baselines.newest_at().filter(|_| self.was_held);
-        began_ms.unwrap_or(self.host.now().wall.0)
+    pub(super) async fn store_past(&mut self) -> Result<(), ObjectError> {
+        if let Some(past) = self.past.as_ref().filter(|_| self.unstored > 0) {
+            self.objects.write(self.past_key(), past.to_value()).await?;
+            self.unstored = 0;
+        }
+        Ok(())
     }
 
-    /// Records that an object has left the copy.
+    /// Records that an object has left the copy. For keys, only the removals of one pass count.
     pub(super) async fn count_loss(
         &mut self,
         head: &Head,
-        departure: Departure,
+        is_removal: bool,
     ) -> Result<(), ObjectError> {
-        if let Some(baselines) = &mut self.baselines
-            && baselines.add(departure, head.time_ms, cost(head))
+        if self.copies_bucket()
+            && let Some(past) = &mut self.past
         {
-            let value = baselines.to_value();
-            self.objects.write(self.baselines_key(), value).await?;
+            past.add(head, self.began_ms, is_removal);
+            self.unstored += 1;
+        }
+        if self.unstored >= UNSTORED_MAX {
+            self.store_past().await?;
         }
         Ok(())
     }

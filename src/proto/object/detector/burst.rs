@@ -1,0 +1,187 @@
+//! Finds the time before the losses that have caused an alarm.
+//!
+//! The search goes back from the middle of the losses. Each earlier loss or move is a reason to go
+//! on. Each write of a file that was lost too is a reason to stop, since an undo to before it would
+//! miss that file. The search never passes a new snapshot or index of restic.
+
+use serde::{Deserialize, Serialize};
+
+use super::life::Life;
+use super::name::Restic;
+use super::{HOUR_MS, Losses, MINUTE_MS};
+
+/// A warning is about at least this many files.
+const FILES_MIN: u64 = 3;
+/// A program's own steps follow each other within this time.
+const PAUSE_MS: u64 = 10 * MINUTE_MS;
+/// Changes of under a twentieth of the files belong to a burst only within this time of it.
+const PRELUDE_MS: u64 = 36 * HOUR_MS;
+
+/// Much of a bucket was replaced or removed. All times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Burst {
+    /// The last time before the first loss.
+    pub time_ms: u64,
+    /// The last time before the main part, from which on nothing of value is likely to have been
+    /// written. `None` if an older release has found the burst.
+    pub main_ms: Option<u64>,
+    /// The last loss.
+    pub end_ms: u64,
+    /// The last write of any of the lost files.
+    pub newest_ms: u64,
+    /// The number of files that existed at `time_ms`, and are lost.
+    pub files: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Losses {
+    /// Adds the bursts that follow the known ones.
+    pub(crate) fn extend(&self, bursts: &mut Vec<Burst>) {
+        let since_ms = |all: &[Burst]| all.last().map_or(0, |it| it.end_ms).max(self.0.since_ms);
+        while let Some(new) = self.burst(since_ms(bursts)) {
+            match bursts.last_mut() {
+                // The last one was still running when it was found, and the owner has not answered.
+                Some(last)
+                    if last.end_ms >= self.0.since_ms
+                        && new.time_ms < last.end_ms + MINUTE_MS
+                        && new.newest_ms <= last.time_ms =>
+                {
+                    (last.end_ms, last.files) = (new.end_ms, last.files + new.files);
+                    last.bytes = last.bytes.saturating_add(new.bytes);
+                }
+                _ => bursts.push(new),
+            }
+        }
+    }
+
+    fn burst(&self, since_ms: u64) -> Option<Burst> {
+        let alarm_ms = self.alarm(since_ms, FILES_MIN)?;
+        let mut lost = Vec::from_iter(self.0.ended.lives.iter().filter(|it| it.is_lost()));
+        lost.sort_unstable_by_key(|it| it.ended_ms);
+        let is_cause = |it: &&&Life| {
+            it.born_ms <= alarm_ms
+                && (alarm_ms + 1..=alarm_ms + 1 + reach_ms(it)).contains(&it.ended_ms)
+        };
+        let causes = Vec::from_iter(lost.iter().filter(is_cause));
+        let (middle_ms, last_ms) = (
+            causes.get(causes.len() * 3 / 4)?.ended_ms,
+            causes.last()?.ended_ms,
+        );
+        let count = causes.iter().map(|it| it.weight() as i64).sum();
+        let backups = self.backups();
+        let from_ms = backups
+            .iter()
+            .filter(|it| **it < middle_ms)
+            .fold(since_ms, |a, b| a.max(*b));
+        let until_ms = backups
+            .into_iter()
+            .filter(|it| *it > middle_ms)
+            .min()
+            .unwrap_or(u64::MAX);
+        let ends = lost
+            .iter()
+            .map(|it| it.ended_ms)
+            .filter(|it| (middle_ms..until_ms).contains(it));
+        let end_ms = ends.fold(middle_ms, |end, it| {
+            if it <= last_ms.max(end + PAUSE_MS) {
+                it
+            } else {
+                end
+            }
+        });
+        // Once the malware's own files are removed or overwritten, a loss no longer marks an original.
+        let early_ms = causes[causes.len() / 4].ended_ms.max(from_ms + 1);
+        let is_tidied = lost
+            .iter()
+            .any(|it| it.born_ms >= early_ms && it.ended_ms > last_ms);
+        lost.retain(|it| it.ended_ms <= if is_tidied { last_ms } else { end_ms });
+        let (time_ms, main_ms) = go_back(&self.steps(&lost, from_ms, middle_ms), middle_ms, count);
+        let mut burst = Burst {
+            time_ms,
+            main_ms: Some(main_ms),
+            end_ms,
+            ..Burst::default()
+        };
+        for life in &self.0.ended.lives {
+            if life.lost_ms.is_some() && life.includes(time_ms) && life.ended_ms <= end_ms {
+                burst.files += life.weight();
+                burst.bytes = burst
+                    .bytes
+                    .saturating_add(life.bytes.saturating_mul(life.weight()));
+                burst.newest_ms = burst.newest_ms.max(life.born_ms);
+            }
+        }
+        Some(burst)
+    }
+
+    /// Returns the times of restic's snapshots and indexes, unless they have overwritten another.
+    fn backups(&self) -> Vec<u64> {
+        let all = self.0.ended.lives.iter().chain(&self.0.recent.lives);
+        let snapshots = all.filter(|it| it.role >= Some(Restic::Index));
+        let ends = std::collections::BTreeSet::from_iter(snapshots.clone().map(|it| it.ended_ms));
+        snapshots
+            .map(|it| it.born_ms)
+            .filter(|it| !ends.contains(it))
+            .collect()
+    }
+
+    /// Returns the changes and the writes of lost files within a range, from the latest.
+    fn steps(&self, lost: &[&Life], after_ms: u64, until_ms: u64) -> Vec<Step> {
+        let omitted = self.0.minutes.values().filter(|_| self.0.ended.level > 0);
+        let changes = self.0.ended.lives.iter().chain(omitted).map(|it| Step {
+            time_ms: it.ended_ms,
+            gain: it.weight() as i64,
+            reach_ms: reach_ms(it),
+        });
+        let writes = lost.iter().map(|it| Step {
+            time_ms: it.born_ms,
+            // A file that has lasted is probably the owner's, and worth more than its predecessor.
+            gain: -(it.weight() as i64)
+                * if it.ended_ms < it.born_ms + PAUSE_MS {
+                    1
+                } else {
+                    3
+                },
+            reach_ms: u64::MAX,
+        });
+        let mut steps = Vec::from_iter(changes.chain(writes));
+        steps.retain(|it| (after_ms + 1..=until_ms).contains(&it.time_ms));
+        steps.sort_unstable_by_key(|it| std::cmp::Reverse(it.time_ms));
+        steps
+    }
+}
+
+/// An event, and the files that an undo gains by going back to before it.
+struct Step {
+    time_ms: u64,
+    gain: i64,
+    /// The event counts only within this time of the burst.
+    reach_ms: u64,
+}
+
+fn reach_ms(life: &Life) -> u64 {
+    life.window_ms().max(life.paced_window_ms())
+}
+
+/// Returns [`Burst::time_ms`] and [`Burst::main_ms`] for a burst of about `count` files.
+fn go_back(steps: &[Step], middle_ms: u64, count: i64) -> (u64, u64) {
+    let (mut score, mut main_ms, few) = (0, None, count / 20);
+    // A score and its time: the best, and the last that was better by more than a few files.
+    let (mut best, mut large) = ((0, middle_ms), (0, middle_ms));
+    for steps in steps.chunk_by(|a, b| a.time_ms == b.time_ms) {
+        let time_ms = steps[0].time_ms;
+        let counted = steps.iter().filter(|it| best.1 - time_ms <= it.reach_ms);
+        score += counted.map(|it| it.gain).sum::<i64>();
+        if best.1 - time_ms > PAUSE_MS || score < best.0 - 1 {
+            main_ms.get_or_insert(best.1);
+        }
+        if score > best.0 + few * i64::from(large.1 - time_ms > PRELUDE_MS) {
+            best = (score, time_ms);
+            large = if score > large.0 + few { best } else { large };
+        } else if score < best.0 - few.max(8) {
+            break;
+        }
+    }
+    (best.1 - 1, main_ms.unwrap_or(best.1) - 1)
+}

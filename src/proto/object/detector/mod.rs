@@ -1,0 +1,308 @@
+//! Decides whether a bucket has lost so much that its owner must look. The warning of a history and
+//! the hold of a site's copy both ask this. It reads no clock and no record.
+//!
+//! A file is *lost* if its content is under no other name, or only under one with an extension
+//! added. An alarm is due if, of the files that the bucket had at some moment:
+//!
+//! 1. over half of the files or bytes are lost within an hour;
+//! 2. over a third are lost within two weeks, counting only *old* files: those of the first upload,
+//!    and those that had lasted for 60 days; or
+//! 3. half of the files and four more are lost, each within a fifth of its age or ten hours.
+//!
+//! No steady turnover reaches the last two, however fast it is. One or two files count only if they
+//! are all, or if the bucket shrinks by 60 %. The removals of restic count only if they take every
+//! snapshot, or 60 % of the repository. `burst` finds the time before the losses.
+
+mod burst;
+mod life;
+pub(crate) mod name;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub use burst::Burst;
+use life::Life;
+pub(crate) use life::{End, File, Sample, hash};
+use name::Restic;
+
+const MINUTE_MS: u64 = 60_000;
+pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
+/// No loss counts for longer.
+pub(crate) const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
+const OLD_AGE_MS: u64 = 60 * 24 * HOUR_MS;
+const FIRST_UPLOAD_MS: u64 = 12 * HOUR_MS;
+/// The size of a sample, at 56 bytes for each life.
+const LIVES_MAX: usize = 32_768;
+/// The hashes of current files, at 8 bytes each. A move to any further file counts as a loss.
+const HASHES_MAX: usize = 524_288;
+
+/// Collects the files of a bucket, in any order.
+#[derive(Debug, Default)]
+pub(crate) struct Detector {
+    /// Nothing that has ended by this time counts.
+    since_ms: u64,
+    ended: Sample,
+    /// The current files that were written after `since_ms`, and the sum of the others.
+    recent: Sample,
+    earlier: Present,
+    now: Present,
+    /// For each current file its content, and the [`Life::name`] that it has without its extension.
+    hashes: Vec<u64>,
+    /// The first life that ends in each minute, because a sample may omit the first loss.
+    minutes: BTreeMap<u64, Life>,
+}
+
+/// A detector that has all files.
+pub(crate) struct Losses(Detector);
+
+/// The files at a moment.
+#[derive(Clone, Copy, Debug, Default)]
+struct Present {
+    files: i128,
+    bytes: i128,
+    restic_bytes: i128,
+    /// The same, with a quarter for short-lived packs: a weekly prune may remove most of a small
+    /// repository.
+    lasting_restic_bytes: i128,
+    snapshots: i128,
+}
+
+/// Those of the files at a moment that are lost within their windows.
+#[derive(Clone, Copy, Debug, Default)]
+struct Lost {
+    files: i128,
+    bytes: i128,
+    squared_bytes: i128,
+    /// Old files count three times, and the others twice.
+    weighted_files: i128,
+    weighted_bytes: i128,
+    paced_files: i128,
+    paced_snapshots: i128,
+}
+
+/// A span of time in which a life is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Span {
+    Present,
+    Window,
+    PacedWindow,
+}
+
+impl Detector {
+    /// `ended` are the losses that an earlier run has stored.
+    pub(crate) fn new(since_ms: u64, ended: Sample) -> Self {
+        Detector {
+            since_ms,
+            ended,
+            ..Detector::default()
+        }
+    }
+
+    /// Adds a file that the bucket has, or had until `end`.
+    pub(crate) fn add(&mut self, file: File<'_>, end: Option<End>) {
+        match end {
+            None => {
+                self.add_pending(file);
+                match file.written_ms > self.since_ms {
+                    true => self.recent.add(file, None, LIVES_MAX),
+                    false => self.earlier.add(&Life::new(file, None), 1),
+                }
+            }
+            Some(End { time_ms, .. }) if time_ms > self.since_ms => {
+                self.ended.add(file, end, LIVES_MAX);
+                let life = Life::new(file, end);
+                let first = self.minutes.entry(time_ms / MINUTE_MS).or_insert(life);
+                if time_ms < first.ended_ms {
+                    *first = life;
+                }
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Adds a file that the bucket is about to get.
+    pub(crate) fn add_pending(&mut self, file: File<'_>) {
+        self.now.add(&Life::new(file, None), 1);
+        if self.hashes.len() < HASHES_MAX - 1 {
+            self.hashes.push(file.content);
+            self.hashes
+                .extend(name::stem(file.key).map(|it| hash(file.content, it.as_bytes())));
+        }
+    }
+
+    /// Tells the moves from the losses. `first_ms` is the beginning of the first upload, until the
+    /// owner has answered an alarm.
+    pub(crate) fn finish(mut self, first_ms: Option<u64>) -> Losses {
+        let mut hashes = std::mem::take(&mut self.hashes);
+        hashes.sort_unstable();
+        let is_current = |hash: u64| hashes.binary_search(&hash).is_ok();
+        self.ended.lives.sort_unstable_by_key(|it| it.content);
+        let groups = self.ended.lives.chunk_by_mut(|a, b| a.content == b.content);
+        for lives in groups.chain(self.minutes.values_mut().map(std::slice::from_mut)) {
+            let (born_ms, last_ms) = lives.iter().fold((u64::MAX, 0), |(born, last), it| {
+                (born.min(it.written_ms), it.ended_ms.max(last))
+            });
+            for life in lives {
+                life.born_ms = born_ms;
+                life.lost_ms = match is_current(life.name) {
+                    true => Some(life.ended_ms),
+                    false => (!is_current(life.content)).then_some(last_ms),
+                };
+                life.is_old = life.age_ms() >= OLD_AGE_MS
+                    || first_ms.is_some_and(|it| born_ms <= it.saturating_add(FIRST_UPLOAD_MS));
+            }
+        }
+        Losses(self)
+    }
+}
+
+impl Losses {
+    /// Returns the number of files that were lost at a time.
+    pub(crate) fn count_at(&self, time_ms: u64) -> u64 {
+        let is_counted = |it: &&Life| it.is_lost() && it.ended_ms == time_ms;
+        self.0
+            .ended
+            .lives
+            .iter()
+            .filter(is_counted)
+            .map(Life::weight)
+            .sum()
+    }
+
+    /// Returns the first moment from `since_ms` on whose files cause an alarm, of which at least
+    /// `files_min` are lost.
+    ///
+    /// The moments are those before a loss, and those before new files arrive after half an hour of
+    /// rest: malware may write all its files before it removes the originals.
+    pub(crate) fn alarm(&self, since_ms: u64, files_min: u64) -> Option<u64> {
+        let (mut present, mut all, mut unpruned) =
+            (self.0.earlier, Lost::default(), Lost::default());
+        let (mut changed_ms, mut at_rest) = (0, Vec::new());
+        let events = self.events();
+        let backups = self.sizes_at_backups(&events);
+        for events in events.chunk_by(|a, b| a.0 == b.0) {
+            let (time_ms, now) = (events[0].0, &self.0.now);
+            let next = backups.get(backups.partition_point(|it| it.0 <= time_ms));
+            let is_prune = all.paced_snapshots < present.snapshots
+                && !has_shrunk(
+                    present.lasting_restic_bytes,
+                    next.map_or(now.restic_bytes, |it| it.1),
+                );
+            let is_due = |lost: &Lost| {
+                time_ms > since_ms && lost.is_alarming(&present, now, files_min.into())
+            };
+            let moment = (time_ms, present.files, [&all, &unpruned].map(is_due));
+            if events.iter().any(|it| it.3 < 0 && it.1.lost_ms.is_some()) {
+                // A few trial files say nothing about a bucket that has grown since.
+                let mut moments = at_rest
+                    .drain(..)
+                    .chain([moment])
+                    .filter(|it| present.files <= 4 * it.1);
+                if let Some((found_ms, ..)) = moments.find(|it| it.2[usize::from(is_prune)]) {
+                    return Some(found_ms - 1);
+                }
+            }
+            if events.iter().any(|it| it.2 == Span::Present) {
+                at_rest.extend((time_ms >= changed_ms + HOUR_MS / 2).then_some(moment));
+                changed_ms = time_ms;
+            }
+            for &(_, life, span, sign) in events {
+                let count = i128::from(sign) * i128::from(life.weight());
+                present.add(life, count * i128::from(span == Span::Present));
+                all.add(life, span, count);
+                unpruned.add(
+                    life,
+                    span,
+                    count * i128::from(!life.is_removal || life.role.is_none()),
+                );
+            }
+        }
+        None
+    }
+
+    /// Returns the bytes of restic at each new snapshot. A later attack must not make a prune count.
+    fn sizes_at_backups(&self, events: &[(u64, &Life, Span, i8)]) -> Vec<(u64, i128)> {
+        let (mut present, mut sizes) = (self.0.earlier, Vec::new());
+        for &(time_ms, life, _, sign) in events.iter().filter(|it| it.2 == Span::Present) {
+            present.add(life, i128::from(sign) * i128::from(life.weight()));
+            sizes.extend(
+                (sign > 0 && life.role == Some(Restic::Snapshot))
+                    .then_some((time_ms, present.restic_bytes)),
+            );
+        }
+        sizes
+    }
+
+    /// Returns the beginnings (1) and the ends (-1) of all spans, by time.
+    fn events(&self) -> Vec<(u64, &Life, Span, i8)> {
+        let recent = self.0.recent.lives.iter();
+        let mut events = Vec::from_iter(recent.map(|it| (it.written_ms, it, Span::Present, 1)));
+        for life in &self.0.ended.lives {
+            let spans = [
+                (Span::Present, u64::MAX),
+                (Span::Window, life.window_ms()),
+                (Span::PacedWindow, life.paced_window_ms()),
+            ];
+            for (span, length_ms) in spans {
+                let from_ms = life
+                    .lost_ms
+                    .unwrap_or(u64::MAX)
+                    .saturating_sub(length_ms)
+                    .max(life.written_ms);
+                if from_ms < life.ended_ms {
+                    events.extend([(from_ms, life, span, 1), (life.ended_ms, life, span, -1)]);
+                }
+            }
+        }
+        events.sort_unstable_by_key(|it| it.0);
+        events
+    }
+}
+
+impl Present {
+    fn add(&mut self, life: &Life, count: i128) {
+        self.files += count;
+        self.bytes += count * i128::from(life.bytes);
+        self.restic_bytes += life.role.map_or(0, |_| count * i128::from(life.bytes));
+        let divisor = if life.is_old || life.age_ms() > WINDOW_MS {
+            1
+        } else {
+            4
+        };
+        self.lasting_restic_bytes += life
+            .role
+            .map_or(0, |_| count * i128::from(life.bytes / divisor));
+        self.snapshots += count * i128::from(life.role == Some(Restic::Snapshot));
+    }
+}
+
+impl Lost {
+    fn add(&mut self, life: &Life, span: Span, count: i128) {
+        let (bytes, factor) = (count * i128::from(life.bytes), 2 + i128::from(life.is_old));
+        if span == Span::Window {
+            self.files += count;
+            self.bytes += bytes;
+            self.squared_bytes += count.signum() * bytes.abs().min(1 << 50).pow(2);
+            self.weighted_files += factor * count;
+            self.weighted_bytes += factor * bytes;
+        } else if span == Span::PacedWindow {
+            self.paced_files += count;
+            self.paced_snapshots += count * i128::from(life.role == Some(Restic::Snapshot));
+        }
+    }
+
+    fn is_alarming(&self, then: &Present, now: &Present, files_min: i128) -> bool {
+        // The quotient is the number of files if they are of one size, and 1 if one has nearly all.
+        let is_spread = (self.bytes as f64).powi(2) > 2.5 * self.squared_bytes as f64;
+        let by_files = self.weighted_files > then.files && self.files >= then.files.clamp(2, 3);
+        let by_bytes =
+            self.weighted_bytes > then.bytes && (is_spread || has_shrunk(then.bytes, now.bytes));
+        let by_pace = self.paced_files >= (then.files / 2 + 4).min(then.files).max(5);
+        (self.files >= files_min && (by_files || by_bytes)) || by_pace
+    }
+}
+
+fn has_shrunk(bytes_then: i128, bytes_now: i128) -> bool {
+    5 * bytes_now < 2 * bytes_then
+}
