@@ -1,7 +1,9 @@
 //! History in the Files view: the switch, the trash, versions, an earlier time and the warning.
 
+use nix::sched::{CloneFlags, unshare};
 use roundel_test_support::browser::Browser;
-use roundel_test_support::namespace::exclusive;
+use roundel_test_support::namespace::{self, exclusive};
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
 use crate::file::{answer, download, press, wait_for_rows};
@@ -46,11 +48,28 @@ fn restore_photo_from_trash(browser: &Browser) {
     assert_eq!(download(browser, "beach.svg"), PHOTO);
 }
 
-fn empty_trash(browser: &Browser, is_allowed: bool) {
+fn go_back_too_far(browser: &Browser) {
+    click(browser, "Go back in time…");
+    browser.wait_for_text("#form", "History reaches back to");
+    browser.run(
+        "const field = document.getElementById('field-time');
+         field.value = '2021-02-03T04:05';
+         field.dispatchEvent(new Event('input', { bubbles: true }))",
+    );
+    browser.click("#form-go");
+    browser.wait_for_text("#form", "Choose a time between");
+    browser.capture_viewport("history-time");
+    browser.click("#field-isPartial");
+    browser.click("#form-go");
+    browser.wait_for_text("#file-notice", "as far as they have not expired");
+    click(browser, "Back to the current files");
+}
+
+fn empty_trash(browser: &Browser, offer: Option<&str>) {
     click(browser, "Trash");
     click(browser, "Empty the trash…");
-    if is_allowed {
-        answer(browser, "files of the whole bucket", "#sure-go");
+    if let Some(offer) = offer {
+        answer(browser, offer, "#sure-go");
         browser.wait_for_text("#file-done", "Dropped");
     } else {
         browser.wait_for_text("#file-jobs", "may hold the only good files");
@@ -87,13 +106,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         browser.wait_for_text("#file-done", "Restored");
         assert_eq!(download(&browser, MARKUP), "one");
 
-        click(&browser, "Go back in time…");
-        browser.wait_for_text("#form", "History reaches back to");
-        browser.capture_viewport("history-time");
-        browser.run("document.getElementById('field-time').value = '2001-02-03T04:05'");
-        browser.click("#form-go");
-        browser.wait_for_text("#form", "Choose a time between");
-        browser.click("#form-cancel");
+        go_back_too_far(&browser);
 
         NAMES
             .iter()
@@ -106,7 +119,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         click(&browser, "Review and undo");
         browser.wait_for_text("#file-notice", "3 files were replaced or removed");
         browser.capture_viewport("history-warning");
-        empty_trash(&browser, false);
+        empty_trash(&browser, None);
         click(&browser, "Show them as they were");
         browser.wait_for_text("#file-rows", &format!("{} B", PHOTO.len()));
         assert_eq!(download(&browser, "a.txt"), "two");
@@ -118,12 +131,78 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
             "no warning",
             "document.getElementById('file-notice').hidden",
         );
-        empty_trash(&browser, true);
+        empty_trash(&browser, Some("when the undone change began"));
+        empty_trash(&browser, Some("files of the whole bucket"));
         let versions = board.call("list_versions", json!(["photos"])).unwrap();
         assert_eq!(versions["versions"].as_array().unwrap().len(), NAMES.len());
         wait_for_rows(&browser, &NAMES);
         assert_eq!(download(&browser, "beach.svg"), PHOTO);
         assert_eq!(browser.run("return window.hit"), Value::Null);
+        browser.assert_console_clean();
+    });
+}
+
+/// A large prune warns, and is ignored. Three backups later, everything is overwritten, and junk
+/// fills the ring.
+const ATTACK: &str = r#"
+    "$R" history --default --keep 30d; restic init; mkdir papers
+    for day in 1 2 3; do head -c 2M /dev/urandom >papers/0; restic backup papers; done
+    restic forget --keep-last 1 --prune
+    "$R" history ring:backup --now | grep warning
+    for day in 1 2 3; do head -c 90k /dev/urandom >papers/$day; restic backup papers; done
+    "$R" cp -r ring:backup loot; find loot -type f -exec shred -n1 {} +
+    "$R" cp -r loot/. ring:backup/
+    for n in $(seq 40); do head -c 4M /dev/urandom | "$R" cp - ring:backup/$n 2>said || break; done
+    grep room said; if grep -e --purge said; then exit 1; fi"#;
+const CHECK: &str = "restic check --read-data; test $(restic list snapshots | wc -l) = 4
+    restic restore latest --target back; diff -r papers back/papers";
+
+#[test]
+fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
+    exclusive(|| {
+        unshare(CloneFlags::CLONE_NEWNS).unwrap();
+        let (mut ring, home) = (Ring::open("calm-heron"), tempfile::tempdir().unwrap());
+        let board = ring.board(0);
+        let (address, data) = (board.address().to_string(), board.data_dir());
+        let shell = |script: &str| {
+            let mut shell = process::command("bash");
+            shell.args(["-euxc", script]).arg(&data).current_dir(&home);
+            shell.envs([
+                ("R", crate::ROUNDEL),
+                ("ROUNDEL_NODE", &address),
+                ("RESTIC_PASSWORD", "a"),
+            ]);
+            let output = shell.output().unwrap();
+            assert!(output.status.success(), "{}", namespace::text(&output));
+        };
+        board.kill();
+        shell("mount --make-rprivate /; mount -t tmpfs -o size=440m,mode=700 tmpfs $0");
+        board.start();
+        ring.settle(1);
+        let login = "eval \"$($R key s3)\"
+            restic() { command restic --no-cache -r s3:http://$ROUNDEL_NODE/backup $lock $@; }";
+        shell(&format!("{login}; lock=; {ATTACK}"));
+
+        let browser = Browser::start();
+        browser.open(&ring.board(0).view("files/backup/"));
+        empty_trash(&browser, None);
+        browser.wait_for_text("#file-notice", "undo the earliest of the others");
+        browser.capture_viewport("history-warnings");
+        click(&browser, "Changes");
+        browser.wait_for_text("#changes", "replaced");
+        browser.capture_viewport("history-changes");
+        browser.click("#notice-close");
+        click(&browser, "I meant that…");
+        answer(&browser, "This warning ends", "#sure-go");
+        browser.wait(
+            "one warning",
+            "document.querySelectorAll('#file-notice p').length === 1",
+        );
+        click(&browser, "Undo…");
+        answer(&browser, "move such files to the trash", "#sure-other");
+        browser.wait_for_text("#file-done", "files restored");
+        empty_trash(&browser, Some("when the undone change began"));
+        shell(&format!("{login}; lock=--no-lock; {CHECK}; umount -l $0"));
         browser.assert_console_clean();
     });
 }

@@ -1,9 +1,10 @@
-//! `roundel top`, `roundel shell` and `roundel lock` on a terminal, with real boards.
+//! `roundel top`, `shell`, `lock`, `history` and `undo` on a terminal, with real boards.
 //!
 //! The tests control the master side of a pseudo-terminal. Each runs in its own network namespace
 //! with only `lo`. That needs root, and the tests fail with a message otherwise.
 
 mod board;
+mod history;
 mod lock;
 mod panic;
 mod pty;

@@ -8,6 +8,10 @@ use crate::failure::Failure;
 use crate::output::out::{escaped, note};
 use roundel_wire::jsonrpc::Code;
 
+/// Says that an earlier state may be inexact.
+pub(super) const THINNED: &str = "some file was written so often in that hour that its version of \
+    this time may have been thinned, and you get an earlier one; see `roundel ls --versions`";
+
 /// The options that select an earlier state of a bucket.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct EarlierArgs {

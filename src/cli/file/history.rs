@@ -1,13 +1,13 @@
 //! `roundel history`: switches the history of a bucket on, shows it, and purges it.
 
 use std::io::{IsTerminal, Write, stdin};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::earlier::{call, resolve};
 use super::location::Location;
 use super::undo::repeat;
+use super::warning::{self, warnings};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::client::target;
@@ -16,9 +16,9 @@ use crate::output::out::{Out, counted, escaped, format_bytes, note};
 use crate::remove::ask;
 use roundel_base::time::WallTime;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The command waits for a count for at most ten minutes.
-const POLLS_MAX: u32 = 3_000;
+/// The hours with changes that are shown without `--changes`.
+const HOURS_SHOWN: usize = 12;
+const DAY_S: u64 = 86_400;
 
 /// Arguments of `roundel history`.
 #[derive(Debug, clap::Args)]
@@ -35,7 +35,7 @@ pub(crate) struct Args {
     /// The bucket [default: show all that have history].
     #[arg(value_name = "ring:BUCKET")]
     bucket: Option<String>,
-    /// Keep removed and replaced files for this long, such as 30d. With 0, keep none.
+    /// Keep removed and replaced files for this long, such as 30d, 4w, 6mo or 1y. With 0, keep none.
     #[arg(long, value_name = "TIME", value_parser = parse_keep)]
     keep: Option<u64>,
     /// Apply --keep to all buckets that are created later.
@@ -47,9 +47,15 @@ pub(crate) struct Args {
     /// Give that warning again.
     #[arg(long)]
     warn: bool,
-    /// Accept the change that the warning reports.
+    /// Accept the changes that the warnings report.
     #[arg(long, requires = "bucket")]
     dismiss: bool,
+    /// Dismiss only the warning that has this time.
+    #[arg(long, value_name = "TIME", requires = "dismiss")]
+    as_of: Option<String>,
+    /// Show all recent changes by hour.
+    #[arg(long, requires = "bucket")]
+    changes: bool,
     /// Count the old versions and look for a large change now. Otherwise that is done hourly.
     #[arg(long, requires = "bucket")]
     now: bool,
@@ -59,6 +65,12 @@ pub(crate) struct Args {
     /// Purge only what was written after this time, such as 2h or "yesterday 18:00".
     #[arg(long, value_name = "TIME", requires = "purge")]
     written_after: Option<String>,
+    /// Also purge the old versions that S3 versioning keeps.
+    #[arg(long, requires = "purge")]
+    versions: bool,
+    /// Drop versions from before a large change, although they may be the only good ones.
+    #[arg(long, requires = "bucket")]
+    force: bool,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -69,14 +81,31 @@ pub(crate) struct Args {
 const KEEP_DAYS_MAX: u64 = 3_650;
 
 fn parse_keep(text: &str) -> Result<u64, String> {
-    match text {
-        "0" | "0d" => Ok(0),
-        text => match crate::span::parse(text)?.as_secs() {
-            seconds if seconds <= KEEP_DAYS_MAX * 86_400 => Ok(seconds),
-            _ => Err(format!(
-                "the longest time is {KEEP_DAYS_MAX}d; give that or less"
-            )),
-        },
+    let (count, unit) = text.split_at(
+        text.find(|it: char| !it.is_ascii_digit() && it != '+')
+            .unwrap_or(text.len()),
+    );
+    let unit_s = match unit.trim() {
+        "s" => Some(1),
+        "m" => Some(60),
+        "h" => Some(3_600),
+        "d" | "day" | "days" => Some(DAY_S),
+        "w" | "week" | "weeks" => Some(7 * DAY_S),
+        "mo" | "month" | "months" => Some(31 * DAY_S),
+        "y" | "year" | "years" => Some(365 * DAY_S),
+        _ => (text == "0").then_some(0),
+    };
+    match count
+        .parse::<u64>()
+        .ok()
+        .zip(unit_s)
+        .map(|it| it.0.saturating_mul(it.1))
+    {
+        Some(seconds) if seconds <= KEEP_DAYS_MAX * DAY_S => Ok(seconds),
+        Some(_) => Err(format!(
+            "the longest time is {KEEP_DAYS_MAX}d; give that or less"
+        )),
+        None => Err("expected a whole number and a unit, such as 12h, 30d, 4w, 6mo or 1y".into()),
     }
 }
 
@@ -93,28 +122,45 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let client = &mut target::connect(&args.client).await?;
     let mut state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+    // The owner must not decide on a count that lacks the last hour.
+    let is_asked = !args.yes && stdin().is_terminal();
+    let drops = args.purge || is_shorter(&state, &args);
+    let needs_count = args.changes
+        || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty()))
+        || (args.dismiss && is_asked);
+    if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {
+        state = warning::fresh_state(client, bucket).await?;
+    }
     if let Some(bucket) = bucket.as_deref().filter(|_| args.purge) {
         purge(client, bucket, &args).await?;
     } else if is_change {
-        confirm_shortening(&state, &args)?;
+        confirm_change(&state, &args, is_asked)?;
         if args.keep.is_some() {
             confirm_raise(&state, args.yes)?;
         }
         let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
-            "warn": warn, "dismiss": args.dismiss, "now": args.now});
+            "warn": warn, "dismiss": args.dismiss, "now": args.now, "as_of": args.as_of,
+            "force": args.force.then_some(true)});
         call(client, "_set_history", params).await?;
     }
-    for _ in (0..POLLS_MAX).take_while(|_| is_change || args.purge) {
-        state = call(client, "_get_history", json!({"bucket": bucket})).await?;
-        if state["buckets"][0]["counting"] != true {
-            break;
+    if is_change || args.purge {
+        state = warning::counted_state(client, bucket.as_deref()).await?;
+    }
+    if args.client.json {
+        return Ok(writeln!(out, "{state}")?);
+    }
+    show(&state, bucket.as_deref(), out)?;
+    let hours_max = if args.changes {
+        usize::MAX
+    } else {
+        HOURS_SHOWN
+    };
+    if args.changes || out.is_terminal || !warnings(&state["buckets"][0]).is_empty() {
+        for line in warning::changes(&state, hours_max) {
+            writeln!(out, "  {line}")?;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    match args.client.json {
-        true => Ok(writeln!(out, "{state}")?),
-        false => show(&state, bucket.as_deref(), out),
-    }
+    Ok(())
 }
 
 fn parse_bucket(text: &str) -> Result<String, Failure> {
@@ -143,19 +189,33 @@ pub(crate) fn confirm_raise(state: &Value, is_confirmed: bool) -> Result<(), Fai
 }
 
 /// A shorter time drops old versions, like a purge.
-fn confirm_shortening(state: &Value, args: &Args) -> Result<(), Failure> {
+fn is_shorter(state: &Value, args: &Args) -> bool {
+    args.bucket.is_some()
+        && args.keep.is_some()
+        && args.keep < state["buckets"][0]["keep_s"].as_u64()
+}
+
+fn confirm_change(state: &Value, args: &Args, is_asked: bool) -> Result<(), Failure> {
     let row = &state["buckets"][0];
-    let is_shorter = args.keep.is_some() && args.keep < row["keep_s"].as_u64();
-    match is_shorter && args.bucket.is_some() && !args.yes {
-        true => {
-            ask("Keep old versions for a shorter time? Those that are older are dropped for good.")
-        }
-        false => Ok(()),
+    if let Some(keep_s @ 1..DAY_S) = args.keep.filter(|_| is_asked) {
+        ask(&format!(
+            "Keep old files for only {}? (Months are written as 6mo.)",
+            format_keep(keep_s)
+        ))?;
     }
+    if is_shorter(state, args) && !args.yes {
+        ask("Keep old versions for a shorter time? Those that are older are dropped for good.")?;
+    }
+    if args.dismiss && args.as_of.is_none() && is_asked && warnings(row).len() > 1 {
+        warning::advice(row).iter().for_each(|it| note(it));
+        ask("Accept all these changes?")?;
+    }
+    Ok(())
 }
 
 async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Failure> {
-    let mut params = json!({"bucket": bucket});
+    let mut params = json!({"bucket": bucket, "versions": args.versions.then_some(true),
+        "force": args.force.then_some(true)});
     if let Some(text) = &args.written_after {
         params["written_after"] = resolve(client, "written after", text).await?.into();
     }
@@ -168,12 +228,12 @@ async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Fai
     };
     let step = ("_purge_history", ["versions", "bytes"]);
     if !args.yes {
-        let versions = describe(repeat(client, step, &params, false).await?);
+        let versions = describe(repeat(client, step, &params, false).await?.0);
         ask(&format!(
             "Drop {versions} of ring:{bucket}? This cannot be undone."
         ))?;
     }
-    let versions = describe(repeat(client, step, &params, true).await?);
+    let versions = describe(repeat(client, step, &params, true).await?.0);
     note(&format!(
         "dropped {versions}; the space is freed later, while all boards are online"
     ));
@@ -239,14 +299,14 @@ fn describe(row: &Value) -> String {
             .as_str()
             .map(|it| format!("the last count failed: {}", escaped(it))),
     );
-    let warning = &row["warning"];
-    lines.extend(warning.is_object().then(|| {
+    lines.extend((number(&row["numbered"]) > 0).then(|| {
         format!(
-            "warning: {} were replaced or removed after {}; run `roundel undo {name}`, or \
-             accept that with --dismiss",
-            counted(number(&warning["files"]), "file"),
-            text(&warning["text"])
+            "S3 versioning keeps {} ({}) without a time limit; `roundel history {name} --purge \
+             --versions` drops all old versions",
+            counted(number(&row["numbered"]), "old version"),
+            format_bytes(number(&row["numbered_bytes"]))
         )
     }));
+    lines.extend(warning::advice(row));
     lines.join("\n  ")
 }

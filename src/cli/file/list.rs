@@ -10,6 +10,7 @@ use super::listing::{Entry, Listing};
 use super::location::{Location, SCHEME};
 use super::session::Session;
 use super::state::{self, FileState};
+use super::undo::never_existed;
 use crate::client::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, escaped, format_bytes, note};
@@ -153,6 +154,7 @@ async fn list_versions(
     }
     session.check_complete()?;
     match (printer.lines, is_removed) {
+        (0, true) if !has_existed(session, location).await? => return Err(never_existed(location)),
         (0, true) if !printer.json => note(&format!("the trash has no file of {location}")),
         (0, false) => {
             let what = format!("there is no version of {location}");
@@ -165,6 +167,23 @@ async fn list_versions(
         _ => {}
     }
     Ok(())
+}
+
+/// Returns whether the history knows a file or a folder.
+async fn has_existed(session: &mut Session, location: &Location) -> Result<bool, Failure> {
+    for (member, text) in [
+        ("key", location.key.clone()),
+        ("prefix", location.as_folder().key),
+    ] {
+        let params = json!({"bucket": location.bucket.as_str(), member: text, "limit": 1});
+        if text.is_empty()
+            || earlier::call(session.client(), "_list_versions", params).await?["versions"][0]
+                .is_object()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn list_buckets(session: &mut Session, printer: &mut Printer<'_>) -> Result<(), Failure> {
@@ -272,11 +291,16 @@ impl Printer<'_> {
         name: &str,
     ) -> Result<(), Failure> {
         self.lines += 1;
-        let time = time_ms.map(|ms| WallTime(ms).to_string());
+        // A terminal's times can be given to --as-of. Several versions may share a second.
+        let time = time_ms.map(|ms| match (self.out.is_terminal, object.get("version")) {
+            (false, _) => WallTime(ms).to_string(),
+            (true, None) => format!("{} UTC", WallTime(ms)),
+            (true, Some(_)) => format!("{}.{:03} UTC", WallTime(ms), ms % 1_000),
+        });
         let (time, name) = (time.unwrap_or_default(), escaped(name));
         Ok(match (self.json, self.out.is_terminal) {
             (true, _) => writeln!(self.out, "{object}"),
-            (false, true) => writeln!(self.out, "{time:<19}  {detail:>10}  {name}"),
+            (false, true) => writeln!(self.out, "{time:<23}  {detail:>10}  {name}"),
             (false, false) => writeln!(self.out, "{time}\t{detail}\t{name}"),
         }?)
     }

@@ -36,6 +36,8 @@ pub(super) struct Page {
     #[serde(default)]
     pub(super) folders: Vec<String>,
     next: Option<String>,
+    #[serde(default)]
+    thinned: u64,
 }
 
 /// A cursor over the keys that start with the key of a location.
@@ -114,6 +116,10 @@ impl Listing {
         };
         let page = serde_json::from_str(result.get()).ok().filter(is_valid);
         let mut page = page.ok_or_else(|| Failure::failed("the board sent an invalid listing"))?;
+        if page.thinned > 0 {
+            static NOTED: std::sync::Once = std::sync::Once::new();
+            NOTED.call_once(|| crate::output::out::note(super::earlier::THINNED));
+        }
         self.after = page.next.take();
         self.is_done = self.after.is_none();
         Ok(Some(page))

@@ -35,3 +35,4 @@ pub(crate) mod state;
 pub(crate) mod undo;
 mod upload;
 pub(crate) mod walk;
+mod warning;

@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Bring the copy up to date now.
     #[arg(long)]
     now: bool,
-    /// Continue a copy that is held because over half of it would be removed or replaced.
+    /// Continue a copy that is held because much of it would be removed or replaced.
     #[arg(long)]
     accept_removals: bool,
     /// Stop copying. The files stay, in an ordinary bucket.

@@ -41,13 +41,16 @@ pub(super) struct Args {
     /// Restore into this bucket [default: the share's own].
     #[arg(long, value_name = "BUCKET", requires = "share")]
     to: Option<String>,
-    /// Restore the removed and replaced files instead, in folders that are named by date.
+    /// Restore the removed and replaced files instead, each with a date in its path.
     #[arg(long, requires = "share")]
     old: bool,
     /// Restore the last complete copy before this time, such as tuesday or 3d. The site must keep
     /// its copy with --history.
     #[arg(long, value_name = "TIME", conflicts_with = "old")]
     as_of: Option<String>,
+    /// Accept a time whose files have partly expired, or had not all arrived.
+    #[arg(long, requires = "as_of")]
+    partial: bool,
     /// Restore only the files whose keys begin with this, such as 2026/.
     #[arg(long, requires = "share", conflicts_with = "old")]
     prefix: Option<String>,
@@ -76,7 +79,7 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
     let (mut started, mut refused) = (Vec::new(), Ok(()));
     for share in &shares {
         let params = json!({"site": args.site, "share": share, "to": args.to,
-            "as_of": as_of, "prefix": args.prefix,
+            "as_of": as_of, "prefix": args.prefix, "partial": args.partial.then_some(true),
             "old": args.old.then_some(true), "stop": args.stop.then_some(true)});
         match call(board, "_restore_copy", params).await {
             Ok(result) => started.push((share, result)),
@@ -154,6 +157,24 @@ async fn finish(
         ));
     }
     report(&result, &text, &args.client, out)?;
+    if args.as_of.is_some() {
+        let sites = sites(board)
+            .await?
+            .sites
+            .into_iter()
+            .filter(|it| it.name == *site);
+        let kept = sites
+            .flat_map(|it| it.remote_copies)
+            .find(|it| it.share == *share);
+        if let Some(problem) = kept
+            .filter(|it| it.lacking > 0 && !it.held)
+            .and_then(|it| it.problem)
+        {
+            note(&escaped(&format!(
+                "the copy is incomplete, and may have been then. {problem}"
+            )));
+        }
+    }
     if copy.public && !args.client.json {
         note(&escaped(&match result["bucket"] == **share {
             true => format!("{target} is public again"),

@@ -115,17 +115,19 @@ impl<B: Backend> Service<B> {
             .histories()
             .as_of(&bucket, args, context.caller)
             .await?;
-        let listing = objects.list_at(&bucket, &request, time).await?;
+        let (listing, thinned) = objects.list_thinned(&bucket, &request, time).await?;
         if listing.entries.is_empty() && listing.folders.is_empty() && time.is_none() {
             objects.bucket(&bucket).await?;
         }
         let rows = listing.entries.iter().map(
             |it| json!({"key": it.key, "size": it.size, "etag": it.etag, "time_ms": it.time_ms}),
         );
-        Ok(
-            json!({"objects": rows.collect::<Value>(), "folders": listing.folders,
-            "next": listing.next}),
-        )
+        let mut page = json!({"objects": rows.collect::<Value>(), "folders": listing.folders,
+            "next": listing.next});
+        if thinned > 0 {
+            page["thinned"] = thinned.into();
+        }
+        Ok(page)
     }
 
     async fn run_get_object(

@@ -144,7 +144,7 @@ impl<'a, B: Backend> Health<'a, B> {
         add_removed_boards(&mut report);
         outage::add_alerts(&mut report);
         service.failover().add_alerts(&mut report);
-        add_room(&mut report, service.histories().is_used());
+        add_room(&mut report, service.histories().room_advice());
         service.sites().add_alerts(&mut report);
         service.notifier().add_alerts(&mut report);
         service.histories().add_alerts(&mut report);
@@ -273,11 +273,11 @@ pub(crate) fn describe_kept(overview: &Overview) -> Option<String> {
     ))
 }
 
-fn add_room(report: &mut Report, has_history: bool) {
+fn add_room(report: &mut Report, history_advice: Option<&str>) {
     if !report.room.is_ample {
         (report.undecided).extend([room::LOW_KEY, room::FULL_KEY].map(|key| format!("{key}$")));
     }
-    if let Some(mut alert) = report.room.alert(has_history) {
+    if let Some(mut alert) = report.room.alert(history_advice) {
         let has_full_disk = report
             .alerts
             .iter()

@@ -61,8 +61,7 @@ impl Room {
             .map_or(&[], |it| &it.usage.freeing_waits_for)
     }
 
-    /// `has_history`: some bucket keeps its removed files.
-    pub(super) fn alert(&self, has_history: bool) -> Option<Alert> {
+    pub(super) fn alert(&self, history_advice: Option<&str>) -> Option<Alert> {
         let files = self.files.as_ref().filter(|_| self.is_low)?;
         let (kind, key, fact) = match self.is_full {
             true => (
@@ -78,9 +77,7 @@ impl Room {
             left_bytes(files) / 1_000_000,
             files.usage.limited_by.as_deref()?
         );
-        if has_history {
-            text += " Removed files take room until you empty the trash; see `roundel history`.";
-        }
+        text.extend(history_advice.map(|it| format!(" {it}.")));
         text += " Room comes back about 20 minutes later.";
         Some(Alert::new(kind, Subject::Ring, key.into(), text))
     }
@@ -110,7 +107,7 @@ mod tests {
             (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
             (files.usage.bytes, files.usage.room_bytes) = ((100 - percent) << 30, percent << 30);
             room.update(files, are_all_online);
-            assert_eq!(room.alert(false).is_some(), is_low, "{percent}");
+            assert_eq!(room.alert(None).is_some(), is_low, "{percent}");
         }
     }
 }

@@ -5,6 +5,7 @@ use super::{Method, Param, Scope};
 
 const AFTER: Param = Param::optional("after", "the next of the previous call");
 const COUNT: Param = Param::optional("count", "true: only count, and change nothing");
+const FORCE: Param = Param::optional("force", "true to drop versions from before a warning");
 
 /// The methods for history.
 pub(super) const METHODS: &[Method] = &[
@@ -17,7 +18,8 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("time", "a time to interpret, as for as_of"),
         ],
         "{raised, default_keep_s, buckets: [{name, keep_s, warn, versioning, protected, oldest_ms, \
-         versions, bytes, warning, counting, error}], time: {time_ms, text}}",
+         versions, bytes, warning, warnings, numbered, numbered_bytes, needed_until_ms, \
+         unwanted_after_ms, counting, error}], changes, time: {time_ms, text}}",
         "Reports which buckets have history, the room that it takes, and its warnings.",
     ),
     method(
@@ -35,8 +37,10 @@ pub(super) const METHODS: &[Method] = &[
                 "seconds for which old versions stay; 0 skips the trash",
             ),
             Param::optional("warn", "false: no warning when much changes at once"),
-            Param::optional("dismiss", "true to end the warning"),
+            Param::optional("dismiss", "true to end the warnings"),
             Param::optional("now", "true to count the old versions again"),
+            Param::optional("as_of", "with dismiss: the time of the one warning to end"),
+            FORCE,
         ],
         "{bucket, keep_s, warn}",
         "Switches history on, or changes it. The first use upgrades the storage format for good.",
@@ -79,8 +83,10 @@ pub(super) const METHODS: &[Method] = &[
             ),
             COUNT,
             AFTER,
+            Param::optional("all", "true: also the files that seem renamed or temporary"),
         ],
-        "{restored, reverted, bytes, newer, next}",
+        "{restored, reverted, bytes, newer, next, renamed, temporary, earlier, later, thinned, \
+         names, removed_ms}",
         "Brings back the files of as_of, or else the removed ones. Repeat it until next is null.",
     ),
     method(
@@ -95,6 +101,11 @@ pub(super) const METHODS: &[Method] = &[
             ),
             COUNT,
             AFTER,
+            Param::optional(
+                "versions",
+                "true: also the old versions that S3 clients see",
+            ),
+            FORCE,
         ],
         "{versions, bytes, next}",
         "Drops removed and replaced files for good. Repeat it until next is null.",

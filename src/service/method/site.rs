@@ -151,6 +151,7 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("stop", "true to end the restore"),
             Param::optional("prefix", "text that the keys begin with"),
             Param::optional("as_of", "a time: the last complete copy before it"),
+            super::file::PARTIAL,
         ],
         "{site, share, bucket}",
         "Begins to fetch the copy that a site keeps of this ring's share.",

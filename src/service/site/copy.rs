@@ -346,9 +346,10 @@ impl<B: Backend> Sites<'_, B> {
                 )
             }
             _ => {
+                let mark = flag(args, "partial")?.then_some(Origin::PARTIAL);
                 return Ok(Origin::Part {
                     share,
-                    prefix,
+                    prefix: mark.into_iter().chain(prefix.chars()).collect(),
                     time_ms,
                 });
             }

@@ -352,7 +352,7 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "Site {site} has removed or replaced {}, over half of the copy with earlier changes. \
+            "Site {site} has removed or replaced {}, a large part of the copy with earlier changes. \
              If its owner meant that, run `{keep} --accept-removals`.",
             counted(count, "file")
         ),
@@ -395,7 +395,7 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "This ring has removed or replaced {}, over half of the copy with earlier changes. \
+            "This ring has removed or replaced {}, a large part of the copy with earlier changes. \
              If you did not mean that, restore the copy. {}",
             counted(count, "file"),
             ask("accept the removals otherwise")

@@ -214,9 +214,13 @@ impl<B: Backend> Sites<'_, B> {
             async || collection.objects.pair_state().await == PairState::Marked(MarkCause::Owner);
         let is_listing = matches!(request, Request::Compare { .. });
         let (began, was_stale) = (self.host.now().time, is_listing && is_stale().await);
-        let response = collection
-            .respond(request, self.host.write_time_ms().await)
-            .await;
+        let now_ms = self.host.write_time_ms().await;
+        let response = match (origin, buckets()) {
+            (Origin::Old(_), Some([copy, _])) => {
+                Box::pin(collection.respond_old(&copy, request, now_ms)).await
+            }
+            _ => collection.respond(request, now_ms).await,
+        };
         if !response
             .as_ref()
             .is_ok_and(|it| it.len() >= PACED_BYTES_MIN)

@@ -141,4 +141,6 @@ fn stolen_key_destroys_neither_the_backup_nor_its_copy() {
         &format!("site restore aunt backup --as-of {time} --prefix keys/ --to part"),
     );
     assert_eq!(home.files("part").len(), 1);
+    command(&home, "site restore aunt backup --old");
+    assert!(home.files("backup.old").len() >= backup.len());
 }

@@ -11,9 +11,7 @@ use roundel_base::object::BucketName;
 use roundel_base::object::history::{Settings, VersionId, Versioning};
 use roundel_base::sync::lock;
 use roundel_base::version::Stamp;
-use roundel_proto::object::history::{
-    History, HistoryError, Listed, Moves, Purge, Selector, Undo, View,
-};
+use roundel_proto::object::history::{History, HistoryError, Listed, Selector, View};
 use roundel_proto::object::{ListRequest, ObjectError};
 use roundel_proto::schedule::zone::moment;
 
@@ -134,10 +132,20 @@ impl<B: Backend> Histories<'_, B> {
             .iter()
             .map(|(name, it)| self.describe(name, it, requested.contains_key(name)));
         let rows: Value = rows.collect();
+        let named = bucket.and_then(|it| histories.get(&it));
+        let changes = named
+            .iter()
+            .flat_map(|it| it.changes())
+            .map(|(hour_ms, it)| {
+                json!({"hour_ms": hour_ms, "written": it.written, "replaced": it.replaced,
+                "removed": it.removed, "before_ms": it.before_ms,
+                "text": self.local_time(it.before_ms.unwrap_or(*hour_ms))})
+            });
         Ok(json!({
             "raised": is_raised,
             "default_keep_s": objects.default_history().await?.map(|it| it.keep_s),
             "buckets": rows,
+            "changes": changes.collect::<Value>(),
             "time": time_ms.map(|it| self.describe_time(it)),
         }))
     }
@@ -148,10 +156,11 @@ impl<B: Backend> Histories<'_, B> {
 
     fn describe(&self, bucket: &BucketName, history: &History, is_counting: bool) -> Value {
         let totals = history.totals.unwrap_or_default();
-        let warning = history.warning().map(|it| {
+        let warnings = Vec::from_iter(history.warnings().iter().map(|it| {
             json!({"time_ms": it.time_ms, "text": self.local_time(it.time_ms), "files": it.files,
-                "bytes": it.bytes})
-        });
+                "bytes": it.bytes, "end_ms": it.end_ms})
+        }));
+        let (numbered, numbered_bytes) = history.numbered();
         let versioning = match history.versioning.unwrap_or_default() {
             Versioning::Off => "off",
             Versioning::Enabled => "enabled",
@@ -160,7 +169,10 @@ impl<B: Backend> Histories<'_, B> {
         json!({"name": bucket.as_str(), "keep_s": history.keep_s(),
             "warn": history.settings.is_some_and(|it| it.warns), "versioning": versioning,
             "protected": history.totals.is_some(), "oldest_ms": history.oldest_ms(),
-            "versions": totals.versions, "bytes": totals.bytes, "warning": warning,
+            "versions": totals.versions, "bytes": totals.bytes, "warning": warnings.last(),
+            "warnings": warnings, "numbered": numbered, "numbered_bytes": numbered_bytes,
+            "needed_until_ms": history.needed_until_ms(),
+            "unwanted_after_ms": history.unwanted_after_ms(),
             "counting": is_counting, "error": lock(&self.state.errors).get(bucket)})
     }
 
@@ -189,6 +201,10 @@ impl<B: Backend> Histories<'_, B> {
                     objects.check_bucket(bucket).await?;
                     None
                 }
+                Ok(history) if keep_s.is_some_and(|it| it < history.keep_s()) && !dismisses => {
+                    self.check_drop(bucket, &history, None, args)?;
+                    history.settings
+                }
                 history => history?.settings,
             },
             _ => {
@@ -207,7 +223,8 @@ impl<B: Backend> Histories<'_, B> {
                 objects.set_history(bucket.as_ref(), settings).await?;
             }
             if let Some(bucket) = bucket.as_ref().filter(|_| dismisses) {
-                objects.dismiss(bucket).await?;
+                self.dismiss(bucket, self.time(args, "as_of").await?)
+                    .await?;
             }
             bucket
                 .iter()
@@ -219,6 +236,22 @@ impl<B: Backend> Histories<'_, B> {
             json!({"bucket": bucket.as_ref().map(BucketName::as_str), "keep_s": settings.keep_s,
             "warn": settings.warns}),
         )
+    }
+
+    /// Ends the warning of a time, or else all.
+    async fn dismiss(&self, bucket: &BucketName, time_ms: Option<u64>) -> Result<(), Failure> {
+        let objects = self.service.objects();
+        let Some(time_ms) = time_ms else {
+            return Ok(objects.dismiss(bucket).await?);
+        };
+        let warnings = objects.history(bucket).await?.warnings();
+        if !warnings.is_empty() && warnings.iter().all(|it| it.time_ms != time_ms) {
+            return Err(Failure::params(format!(
+                "no warning has exactly this time; `roundel history ring:{bucket}` shows those \
+                 that stand"
+            )));
+        }
+        Ok(objects.dismiss_one(bucket, time_ms).await?)
     }
 
     async fn list_versions(&self, bucket: &BucketName, args: &Args<'_>) -> Result<Value, Failure> {
@@ -248,118 +281,6 @@ impl<B: Backend> Histories<'_, B> {
             json!({"versions": rows.collect::<Value>(), "folders": page.folders, "next": page.next,
             "synced_ms": synced_ms.get()}),
         )
-    }
-
-    async fn undo(
-        &self,
-        bucket: &BucketName,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let (service, objects) = (self.service, self.service.objects());
-        service
-            .check_writable(bucket)
-            .map_err(|error| Failure::params(error.to_string()))?;
-        let (history, time) = (
-            objects.history(bucket).await?,
-            self.as_of(bucket, args, context.caller).await?,
-        );
-        let (path, after) = (
-            args.text_of("path")?.unwrap_or_default(),
-            args.text_of("after")?,
-        );
-        let removes_new = flag(args, "remove_new")?;
-        if path.contains('\0') || (removes_new && (time.is_none() || flag(args, "partial")?)) {
-            return Err(Failure::params(
-                "'remove_new' needs the complete state at 'as_of', and 'path' must not contain \
-                 NUL; leave out 'partial' or 'remove_new'",
-            ));
-        }
-        let is_admin = service.authorize(context.caller, Scope::Admin).is_ok();
-        let moves = match time {
-            Some(_) => Arc::default(),
-            None => self.moves(bucket, &history, after.is_some()).await?,
-        };
-        let undo = Undo {
-            path: &path,
-            time,
-            moves: &moves,
-            removes_new,
-            is_applied: context.dry.is_none() && !flag(args, "count")?,
-            may_use_reserve: is_admin,
-            after: after.as_deref(),
-        };
-        let done = objects.undo(bucket, &undo).await?;
-        if !done.written.is_empty() {
-            service
-                .create_missing_bucket(bucket, service.write_time_ms().await)
-                .await?;
-        }
-        for (name, is_removed, version) in &done.written {
-            service
-                .notify_file_triggers(name, *is_removed, *version, context.hops)
-                .await;
-        }
-        if done.next.is_none() {
-            lock(&self.state.moves).take();
-            // The owner has dealt with the warning, and the undo itself must not cause one.
-            let covers = |time: Stamp| {
-                history
-                    .warning()
-                    .is_none_or(|it| time.wall_ms() <= it.time_ms)
-            };
-            if is_admin && undo.is_applied && path.is_empty() && time.is_some_and(covers) {
-                objects.dismiss(bucket).await?;
-                let _ = self.read().await;
-                self.request_pass(bucket);
-            }
-        }
-        Ok(
-            json!({"restored": done.restored, "reverted": done.reverted, "bytes": done.bytes,
-            "newer": done.newer, "next": done.next}),
-        )
-    }
-
-    /// Returns the renamed files. The steps of one undo share them, since they take a listing.
-    async fn moves(
-        &self,
-        bucket: &BucketName,
-        history: &History,
-        is_continued: bool,
-    ) -> Result<Arc<Moves>, ObjectError> {
-        let known = lock(&self.state.moves).clone();
-        if let Some((_, moves)) = known.filter(|it| is_continued && it.0 == *bucket) {
-            return Ok(moves);
-        }
-        let moves = Arc::new(
-            self.service
-                .objects()
-                .moves(bucket, history.oldest_ms())
-                .await?,
-        );
-        *lock(&self.state.moves) = Some((bucket.clone(), moves.clone()));
-        Ok(moves)
-    }
-
-    async fn purge(
-        &self,
-        bucket: &BucketName,
-        args: &Args<'_>,
-        context: &CallContext,
-    ) -> Result<Value, Failure> {
-        let (objects, after) = (self.service.objects(), args.text_of("after")?);
-        objects.history(bucket).await?;
-        let written_after = self.time(args, "written_after").await?;
-        let purge = Purge {
-            written_after: written_after.map(|it| Stamp::new(it, u16::MAX)),
-            is_applied: context.dry.is_none() && !flag(args, "count")?,
-            after: after.as_deref(),
-        };
-        let done = objects.purge(bucket, &purge).await?;
-        if purge.is_applied && done.next.is_none() {
-            self.request_pass(bucket);
-        }
-        Ok(json!({"versions": done.versions, "bytes": done.bytes, "next": done.next}))
     }
 }
 

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `method` | the JSON-RPC methods, and the parameters that name a version or a time |
 //! | `problem` | the warnings for `status` and for notifications |
+//! | `undo` | the methods that restore and drop old versions |
 //! | `upkeep` | counts running time, and runs the passes when they are due |
 
 mod method;
 mod problem;
+mod undo;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +44,8 @@ pub(super) struct HistoryState {
     /// The texts of the warnings that passes have found, and that are not events yet.
     events: Mutex<Vec<String>>,
     wake: tokio::sync::Notify,
-    /// The renamed files for the undo that is in progress.
-    moves: Mutex<Option<(BucketName, Arc<Moves>)>>,
+    /// The folder of the undo that is in progress, and its renamed files.
+    moves: Mutex<Option<(String, Arc<Moves>)>>,
 }
 
 /// The ring's histories as this board last read them.

@@ -51,9 +51,22 @@ impl<B: Backend> Histories<'_, B> {
         }
     }
 
-    /// Returns whether any bucket has history.
-    pub(crate) fn is_used(&self) -> bool {
-        !lock(&self.state.known).histories.is_empty()
+    /// Says how to free the room that history takes, if any bucket has one. The text names no
+    /// bucket, since anybody may read it.
+    pub(crate) fn room_advice(&self) -> Option<&'static str> {
+        let histories = &lock(&self.state.known).histories;
+        let text = match histories.values().any(|it| it.warning().is_some()) {
+            true => {
+                "Much of a bucket was replaced or removed, so its trash may hold the only good \
+                     files; `roundel history` shows how to undo that first, and then drop only \
+                     what was written since"
+            }
+            false => {
+                "Removed and replaced files take room until you empty the trash; see \
+                      `roundel history`"
+            }
+        };
+        (!histories.is_empty()).then_some(text)
     }
 
     /// Returns the bytes of all old versions, as the last passes counted them.
@@ -63,15 +76,11 @@ impl<B: Backend> Histories<'_, B> {
         totals.fold(0, |sum, it| sum.saturating_add(it.bytes))
     }
 
-    /// Says that history takes room, and has the changed buckets counted again. It names no bucket,
-    /// because the last counts may be an hour old.
+    /// Returns [`Histories::room_advice`], and has the changed buckets counted again.
     pub(crate) fn describe_room(&self) -> Option<String> {
         let written = lock(&self.state.written).clone();
         written.iter().for_each(|bucket| self.request_pass(bucket));
-        let text = "Removed and replaced files take room, and are never dropped to make more; \
-                    `roundel history ring:BUCKET --purge` counts those of a bucket, and asks \
-                    before it drops them";
-        self.is_used().then(|| text.to_owned())
+        self.room_advice().map(str::to_owned)
     }
 
     /// Returns the warning of a bucket.
@@ -86,22 +95,22 @@ impl<B: Backend> Histories<'_, B> {
             .undecided
             .extend((!known.is_read).then(|| "history ".into()));
         let all = known.histories.iter();
-        let warnings = Vec::from_iter(all.filter_map(|it| Some((it.0.clone(), it.1.warning()?))));
+        let all = Vec::from_iter(all.map(|it| (it.0.clone(), it.1.warnings())));
         drop(known);
-        report
-            .alerts
-            .extend(warnings.iter().map(|(bucket, warning)| {
-                let (key, text) = (
-                    format!("history {bucket}"),
-                    self.describe_warning(bucket, warning),
-                );
-                Alert::new(
-                    AlertKind::BucketChanged,
+        for (bucket, bursts) in all {
+            for burst in bursts {
+                // The warning of an older release keeps its key, so that it is not sent again.
+                let time = burst.main_ms.map(|_| format!(" {}", burst.time_ms));
+                let key = format!("history {bucket}{}", time.unwrap_or_default());
+                let (subject, text) = (
                     Subject::Bucket(bucket.to_string()),
-                    key,
-                    text,
-                )
-            }));
+                    self.describe_warning(&bucket, &burst.into()),
+                );
+                report
+                    .alerts
+                    .push(Alert::new(AlertKind::BucketChanged, subject, key, text));
+            }
+        }
     }
 
     pub(super) fn describe_warning(&self, bucket: &BucketName, warning: &Warning) -> String {
@@ -118,7 +127,7 @@ impl<B: Backend> Histories<'_, B> {
         };
         format!(
             "{files} in the bucket {bucket} were replaced or removed after {}. {remedy} To accept \
-             the change, run `roundel history ring:{bucket} --dismiss`.",
+             the change, run `roundel history ring:{bucket} --dismiss --as-of {time}`.",
             self.local_time(warning.time_ms)
         )
     }
@@ -128,10 +137,18 @@ impl<B: Backend> Histories<'_, B> {
         ring_zone(&self.service.env().program.borrow()).unwrap_or_else(|| "UTC".to_owned())
     }
 
-    /// Formats a time in the ring's zone, with its weekday.
+    /// Formats a time in the ring's zone, with its weekday, so that `--as-of` reads it back. The
+    /// hour that a zone has twice may therefore be in UTC.
     pub(super) fn local_time(&self, time_ms: u64) -> String {
+        let format = |zone: &str| {
+            let local = zone::to_local(zone, WallTime(time_ms)).unwrap_or(WallTime(time_ms));
+            let (day, ms) = (zone::moment::weekday(local.0), time_ms % 1_000);
+            format!("{day} {local}.{ms:03} {zone}")
+        };
         let zone = self.zone();
-        let local = zone::to_local(&zone, WallTime(time_ms)).unwrap_or(WallTime(time_ms));
-        format!("{} {local} {zone}", zone::moment::weekday(local.0))
+        let is_exact = |text: &String| zone::moment::parse(text, &zone, time_ms) == Ok(time_ms);
+        Some(format(&zone))
+            .filter(is_exact)
+            .unwrap_or_else(|| format("UTC"))
     }
 }

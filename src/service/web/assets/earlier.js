@@ -3,15 +3,16 @@
 import { Failure, call } from './wire.js';
 import { bytes, make, many, moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
-import { ask, choose, edit, reveal } from './dialog.js';
+import { ask, edit, reveal } from './dialog.js';
 import { run } from './job.js';
 import { titleOf, urlOf } from './object.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
+import * as undo from './undo.js';
 
 /**
  * @typedef {import('./object.js').Place} Place
- * @typedef {{isTrash?: boolean, timeMs?: number}} Past The files to show. It is empty for the current ones.
+ * @typedef {{isTrash?: boolean, timeMs?: number, isPartial?: boolean, isThinned?: boolean}} Past The files to show. It is empty for the current ones.
  * @typedef {{version: string, written_ms: number, current: boolean, size: ?number}} Version
  */
 
@@ -47,56 +48,34 @@ function pickTime({ oldest_ms: oldestMs }) {
   edit({
     title: 'Show the files as they were',
     word: 'Show',
-    fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `History reaches back to ${moment(oldestMs + 999)}.` }],
-    async submit({ time }) {
+    fields: [{ name: 'time', label: 'Date and time', type: 'datetime-local', value: new Date(proposedMs - new Date(proposedMs).getTimezoneOffset() * 60000).toISOString().slice(0, 16), hint: `History reaches back to ${moment(oldestMs + 999)}.` },
+      { name: 'isPartial', label: 'Show what is left of that time', type: 'checkbox', when: ({ time }) => new Date(time).getTime() < oldestMs }],
+    async submit({ time, isPartial }) {
       const timeMs = new Date(time).getTime();
-      if (!(timeMs >= oldestMs && timeMs <= Date.now())) throw new Failure(`Choose a time between ${moment(oldestMs + 999)} and now.`);
-      go({ timeMs });
+      if (!(timeMs >= (isPartial ? 1 : oldestMs) && timeMs <= Date.now())) throw new Failure(`Choose a time between ${moment(oldestMs + 999)} and now.`);
+      go({ timeMs, isPartial: timeMs < oldestMs });
     },
   });
 }
 
-/**
- * Runs all steps of an undo, and adds up the files that it brings back and reverts.
- * @param {object} params
- * @param {import('./job.js').Job} [job] Without one, the files are only counted.
- */
-async function undo(params, job) {
-  const sum = { restored: 0, reverted: 0 };
-  /** @type {string | undefined} */
-  let after;
-  do {
-    const step = await call('_undo_objects', { ...params, count: !job, after });
-    sum.restored += step.restored;
-    sum.reverted += step.reverted;
-    job?.report(`${many(sum.restored + sum.reverted, 'file')} restored …`);
-    after = step.next ?? undefined;
-  } while (after !== undefined && !job?.signal.aborted);
-  return sum;
-}
+/** @param {Place} place A file or a folder of the past that is shown. */
+export const restore = (place) => undo.restore(place, past);
 
 /**
- * Restores a file or a folder from the trash or from a time, after showing what that does.
- * @param {Place} place
- * @param {number} [timeMs]
+ * Lists the changes of a bucket by hour, so that the owner can find the time before a loss.
+ * @param {string} bucket
  */
-export function restore(place, timeMs = past.timeMs) {
-  const [params, title] = [{ bucket: place.bucket, path: place.key, as_of: timeMs }, `Restore ${titleOf(place)}`];
-  run(title, async () => {
-    const { restored, reverted } = await undo(params);
-    if (restored + reverted === 0) return timeMs ? 'Nothing has changed here since then.' : 'Nothing needs restoring: renamed files and temporary ones are left out.';
-    const texts = [restored ? `This brings back ${many(restored, 'removed file')}.` : '',
-      reverted ? `It gives ${many(reverted, 'file')} the content of ${moment(timeMs)}. The present content stays in the history.` : '',
-      timeMs ? 'Newer files stay.' : ''];
-    ask(`${title}?`, texts.filter(Boolean), 'Restore', () => {
-      run(title, async (job) => {
-        const done = await undo(params, job);
-        return `${job.signal.aborted ? 'Cancelled: ' : ''}${many(done.restored + done.reverted, 'file')} restored.`;
-      });
-    });
-    return '';
-  });
-}
+const showChanges = (bucket) => run(`Counting the changes of ${bucket}`, async ({ signal }) => {
+  const { buckets: [history], changes } = await retention.count(bucket, signal);
+  const items = changes.reverse().map(({ hour_ms: hourMs, before_ms: timeMs, written, replaced, removed }) => make('li', {},
+    make('div', {}, make('b', {}, moment(timeMs ?? hourMs)), ` · ${written} written, ${replaced} replaced, ${removed} removed`),
+    timeMs && button('Before', () => {
+      byId('notice-close').click();
+      go({ timeMs, isPartial: timeMs < history.oldest_ms });
+    }, 'plain', `Before the changes of ${moment(timeMs)}`)));
+  reveal(`Changes of ${bucket} by hour`, [items.length ? make('ul', { class: 'list', id: 'changes' }, ...items) : 'No file has been written yet.']);
+  return '';
+});
 
 /** @param {Place} file */
 export async function showVersions({ bucket, key }) {
@@ -126,26 +105,19 @@ export async function showVersions({ bucket, key }) {
 }
 
 /**
- * Counts the old versions of a bucket, asks, and drops them.
- * @param {string} bucket
+ * Returns the text and the buttons of a warning.
+ * @param {import('./retention.js').History} history
+ * @param {import('./retention.js').Warning} warning
  */
-export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
-  await retention.load();
-  if (retention.of(bucket)?.warning) {
-    throw new Failure('Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change on the Overview first.');
-  }
-  const walk = async (/** @type {boolean} */ count) => {
-    let [page, versions, size] = [/** @type {any} */ (undefined), 0, 0];
-    do {
-      page = await call('_purge_history', { bucket, count, after: page?.next });
-      [versions, size] = [versions + page.versions, size + page.bytes];
-    } while (page.next && !signal.aborted);
-    return `${many(versions, 'old version')} (${bytes(size)})`;
-  };
-  const texts = [`This drops all removed and replaced files of the whole bucket: ${await walk(true)}. It cannot be undone.`];
-  const isWanted = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts, 'Remove');
-  return isWanted ? `Dropped ${await walk(false)}. The room comes back within about 20 minutes.` : 'Nothing was dropped.';
-});
+function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs }) {
+  const before = { timeMs, isPartial: timeMs < oldestMs };
+  const accept = () => ask('Accept the change?', ['This warning ends, and the old files expire as usual.'], 'Accept',
+    () => call('_set_history', { bucket, dismiss: true, as_of: timeMs }).then(() => reload(false)));
+  return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}. If you did not mean that, stop the program that writes here, and undo it.`),
+    button('Undo…', () => undo.restore({ bucket, key: '' }, before), 'strong'),
+    button('Show them as they were', () => go(before)),
+    owner.rules() && button('I meant that…', accept)];
+}
 
 /**
  * Shows the buttons and notices for the past of a folder.
@@ -158,21 +130,19 @@ export function show(folder) {
   render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules()], () => (bucket === '' ? [] : [
     history && !isTrash ? button('Trash', () => go({ isTrash: true })) : null,
     history ? button('Go back in time…', () => pickTime(history)) : null,
+    history ? button('Changes', () => showChanges(bucket)) : null,
     owner.rules() && button(history ? 'History…' : 'Keep history…', () => retention.configure(bucket, () => reload(false))),
   ]));
-  const warning = history?.warning;
-  byId('file-notice').hidden = !isShown() && !warning;
-  render(byId('file-notice'), [folder, past, warning, owner.rules()], () => {
+  const warnings = history?.warnings ?? [];
+  byId('file-notice').hidden = !isShown() && warnings.length === 0;
+  render(byId('file-notice'), [folder, past, warnings, owner.rules()], () => {
     if (isShown()) {
-      return [make('p', {}, isTrash ? 'This is the trash: the removed files, with the time of their removal.' : `These are the files as they were at ${moment(timeMs)}.`),
+      return [make('p', {}, isTrash ? 'This is the trash: the removed files, with the time of their removal.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
+        past.isThinned && make('p', {}, undo.THINNED),
         button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
-        isTrash && owner.rules() && button('Empty the trash…', () => purge(bucket))];
+        isTrash && owner.rules() && button('Empty the trash…', () => undo.purge(bucket))];
     }
-    const accept = () => ask('Accept the change?', ['The warning ends, and the old files expire as usual.'], 'Accept',
-      () => call('_set_history', { bucket, dismiss: true }).then(() => reload(false)));
-    return warning ? [make('p', {}, `${many(warning.files, 'file')} were replaced or removed after ${moment(warning.time_ms)}. If you did not mean that, stop the program that writes here, and undo it.`),
-      button('Undo…', () => restore({ bucket, key: '' }, warning.time_ms), 'strong'),
-      button('Show them as they were', () => go({ timeMs: warning.time_ms })),
-      owner.rules() && button('I meant that…', accept)] : [];
+    return history ? [warnings.length > 1 && make('p', {}, 'Accept the changes that you meant, and undo the earliest of the others.'),
+      ...warnings.flatMap((it) => noticeOf(history, it))] : [];
   });
 }

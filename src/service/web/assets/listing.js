@@ -36,7 +36,8 @@ export function matcher(search) {
  * @param {import('./earlier.js').Past} past
  * @returns {AsyncGenerator<Row[]>}
  */
-export async function* rowsOf({ bucket, key: prefix }, search, { isTrash, timeMs }) {
+export async function* rowsOf({ bucket, key: prefix }, search, past) {
+  const { isTrash, timeMs, isPartial } = past;
   /** @type {(kind: Row['kind'], key: string, query?: string) => Row} */
   const row = (kind, key, query) => ({ kind, place: { bucket, key, query }, name: key.slice(prefix.length) });
   /** @type {string | undefined} */
@@ -44,9 +45,10 @@ export async function* rowsOf({ bucket, key: prefix }, search, { isTrash, timeMs
   do {
     const params = { bucket, prefix, delimiter: search ? '' : '/', after, limit: LIST_ENTRIES_MAX };
     /** @type {import('./object.js').Listing & {versions: {key: string, version: string, size: number, removed_ms: number}[]}} */
-    const page = await (isTrash ? call('_list_versions', { ...params, removed: true }) : call('_list_objects', { ...params, degraded: true, as_of: timeMs }));
+    const page = await (isTrash ? call('_list_versions', { ...params, removed: true }) : call('_list_objects', { ...params, degraded: true, as_of: timeMs, partial: isPartial }));
+    if ('thinned' in page) past.isThinned = true;
     const files = isTrash ? page.versions.map((it) => ({ ...row('file', it.key, `version=${it.version}`), size: it.size, timeMs: it.removed_ms }))
-      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}` : undefined), size: it.size, timeMs: it.time_ms }));
+      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, timeMs: it.time_ms }));
     yield [...page.folders.map((key) => row('folder', key)), ...files].filter(matcher(search));
     after = page.next ?? undefined;
   } while (after !== undefined);

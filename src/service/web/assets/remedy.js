@@ -3,7 +3,7 @@
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
 import { ask, edit } from './dialog.js';
-import { purge } from './earlier.js';
+import { purge } from './undo.js';
 import * as failover from './failover.js';
 import * as key from './key.js';
 import * as owner from './owner.js';

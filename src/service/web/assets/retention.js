@@ -1,6 +1,6 @@
 // Which buckets keep their removed and replaced files, and the dialogs that change that.
 
-import { call, poll } from './wire.js';
+import { Failure, call, poll } from './wire.js';
 import { bytes, duration, many } from './word.js';
 import { choose, edit } from './dialog.js';
 import * as owner from './owner.js';
@@ -14,7 +14,14 @@ import * as owner from './owner.js';
  * @property {number} oldest_ms
  * @property {number} versions
  * @property {number} bytes
- * @property {?{time_ms: number, files: number}} warning
+ * @property {?Warning} warning
+ * @property {Warning[]} warnings
+ * @property {number} numbered
+ * @property {number} numbered_bytes
+ * @property {?number} needed_until_ms
+ * @property {?number} unwanted_after_ms
+ * @typedef {{time_ms: number, files: number}} Warning
+ * @typedef {{hour_ms: number, before_ms: ?number, written: number, replaced: number, removed: number}} Hour
  */
 
 const DAY_S = 86400;
@@ -25,6 +32,21 @@ let state = null;
 
 export async function load() {
   state = owner.writes() ? await poll('_get_history') ?? state : null;
+}
+
+/**
+ * Returns the history of a bucket. For the owner, it includes the changes of the last hour.
+ * @param {string} bucket
+ * @param {AbortSignal} signal
+ * @returns {Promise<{buckets: History[], changes: Hour[]}>}
+ */
+export async function count(bucket, signal) {
+  if (owner.rules()) await call('_set_history', { bucket, now: true });
+  for (;;) {
+    const result = await call('_get_history', { bucket });
+    if (!result.buckets[0]?.counting || signal.aborted) return result;
+    await new Promise((resolve) => { setTimeout(resolve, 300); });
+  }
 }
 
 export const all = () => state?.buckets ?? [];
@@ -86,6 +108,9 @@ export function configure(bucket, onChange) {
     }, { name: 'warn', label: 'Warn me when much of this bucket changes at once', type: 'checkbox', value: old?.warn ?? true }],
     async submit({ keep, warn }) {
       const isShorter = Number(keep) < (old?.keep_s ?? 0);
+      if (isShorter && (await count(bucket, AbortSignal.timeout(60000))).buckets[0].warning) {
+        throw new Failure('Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change first.');
+      }
       if (isShorter && !await choose('Keep them for a shorter time?', ['Older versions are dropped for good.'], 'Remove')) return;
       await call('_set_history', { bucket, keep_s: Number(keep), warn });
       await onChange();

@@ -202,7 +202,7 @@ export function keep(site, share, copy) {
  * @param {Copy} copy
  */
 export const acceptRemovals = (site, { share, bucket, keep_days: days }) => ask('Accept the removals?', [
-  `Over half of ${shareText(share)} was removed or replaced at ${site}. Ask its owner first: malware or a mistake looks the same.`,
+  `Much of ${shareText(share)} was removed or replaced at ${site}. Ask its owner first: malware or a mistake looks the same.`,
   `The affected files move to the bucket ${bucket}.old, and are deleted after ${duration(days * 86400000)}.`,
 ], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }));
 
@@ -224,8 +224,12 @@ export function restore(site, proposed) {
     fields: [
       { name: 'share', label: 'What this ring shared', value: proposed, hint: 'The name of a bucket, or `keys:PREFIX`.' },
       { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
-      { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox' }],
-    submit: ({ share: name, to, old }) => call('_restore_copy', { site, share: name, to: to.trim() || undefined, old: old || undefined }),
+      { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox' },
+      { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, when: ({ old }) => !old, hint: 'If empty, the latest copy. An earlier one needs history at that site.' },
+      { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ old, time }) => !old && time !== '' }],
+    submit: ({ share: name, to, old, time, partial }) => call('_restore_copy', {
+      site, share: name, to: to.trim() || undefined, old: old || undefined, ...(time && !old ? { as_of: new Date(time).getTime(), partial } : {}),
+    }),
   });
   if (proposed) byId('field-to').focus();
 }

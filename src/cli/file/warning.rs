@@ -1,0 +1,108 @@
+//! The warnings and the changes of a bucket, as `roundel history` and `roundel undo` show them.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::earlier::call;
+use crate::client::rpc::Client;
+use crate::failure::Failure;
+use crate::output::out::{counted, escaped};
+use roundel_base::time::WallTime;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A command waits for a count for at most ten minutes.
+const POLLS_MAX: u32 = 3_000;
+
+/// Returns the result of `get_history`, once the count that was requested has ended.
+pub(super) async fn counted_state(
+    client: &mut Client,
+    bucket: Option<&str>,
+) -> Result<Value, Failure> {
+    let mut state = Value::Null;
+    for _ in 0..POLLS_MAX {
+        state = call(client, "_get_history", json!({"bucket": bucket})).await?;
+        if state["buckets"][0]["counting"] != true {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(state)
+}
+
+/// Like [`counted_state`], with the changes of the last hour. Only the owner may ask for those.
+pub(super) async fn fresh_state(client: &mut Client, bucket: &str) -> Result<Value, Failure> {
+    let _ = call(
+        client,
+        "_set_history",
+        json!({"bucket": bucket, "now": true}),
+    )
+    .await;
+    counted_state(client, Some(bucket)).await
+}
+
+/// Returns the warnings in a row of `get_history`, from the oldest. An older board has one.
+pub(super) fn warnings(row: &Value) -> &[Value] {
+    match (&row["warnings"], &row["warning"]) {
+        (Value::Array(all), _) => all,
+        (_, Value::Null) => &[],
+        (_, one) => std::slice::from_ref(one),
+    }
+}
+
+/// Returns a time in RFC 3339, which needs no quotes in a command.
+pub(super) fn exact_time(time: &Value) -> String {
+    let time_ms = time.as_u64().unwrap_or(0);
+    format!("{}.{:03}Z", WallTime(time_ms), time_ms % 1_000).replace(' ', "T")
+}
+
+/// Describes the warnings of a bucket with their remedies, and what an undo has left in the trash.
+pub(super) fn advice(row: &Value) -> Vec<String> {
+    let text = |value: &Value| escaped(value.as_str().unwrap_or_default());
+    let (name, mut lines) = (format!("ring:{}", text(&row["name"])), Vec::new());
+    for warning in warnings(row) {
+        let (files, time) = (
+            counted(warning["files"].as_u64().unwrap_or(0), "file"),
+            exact_time(&warning["time_ms"]),
+        );
+        lines.extend([
+            format!(
+                "warning: {files} were replaced or removed after {}",
+                text(&warning["text"])
+            ),
+            format!("  to undo that:   `roundel undo {name} --as-of {time} --remove-new`"),
+            format!("  if it was meant: `roundel history {name} --dismiss --as-of {time}`"),
+        ]);
+    }
+    let order = "dismiss the changes that you meant, and undo the earliest of the others";
+    lines.extend((warnings(row).len() > 1).then(|| order.to_owned()));
+    lines.extend(row["unwanted_after_ms"].is_u64().then(|| {
+        format!(
+            "if you need room, check your files, and then drop the old versions that were written \
+             since the undone change began: `roundel history {name} --purge --written-after {}`",
+            exact_time(&row["unwanted_after_ms"])
+        )
+    }));
+    lines
+}
+
+/// Returns a table of the last hours with changes, each with the time before its first loss.
+pub(super) fn changes(state: &Value, hours_max: usize) -> Vec<String> {
+    let all = state["changes"].as_array().map_or(&[][..], Vec::as_slice);
+    let (omitted, shown) = all.split_at(all.len().saturating_sub(hours_max));
+    let rows = shown.iter().map(|it| {
+        let [written, replaced, removed] =
+            ["written", "replaced", "removed"].map(|name| it[name].as_u64().unwrap_or(0));
+        format!(
+            "{written:>8}  {replaced:>8}  {removed:>8}  {}",
+            escaped(it["text"].as_str().unwrap_or_default())
+        )
+    });
+    let head = shown.first().map(|_| {
+        " WRITTEN  REPLACED   REMOVED  BY HOUR, AND THE TIME BEFORE ITS FIRST LOSS".to_owned()
+    });
+    let more = omitted
+        .first()
+        .map(|_| "--changes shows earlier hours too".to_owned());
+    head.into_iter().chain(rows).chain(more).collect()
+}
