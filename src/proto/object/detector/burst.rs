@@ -90,7 +90,8 @@ impl Losses {
                 end
             }
         });
-        // Once the malware's own files are removed or overwritten, a loss no longer marks an original.
+        // Once the malware's own files are removed or overwritten, a loss no longer marks an
+        // original.
         let early_ms = causes[causes.len() / 4].ended_ms.max(from_ms + 1);
         let is_tidied = lost
             .iter()

@@ -16,8 +16,6 @@
 mod burst;
 mod life;
 pub(crate) mod name;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 
@@ -221,7 +219,8 @@ impl Losses {
         None
     }
 
-    /// Returns the bytes of restic at each new snapshot. A later attack must not make a prune count.
+    /// Returns the bytes of restic at each new snapshot. A later attack must not make a prune
+    /// count.
     fn sizes_at_backups(&self, events: &[(u64, &Life, Span, i8)]) -> Vec<(u64, i128)> {
         let (mut present, mut sizes) = (self.0.earlier, Vec::new());
         for &(time_ms, life, _, sign) in events.iter().filter(|it| it.2 == Span::Present) {

@@ -27,7 +27,8 @@ impl Restic {
     }
 }
 
-/// Returns whether this is a lock of restic or of an office program. A stale one blocks its program.
+/// Returns whether this is a lock of restic or of an office program. A stale one blocks its
+/// program.
 pub(crate) fn is_lock(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or_default();
     name.starts_with("~$") || name.starts_with(".~lock.") || Restic::of(key) == Some(Restic::Lock)

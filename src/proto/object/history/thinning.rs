@@ -9,11 +9,9 @@
 //! stand still for months, and so may a clock.
 
 use super::moves::Fingerprint;
-use super::walk::Row;
+use super::walk::{NEWEST_KEPT, Row};
 use roundel_base::object::history::RunningTime;
 use roundel_base::version::Stamp;
-
-pub(super) const NEWEST_KEPT: usize = 10;
 
 /// An hour by the timestamp, and by the counter with its epoch.
 type Hour = (u64, u64, u32);

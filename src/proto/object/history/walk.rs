@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 
-use super::thinning::NEWEST_KEPT;
 use crate::object::detector::HOUR_MS;
 use crate::object::list::{Cursor, PAGE_ITEMS_MIN, after_all};
 use crate::object::{ObjectError, Objects, Ring, decode};
@@ -14,6 +13,9 @@ use roundel_base::object::history::{
 };
 use roundel_base::object::{BucketName, Object, ObjectName, key};
 use roundel_base::version::{Stamp, Version};
+
+/// Thinning keeps this many of a name's newest entries, and of its newest contents.
+pub(super) const NEWEST_KEPT: usize = 10;
 
 /// An entry, and where it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -428,7 +430,8 @@ impl<'a, R: Ring> Walk<'a, R> {
         Ok(state)
     }
 
-    /// Returns the object that was current last under the current name, with the time of its removal.
+    /// Returns the object that was current last under the current name, with the time of its
+    /// removal.
     pub(super) async fn last_object(&mut self) -> Result<Option<(Row, Option<u64>)>, ObjectError> {
         /// A client that deletes all versions uncovers each older one for a moment.
         const MOMENT_MS: u64 = 1_000;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::hold::Census;
+use super::hold::{Census, cost};
 use super::{Pass, Stop};
 use crate::object::Ring;
 use crate::object::detector::name::Restic;
@@ -15,13 +15,6 @@ use roundel_wire::site::{Comparison, Head, Origin, Request};
 
 /// Objects that one pass fetches, and objects that it removes.
 pub(super) const BATCH_MAX: usize = 4_096;
-/// Bytes that each object counts besides its key, metadata and content: the rest of its record.
-const RECORD_BYTES: u64 = 128;
-
-/// Returns the bytes with which an object counts towards the size limit of a copy.
-pub(super) fn cost(head: &Head) -> u64 {
-    head.size + head.key.len() as u64 + u64::from(head.metadata_bytes) + RECORD_BYTES
-}
 
 /// The sums of some objects.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,17 +5,23 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::cost;
 use crate::object::detector::{Detector, End, File, Sample, WINDOW_MS, hash, name};
 use roundel_base::object::Stored;
 use roundel_wire::site::Head;
 
 /// The departures that are stored, at about 40 bytes each.
 const DEPARTURES_MAX: usize = 4_096;
+/// Bytes that each object counts besides its key, metadata and content: the rest of its record.
+const RECORD_BYTES: u64 = 128;
+
+/// Returns the bytes with which an object counts towards the size limit of a copy.
+pub(super) fn cost(head: &Head) -> u64 {
+    head.size + head.key.len() as u64 + u64::from(head.metadata_bytes) + RECORD_BYTES
+}
 
 /// The stored past of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Past {
+pub(super) struct Past {
     departures: Sample,
     /// The date of the oldest file that the first pass found; 0 once the owner has accepted losses.
     first_ms: Option<u64>,
@@ -27,7 +33,7 @@ impl Stored for Past {}
 
 /// The files of one comparison.
 #[derive(Debug, Default)]
-pub(crate) struct Census {
+pub(super) struct Census {
     detector: Detector,
     now_ms: u64,
     oldest_ms: Option<u64>,
@@ -37,7 +43,7 @@ pub(crate) struct Census {
 
 impl Past {
     /// Returns the past of a copy whose losses the owner has accepted.
-    pub(crate) fn accepted() -> Self {
+    pub(super) fn accepted() -> Self {
         Past {
             first_ms: Some(0),
             ..Past::default()
@@ -45,7 +51,7 @@ impl Past {
     }
 
     /// Begins a comparison.
-    pub(crate) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
+    pub(super) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
         self.departures.expire(now_ms, DEPARTURES_MAX);
         let detector = Detector::new(now_ms.saturating_sub(WINDOW_MS), self.departures.clone());
         Census {
@@ -57,7 +63,7 @@ impl Past {
     }
 
     /// Returns whether the copy is held. A hold lasts until most of its files are back.
-    pub(crate) fn judge(&mut self, census: Census, was_held: bool) -> bool {
+    pub(super) fn judge(&mut self, census: Census, was_held: bool) -> bool {
         self.first_ms = self
             .first_ms
             .or(census.oldest_ms.filter(|_| !census.has_keys));
@@ -72,7 +78,7 @@ impl Past {
     }
 
     /// Records that an object has left the copy in the pass of `time_ms`.
-    pub(crate) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
+    pub(super) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
         if !name::is_temporary(&head.key) {
             let end = End {
                 time_ms,
@@ -86,7 +92,7 @@ impl Past {
 
 impl Census {
     /// Adds a name, with the object of the copy and that of the source.
-    pub(crate) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
+    pub(super) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
         let [mine, theirs] = [mine, theirs].map(|head| {
             let file = file_of(head?, self.now_ms);
             match self.has_keys {

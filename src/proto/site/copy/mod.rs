@@ -23,10 +23,12 @@ mod compare;
 mod download;
 mod fetch;
 mod history;
-pub(crate) mod hold;
+mod hold;
 mod metadata;
 mod old;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::future::Future;
 use std::pin::Pin;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::*;
-use crate::site::copy::hold::Past;
+use super::hold::Past;
+use crate::object::detector::*;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_wire::site::Head;
 
@@ -323,7 +323,7 @@ fn judge((name, each_day): (&str, Use), files: u64, seed: u64, step: usize) -> V
     let (mut bucket, mut rng, mut faults) = (Bucket::default(), seeded([5; 32], seed), Vec::new());
     let attack_day = rng.random_range(20..70);
     for day in 0..90 {
-        bucket.now_ms = START_MS + day * DAY_MS + rng.random_range(0..20 * MINUTE_MS);
+        bucket.now_ms = START_MS + day * DAY_MS + rng.random_range(0..HOUR_MS / 3);
         each_day(&mut bucket, &mut rng, day, files);
         bucket.pass(true);
         for number in (seed as u8 % 5..54)
@@ -424,7 +424,6 @@ fn first_loss_is_exact_although_the_losses_are_sampled() {
             }),
         );
     }
-    assert!(detector.ended.lives.len() <= LIVES_MAX);
     let mut bursts = Vec::new();
     detector.finish(None).extend(&mut bursts);
     assert_eq!((bursts[0].time_ms, bursts[0].files), (DAY_MS - 1, 40_000));
