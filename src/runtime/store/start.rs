@@ -258,7 +258,7 @@ fn repair(path: &Path) -> Result<Option<u64>, OpenError> {
 }
 
 /// Reads the format file. Returns `None` if there is no store yet, and [`FORMAT_LOST`] if the file
-/// was emptied, zeroed or truncated beside one of our databases.
+/// is unreadable, empty, zeroed or truncated beside one of our databases.
 fn check_format(path: &Path) -> Result<Option<u32>, OpenError> {
     let is_ours = || manifest::is_database(&path.join("db"));
     let text = match fs::read_to_string(path.join("format")) {
@@ -274,6 +274,7 @@ fn check_format(path: &Path) -> Result<Option<u32>, OpenError> {
         Err(error) if error.kind() == ErrorKind::InvalidData => {
             return Err(OpenError::Foreign(path.to_owned()));
         }
+        Err(error) if is_storage_failure(&error) && is_ours() => return Ok(Some(FORMAT_LOST)),
         Err(error) => return Err(io_error(path, error)),
     };
     let version = text.strip_prefix(FORMAT_PREFIX).map(str::trim_end);

@@ -35,4 +35,5 @@ class Disk(Operations):
         return os.pwrite(self.file, data, offset)
 
 
-FUSE(Disk(sys.argv[1]), sys.argv[2], foreground=True, nothreads=True, direct_io=True, big_writes=True)
+disk = Disk(sys.argv[1])
+FUSE(disk, sys.argv[2], foreground=True, nothreads=True, direct_io=True, big_writes=True)

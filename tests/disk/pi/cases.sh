@@ -58,7 +58,8 @@ block_of() {
     root) ext4 'bmap / 0' ;;
     folder) ext4 "bmap ${store%/*} 0" ;;
     store) ext4 "bmap $store 0" ;;
-    db | large | db/keyspaces) ext4 "bmap $store/$1 0" ;;
+    mounts) ext4 "bmap ${store%/*}/mounts 0" ;;
+    db | large | db/* | format) ext4 "bmap $store/$1 0" ;;
     directory) ext4 "bmap ${2%/*} 0" ;;
     content) ext4 "bmap $2 3" ;;
     esac | { read -r block && echo $((block + 256)); }
@@ -114,7 +115,7 @@ read_only_disk_is_read_and_moved() {
     eventually says 1 'is failing'
     eventually has 1 a b c
     plug 1 new
-    press 1 erase new 'is now on'
+    press 1 erase new 'is now on.*last minutes'
     upload 1 d
     eventually has 1 a b c d
     eventually says 1 'may be lost'
@@ -142,6 +143,43 @@ new_card_repairs_the_old_disk_with_consent() {
     says 1 'erase|flash' && false
     press 1 use disk1 'continues with'
     eventually has 1 a b c
+}
+
+# shellcheck disable=SC2086
+new_card_continues_with_a_failing_disk() {
+    set_up 1
+    damage unreadable directory
+    flash 1 && put_in 1 disk1
+    eventually says 1 'is failing'
+    eventually says 1 'holds an old store'
+    press 1 use disk1 'continues with'
+    eventually has 1 $safe
+    plug 1 new
+    press 1 erase new 'is now on'
+    eventually has 1 $safe
+}
+
+lone_board_does_not_rebuild_over_an_unreadable_journal() {
+    set_up 1
+    damage unreadable db/0.jnl
+    put_in 1 disk1
+    eventually says 1 'is failing'
+    take_out 1 disk1
+    : >disk1.faults
+    put_in 1 disk1
+    eventually has 1 a b c
+    eventually says 1 'Problems +none'
+}
+
+member_on_its_card_leaves_the_disk_of_another_alone() {
+    set_up 1
+    flash 2 && power_on 2
+    eventually test -e 2/data/roundel/store/others
+    pull 1 disk1 && plug 2 disk1
+    eventually says 2 'of the board pi1 .* give it back'
+    [ ! -e 2/data/medium ]
+    pull 2 disk1 && plug 1 disk1
+    eventually says 2 'Replicated +yes'
 }
 
 older_clone_waits_for_the_owner() {

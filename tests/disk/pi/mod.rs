@@ -52,6 +52,12 @@ cases! {
     #[ignore = "./tests/run --long"]
     ring_replaces_the_block_that_a_move_cannot_read,
     #[ignore = "./tests/run --long"]
+    new_card_continues_with_a_failing_disk,
+    #[ignore = "./tests/run --long"]
+    lone_board_does_not_rebuild_over_an_unreadable_journal,
+    #[ignore = "./tests/run --long"]
+    member_on_its_card_leaves_the_disk_of_another_alone,
+    #[ignore = "./tests/run --long"]
     older_clone_waits_for_the_owner,
     #[ignore = "./tests/run --long"]
     swapped_disks_are_named_and_kept,

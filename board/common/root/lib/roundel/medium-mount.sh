@@ -61,8 +61,15 @@ is_older() {
     local known name count=0
     read -r known name <"$mounts" && [ "$name" = "$folder" ] || return 1
     # Damage may have destroyed the count.
-    read -r count _ <"$at/$folder/mounts" || [ -z "$failing$next_check" ] || return 1
+    read -r count _ <"$at/$folder/mounts" || { [ -z "$failing$next_check" ] && [ ! -s "$at/$folder/mounts" ]; } ||
+        return 1
     [ "${count:-0}" -lt "$known" ]
+}
+
+# Whether the daemon would rebuild the store without records that no other board has.
+has_unreadable_records() {
+    [ ! -e "$at/$folder/store/others" ] &&
+        as_daemon /bin/cat "$at/$folder"/store/db/*.jnl 2>&1 >/dev/null | grep -qiE 'input/output|I/O'
 }
 
 # open_disk DEVICE: mounts the store's file system, for writing if that is safe.
@@ -74,7 +81,7 @@ open_disk() {
             return
         fi
         gather_found "$at" "$folder"
-        true >"$at/$folder/used" && sync "$at/$folder" && return
+        ! has_unreadable_records && true >"$at/$folder/used" && sync "$at/$folder" && return
         umount "$at"
     fi
     failing=failing

@@ -100,7 +100,7 @@ make_folder() {
 # copy_store NAME DEVICE: copies the store into `copy`, and leaves the daemon paused. It runs during most
 # of the copy, because its ring would remove a board that is offline for hours.
 copy_store() {
-    unread=0
+    unread=0 unreplayed=''
     if [ "$(storage_state)" = missing ]; then
         pause_daemon 30
         # With these, the daemon knows that it has lost its records and its vote.
@@ -126,8 +126,10 @@ copy_files() {
         unread=$(as_daemon /bin/roundel copy-store "$store" "$copy/store.new" 2>/run/log/copy) || return 1
     # A disk that cannot be written cannot replay ext4's journal, which may have the last minute of writes.
     case $failing:$(hex_at "$store_device" 2 | cut -c194) in
-    failing:[4-7c-f]) unread=1 && echo 'the journal of its previous disk was not replayed' >"$copy/damage" &&
-        mv "$copy/damage" "$copy/store.new/" ;;
+    failing:[4-7c-f])
+        unreplayed=yes
+        echo 'the journal of its previous disk was not replayed' >"$copy/damage" && mv "$copy/damage" "$copy/store.new/"
+        ;;
     esac
 }
 
@@ -178,6 +180,8 @@ power supply, or use another disk"
     [ "$(storage_state)" != missing ] || outcome="the board now uses $name, and gets the data of its ring, if any"
     [ "$unread" = 0 ] || outcome="$outcome, except for parts that could not be read. The other boards replace \
 those, and the data check names any file that is lost. Keep the old disk until then. $on_computer"
+    [ -z "$unreplayed" ] || outcome="$outcome. Files from the last minutes before the old disk failed are missing, \
+unless another board has them. Upload them again, or keep that disk and see Recovery in the manual"
     next_check=''
     switch_to "$1" "$2" "${copy##*/}"
 }
@@ -198,7 +202,11 @@ adopt_labelled_disk() {
     local entry device
     for entry in "$disks"/*; do
         { [ ! -e "$entry/tried" ] && read -r device _ <"$entry/ours" && [ -d /data/roundel ]; } || continue
-        if move "$entry" "$device"; then
+        # Another member's disk may have been plugged into this one by mistake.
+        if [ -e "$store/others" ] && list_old_stores && cut -d ' ' -f 5 "$entry/stores" | grep -qx other; then
+            : >"$entry/tried"
+            changed=yes
+        elif move "$entry" "$device"; then
             end_task 'done' "$outcome"
         else
             [ -n "$uuid" ] || echo "$why" >"$entry/problem"

@@ -38,9 +38,9 @@ erase() {
 # owner has agreed to a repair that is not safe, it is mounted read-only, and `is_read_only` is set.
 open_store() {
     local root="$at" path
-    why="the store cannot be read, so nothing was changed; keep its disk. $on_computer" is_read_only=''
+    why="the store cannot be read, so nothing was changed; keep its disk. $on_computer" is_read_only=$failing
     if [ "$1" != "$store_device" ]; then
-        root=$target
+        root=$target is_read_only=''
         attach "$1" "$root" "${3:-}" || { [ -n "${3:-}" ] && is_read_only=yes && mount_unchanged "$1" "$root"; } ||
             return 1
     fi
@@ -90,7 +90,7 @@ use() {
     read -r name <"$1/name"
     has_data_partition || return 1
     case $4:$(storage_state):$(/lib/roundel/ask members) in
-    twin:* | *:working:1) ;;
+    twin:* | *:working:1 | other:failing:[01]) ;;
     *:working:?*) take_over "$@"; return ;;
     other:*:?*)
         why="that store belongs to another board, so nothing was changed; give that board its disk back. If it \

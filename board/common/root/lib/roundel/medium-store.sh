@@ -79,6 +79,8 @@ store_problem_of() {
     case $2:$(storage_state) in
     twin:working) echo "$disk is a clone of this board's disk, and is not used; compare them $page, and unplug one" ;;
     other:missing) echo "$disk holds the data of the board $3; if the disks were swapped, swap them back" ;;
+    other:*) echo "$disk holds an old store of the board $3 that this board does not use. If that board misses the \
+disk, give it back. Otherwise continue with the store $page, or delete it once you have checked your files" ;;
     pending:*) echo "$disk holds a store that this board takes over once it is in that store's ring; accept this \
 board there, and wait. If no other board is left, continue with the store $page" ;;
     *) is_in_use "$1" || [ -z "$uuid" ] || return 0 ;;
@@ -86,7 +88,7 @@ board there, and wait. If no other board is left, continue with the store $page"
     case $2:$(storage_state) in
     taken:*) echo "this board has taken over the old store on $disk; check your files, and delete that store $page" ;;
     damaged:working) echo "$disk may hold a store, and needs a repair; continue with it $page" ;;
-    old:working | other:working) echo "$disk holds an old store that this board does not use; continue with it \
+    old:working) echo "$disk holds an old store that this board does not use; continue with it \
 $page, or delete it once you have checked your files" ;;
     esac
 }
