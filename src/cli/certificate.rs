@@ -65,6 +65,14 @@ pub(crate) async fn run(Args { verb }: Args, out: &mut Out) -> Result<(), Failur
             call(&mut board, "_remove_certificate", json!({})).await?
         }
     };
+    for warning in result["warnings"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+    {
+        note(&format!("warning: {}", escaped(warning)));
+    }
     if client.json {
         return Ok(writeln!(out, "{result}")?);
     }

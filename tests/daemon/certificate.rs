@@ -57,6 +57,23 @@ fn issue(dir: &Path, name: &str, days: u32, options: &str) {
     );
 }
 
+/// Like [`issue`], for a validity in days from now.
+fn issue_between(dir: &Path, name: &str, days: [i32; 2]) {
+    let settings = "[ca]\ndatabase=index\nnew_certs_dir=.\nserial=serial\npolicy=any\n\
+        copy_extensions=copy\n[any]\ncommonName=supplied\n";
+    fs::write(dir.join("ca.conf"), settings).unwrap();
+    let [start, end] = days.map(|it| format!("$(date -ud '{it} days' +%Y%m%d%H%M%SZ)"));
+    run(
+        dir,
+        &format!(
+            "set -f; touch index; openssl req -nodes -subj /CN={name} -keyout {name}.key -newkey \
+             rsa:2048 {NAMES} -out request && openssl ca -batch -config ca.conf -name ca -md \
+             sha256 -rand_serial -cert issuer.pem -keyfile issuer.key -startdate {start} -enddate \
+             {end} -in request -out {name}.pem"
+        ),
+    );
+}
+
 fn import(board: &Daemon, dir: &Path, files: &str) -> (i32, String) {
     let paths = files.split(' ').map(|it| dir.join(it));
     let paths = Vec::from_iter(paths.map(|it| it.display().to_string()));
@@ -105,7 +122,23 @@ fn certificate_is_presented_for_its_names_until_it_is_removed() {
             assert!(!result.contains(key.lines().nth(1).unwrap()), "{method}");
         }
 
-        issue(dir, "short", 13, &format!("-newkey rsa:2048 {NAMES}"));
+        issue_between(dir, "later", [1, 90]);
+        assert!(
+            import(board, dir, "later.key issuer.pem later.pem")
+                .1
+                .contains("the present one stays")
+        );
+        issue(dir, "week", 6, &format!("{EC} {NAMES}"));
+        assert!(
+            import(board, dir, "week.key week.pem")
+                .1
+                .contains("import the full chain")
+        );
+        assert!(!roundel(board, &["status"]).1.contains("certificate"));
+        issue_between(dir, "cross", [-9, -1]);
+        let (code, printed) = import(board, dir, "own.pem issuer.pem cross.pem own.key");
+        assert!(code == 0 && printed.contains("old clients"), "{printed}");
+        issue_between(dir, "short", [-77, 13]);
         assert_eq!(import(board, dir, "short.key issuer.pem short.pem").0, 0);
         assert_eq!(status("https", "ring.example.org"), "200");
         until("the warning", DEADLINE, || {
@@ -145,18 +178,18 @@ fn files_are_read_as_people_save_them_and_bad_ones_change_nothing() {
              openssl ec -in own.key -out sec1 && openssl x509 -in own.pem -outform der -out der && \
              openssl pkey -in own.key -aes128 -passout pass:secret -out locked && \
              openssl ec -in own.key -aes128 -passout pass:secret -out legacy && \
+             (head -c -1 own.pem; cat issuer.pem own.key) >joined && \
              head -n 4 own.pem >cut && sed 3d own.pem >gap && yes | head -c 70000 >large && \
              for i in 1 2 3 4 5 6 7 8 9 10 11; do cat own.pem; done >many",
         );
         let clean = import(board, dir, "all");
         assert_eq!(clean.0, 0, "{clean:?}");
-        for files in "crlf,cr,indented,wide,marked,bag,sec1 own.pem issuer.pem".split(',') {
+        for files in "joined,crlf,cr,indented,wide,marked,bag,sec1 own.pem issuer.pem".split(',') {
             assert_eq!(import(board, dir, files), clean, "{files}");
         }
         for (files, cause) in [
             ("own.pem old.key", "does not belong to the certificate"),
             ("old.pem old.key", "expired on 20"),
-            ("own.pem old.pem own.key", "expired on 20"),
             ("nameless.pem nameless.key", "no DNS name"),
             ("weak.pem weak.key", "2048, 3072 or 4096 bits"),
             ("own.pem", "no private key"),

@@ -55,7 +55,11 @@ pub enum ChainError {
 pub struct Chain {
     certified: Arc<CertifiedKey>,
     names: Vec<String>,
+    starts_s: u64,
     expires_s: u64,
+    /// The first expiry of any certificate. Clients find another path around a cross-certificate.
+    any_expires_s: u64,
+    lacks_issuer: bool,
 }
 
 impl Chain {
@@ -64,9 +68,12 @@ impl Chain {
     /// # Errors
     /// Any [`ChainError`].
     pub fn parse(text: &str) -> Result<Chain, ChainError> {
-        // Text that was pasted from a page or a mail may be indented.
+        // Files may be joined without a newline, and text from a page or a mail may be indented.
+        let text = text
+            .replace("-----BEGIN ", "\n-----BEGIN ")
+            .replace('\u{feff}', "");
         let lines = text.split(['\n', '\r']);
-        let lines = lines.map(|it| it.trim_start_matches('\u{feff}').trim());
+        let lines = lines.map(str::trim);
         let text = Vec::from_iter(lines).join("\n");
         if text.contains("-----BEGIN ENCRYPTED") || text.contains("Proc-Type: 4,ENCRYPTED") {
             return Err(ChainError::Encrypted);
@@ -81,16 +88,23 @@ impl Chain {
         }
         let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| ChainError::NoKey)?;
         let key = any_supported_type(&key).map_err(|_| ChainError::Unsupported)?;
-        let (mut own, mut expires_s) = (None, u64::MAX);
-        for (index, der) in certificates.iter().enumerate() {
-            let certificate = EndEntityCert::try_from(der).map_err(|_| ChainError::Damaged)?;
-            expires_s = expires_s.min(expiry_s(&certificate).ok_or(ChainError::Damaged)?);
-            if own.is_none() && key.public_key() == Some(certificate.subject_public_key_info()) {
-                let names = certificate.valid_dns_names().map(str::to_ascii_lowercase);
-                own = Some((index, Vec::from_iter(names)));
-            }
-        }
-        let (index, names) = own.ok_or(ChainError::OtherKey)?;
+        let parsed = certificates.iter().map(|der| {
+            let certificate = EndEntityCert::try_from(der).ok()?;
+            Some((bound_s(&certificate, u64::MAX)?, certificate))
+        });
+        let parsed = parsed
+            .collect::<Option<Vec<_>>>()
+            .ok_or(ChainError::Damaged)?;
+        let own = parsed
+            .iter()
+            .enumerate()
+            .filter(|it| key.public_key() == Some(it.1.1.subject_public_key_info()));
+        let (index, (own_s, own)) = own.max_by_key(|it| it.1.0).ok_or(ChainError::OtherKey)?;
+        let issuers = parsed.iter().filter(|it| it.1.subject() == own.issuer());
+        let (issuer_s, starts_s) = (issuers.map(|it| it.0).max(), bound_s(own, 0).unwrap_or(0));
+        let expires_s = issuer_s.unwrap_or(u64::MAX).min(*own_s);
+        let any_expires_s = parsed.iter().fold(expires_s, |first, it| first.min(it.0));
+        let names = Vec::from_iter(own.valid_dns_names().map(str::to_ascii_lowercase));
         if names.is_empty() {
             return Err(ChainError::NoName);
         }
@@ -98,7 +112,10 @@ impl Chain {
         Ok(Chain {
             certified: Arc::new(CertifiedKey::new(certificates, key)),
             names,
+            starts_s,
             expires_s,
+            any_expires_s,
+            lacks_issuer: issuer_s.is_none(),
         })
     }
 
@@ -121,18 +138,47 @@ impl Chain {
         &self.names
     }
 
-    /// Returns the time at which the first certificate expires, in milliseconds since 1970.
+    /// Returns the reasons for which clients may refuse the chain at a time.
+    pub(crate) fn warnings(&self, now_ms: u64) -> Vec<&'static str> {
+        let all = [
+            (
+                self.lacks_issuer,
+                "the certificate of its issuer is missing, so clients refuse it unless they \
+                 have that; import the full chain, such as fullchain.pem",
+            ),
+            (
+                now_ms < self.starts_ms(),
+                "it is not valid yet, so clients refuse it for now",
+            ),
+            (
+                self.any_expires_s < self.expires_s.min(now_ms / 1_000),
+                "another certificate of the chain has expired, which old clients refuse; \
+                 import the chain without it",
+            ),
+        ];
+        all.into_iter()
+            .filter_map(|it| it.0.then_some(it.1))
+            .collect()
+    }
+
+    pub(crate) fn starts_ms(&self) -> u64 {
+        self.starts_s.saturating_mul(1_000)
+    }
+
+    /// Returns the expiry of the certificate or of its issuer, in milliseconds since 1970.
     pub(crate) fn expires_ms(&self) -> u64 {
         self.expires_s.saturating_mul(1_000)
     }
 }
 
-/// Returns a certificate's `notAfter`, which the library reveals only in an error.
-fn expiry_s(certificate: &EndEntityCert<'_>) -> Option<u64> {
-    let end = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
+/// Returns the end of a certificate's validity that a time lies beyond. The library reveals it only
+/// in an error.
+fn bound_s(certificate: &EndEntityCert<'_>, time_s: u64) -> Option<u64> {
+    let end = UnixTime::since_unix_epoch(Duration::from_secs(time_s));
     let usage = KeyUsage::server_auth();
     match certificate.verify_for_usage(&[], &[], &[], end, usage, None, None) {
         Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after.as_secs()),
+        Err(webpki::Error::CertNotValidYet { not_before, .. }) => Some(not_before.as_secs()),
         _ => None,
     }
 }

@@ -24,7 +24,7 @@ pub use chain::{Chain, ChainError};
 
 /// The limit on the text of a chain and its key, which leaves room for escaping it as JSON.
 pub const PEM_BYTES_MAX: usize = limit::DEFINITION_BYTES_MAX * 4 / 5;
-/// `status` warns this long before the certificate expires.
+/// `status` warns in the last sixth of a certificate's lifetime, and for at most this long.
 const WARNING_MS: u64 = 14 * 86_400_000;
 
 /// The stored form. The type has no `Debug`, which keeps the key out of logs.
@@ -76,10 +76,11 @@ impl Imported {
     pub(crate) fn add_alerts(&self, service: &Service<impl Backend>, report: &mut Report) {
         let Some(chain) = self.current() else { return };
         let key = "certificate".to_owned();
+        let lifetime_ms = chain.expires_ms().saturating_sub(chain.starts_ms());
         let verb = match remaining_ms(service, &chain) {
             None => return report.undecided.push(key),
             Some(0) => "expired",
-            Some(1..=WARNING_MS) => "expires",
+            Some(left_ms) if left_ms <= WARNING_MS.min(lifetime_ms / 6) => "expires",
             Some(_) => return,
         };
         let text = format!(
