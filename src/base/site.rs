@@ -195,6 +195,9 @@ pub enum CopyProblem {
 
 /// Begins the reason that names a file without room. Older sites know no other variants.
 const NO_ROOM: &str = "there is no room for ";
+/// The reason why a router forwards no port, although it would accept the request.
+#[doc(hidden)]
+pub const CARRIER_NAT: &str = "your provider shares one IPv4 address among its customers";
 /// Begins the reason that passes the warning of a copy's history to its source.
 const CHANGED: &str = "much has changed since ";
 

@@ -11,16 +11,20 @@ use tokio::time::timeout;
 use super::client::Client;
 use super::{DeviceError, TIME_MAX, upnp};
 use crate::discovery::search::Until;
+use roundel_base::site::CARRIER_NAT;
 use roundel_wire::device::url::Url;
 
-/// The error of a router whose mappings cannot expire.
-const ONLY_PERMANENT_LEASES: u16 = 725;
+/// The errors of routers whose mappings cannot expire: the specified one, and *Invalid Args*.
+const ONLY_PERMANENT_LEASES: [u16; 2] = [725, 402];
+/// The connections of one kind that are asked. Routers list one for each uplink.
+const CONNECTIONS_MAX: usize = 4;
 
 /// The connection service of a router.
 #[derive(Clone)]
 pub(crate) struct Router {
     url: Url,
-    service: &'static str,
+    /// Its name, and its position among those of that name.
+    service: (&'static str, usize),
     /// This board's address, as the router sees it.
     pub(crate) client: String,
 }
@@ -40,26 +44,42 @@ impl Router {
             .filter(|(_, gateway, _)| is_on_link(*gateway));
         let (interface, gateway, own) = route.ok_or("this board has no IPv4 router")?;
         let found = upnp::search(&[interface], Until::Deadline, |_, host| host == gateway).await?;
+        Router::choose(
+            found.iter().flat_map(upnp::description_url).collect(),
+            own.to_string(),
+        )
+        .await
+    }
+
+    /// Returns the first connection that has an address on the internet.
+    async fn choose(descriptions: Vec<Url>, client: String) -> Result<Self, String> {
         let mut reason = "it does not answer to UPnP";
-        for url in found.iter().flat_map(upnp::description_url) {
-            for service in ["WANIPConnection", "WANPPPConnection"] {
-                let (url, client) = (url.clone(), own.to_string());
+        for url in descriptions {
+            for position in 0..2 * CONNECTIONS_MAX {
+                let service = (
+                    ["WANIPConnection", "WANPPPConnection"][position % 2],
+                    position / 2,
+                );
                 let router = Router {
-                    url,
+                    url: url.clone(),
                     service,
-                    client,
+                    client: client.clone(),
                 };
-                let Ok(reply) = router.call("GetExternalIPAddress", &[]).await else {
-                    continue;
+                let reply = match router.call("GetExternalIPAddress", &[]).await {
+                    Ok(reply) => reply,
+                    Err(DeviceError::Unreachable(_)) => break,
+                    Err(_) => continue,
                 };
-                let outside = reply.get("NewExternalIPAddress");
-                if outside
-                    .and_then(|it| it.parse().ok())
-                    .is_some_and(|it: Ipv4Addr| !it.is_unspecified())
-                {
-                    return Ok(router);
+                let outside = reply
+                    .get("NewExternalIPAddress")
+                    .and_then(|it| it.parse().ok());
+                match outside.unwrap_or(Ipv4Addr::UNSPECIFIED).octets() {
+                    // RFC 6598, and DS-Lite (RFC 6333).
+                    [100, 64..128, ..] | [192, 0, 0, 0..8] => reason = CARRIER_NAT,
+                    [1..=255, ..] => return Ok(router),
+                    _ if reason == CARRIER_NAT => {}
+                    _ => reason = "it has no address on the internet",
                 }
-                reason = "it has no address on the internet";
             }
         }
         Err(reason.into())
@@ -100,7 +120,11 @@ impl Router {
             ];
             match self.call_for(port, "AddPortMapping", &arguments).await {
                 Ok(_) => return Ok(()),
-                Err(DeviceError::Fault(ONLY_PERMANENT_LEASES, _)) if lease_s > 0 => lease_s = 0,
+                Err(DeviceError::Fault(code, _))
+                    if lease_s > 0 && ONLY_PERMANENT_LEASES.contains(&code) =>
+                {
+                    lease_s = 0
+                }
                 Err(DeviceError::Fault(code, _)) => {
                     return Err(format!("it refuses with error {code}"));
                 }
@@ -139,8 +163,82 @@ impl Router {
             connect_time_max: TIME_MAX,
         };
         let arguments = Vec::from_iter(arguments.iter().map(|it| (it.0.to_owned(), it.1.clone())));
-        let call = upnp::call(&client, &self.url, self.service, action, &arguments);
+        let call = upnp::call_nth(&client, &self.url, self.service, action, &arguments);
         let silent = |_| Err(DeviceError::Unanswered("no response".into()));
         timeout(TIME_MAX, call).await.unwrap_or_else(silent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// A router whose first uplink is down, and which refuses timed leases with error 402.
+    fn respond(request: &str, outside: &str) -> (u16, String) {
+        let service = |path| {
+            format!(
+                "<service><serviceType>urn:schemas-upnp-org:service:WANIPConnection:1\
+                 </serviceType><serviceId>a</serviceId><controlURL>/{path}</controlURL></service>"
+            )
+        };
+        if request.starts_with("GET") {
+            let list = service("down") + &service("up");
+            return (
+                200,
+                format!("<root><device><serviceList>{list}</serviceList></device></root>"),
+            );
+        }
+        let outside = if request.starts_with("POST /up") {
+            outside
+        } else {
+            "0.0.0.0"
+        };
+        let (status, body) = match request.contains("<NewLeaseDuration>120") {
+            true => (
+                500,
+                "<s:Fault><detail><UPnPError><errorCode>402</errorCode></UPnPError></detail>\
+                 </s:Fault>"
+                    .to_owned(),
+            ),
+            false => (
+                200,
+                format!(
+                    "<Response><NewExternalIPAddress>{outside}</NewExternalIPAddress></Response>"
+                ),
+            ),
+        };
+        let namespace = "http://schemas.xmlsoap.org/soap/envelope/";
+        (
+            status,
+            format!("<s:Envelope xmlns:s='{namespace}'><s:Body>{body}</s:Body></s:Envelope>"),
+        )
+    }
+
+    async fn find(outside: &'static str) -> Result<Router, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = Url::parse(&format!("http://{}/", listener.local_addr().unwrap())).unwrap();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten().take(20) {
+                let (mut request, mut buffer) = (String::new(), [0; 4_096]);
+                while !(request.starts_with("GET") || request.contains(":Envelope>"))
+                    && let Ok(count @ 1..) = stream.read(&mut buffer)
+                {
+                    request += &String::from_utf8_lossy(&buffer[..count]);
+                }
+                let (status, body) = respond(&request, outside);
+                write!(stream, "HTTP/1.0 {status} -\r\n\r\n{body}").unwrap();
+            }
+        });
+        Router::choose(vec![url], "192.168.1.7".into()).await
+    }
+
+    #[tokio::test]
+    async fn second_uplink_gets_a_permanent_lease_unless_it_is_behind_carrier_nat() {
+        let router = find("203.0.113.9").await.unwrap();
+        assert_eq!(router.add(38_480, 38_480, "roundel", 120).await, Ok(()));
+        assert_eq!(find("100.72.0.9").await.err().as_deref(), Some(CARRIER_NAT));
     }
 }

@@ -101,6 +101,17 @@ pub(super) async fn call(
     name: &str,
     arguments: &[(String, String)],
 ) -> Result<BTreeMap<String, String>, DeviceError> {
+    call_nth(client, url, (service, 0), name, arguments).await
+}
+
+/// Like [`call`], for one of several services of that name.
+pub(super) async fn call_nth(
+    client: &Client<'_>,
+    url: &Url,
+    service: (&str, usize),
+    name: &str,
+    arguments: &[(String, String)],
+) -> Result<BTreeMap<String, String>, DeviceError> {
     let (service, control_url) = describe(client, url, service).await?;
     let kind = &service.service_type;
     let body = control::call(kind, name, arguments).ok_or_else(|| {
@@ -130,7 +141,7 @@ pub(super) async fn call(
 async fn describe(
     client: &Client<'_>,
     url: &Url,
-    service: &str,
+    (service, position): (&str, usize),
 ) -> Result<(Offered, Url), DeviceError> {
     let reply = send(client, "GET", url, Vec::new(), String::new()).await;
     let reply = reply.map_err(|error| match error {
@@ -144,7 +155,7 @@ async fn describe(
     }
     let description = reply.body.as_bytes();
     let offered = control::services(description).map_err(|it| undescribed(it.to_string()))?;
-    let Some(found) = offered.iter().find(|it| it.is(service)) else {
+    let Some(found) = offered.iter().filter(|it| it.is(service)).nth(position) else {
         let known: Vec<_> = offered.iter().map(|it| it.service_type.as_str()).collect();
         return Err(DeviceError::Refused(format!(
             "it has no service '{service}'; available services: {}",

@@ -218,6 +218,10 @@ impl SiteView<'_> {
                 "This board cannot listen on TCP port {own}: {error}. Free the port, or set \
                  `site_port`."
             ),
+            (None, Some(Some(error))) if error == roundel_base::site::CARRIER_NAT => format!(
+                "No port can be forwarded, because {error} (carrier NAT). Let the other site \
+                 invite yours with `roundel site invite`."
+            ),
             (None, Some(Some(error))) => format!(
                 "Your router does not forward TCP port {port}: {error}. Allow UPnP in its \
                  settings, or forward that port to port {own} of a board by hand."
@@ -352,7 +356,7 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "Site {site} has removed or replaced {}, a large part of the copy with earlier changes. \
+            "Site {site} has removed or replaced {}, much of the copy with earlier changes. \
              If its owner meant that, run `{keep} --accept-removals`.",
             counted(count, "file")
         ),
@@ -395,7 +399,7 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "This ring has removed or replaced {}, a large part of the copy with earlier changes. \
+            "This ring has removed or replaced {}, much of the copy with earlier changes. \
              If you did not mean that, restore the copy. {}",
             counted(count, "file"),
             ask("accept the removals otherwise")
