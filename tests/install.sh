@@ -52,6 +52,7 @@ rclone rclone
 s3cmd s3cmd
 litmus litmus
 cadaver cadaver
+lftp lftp
 keepalived keepalived
 rsync rsync
 etcdctl etcd-client
@@ -79,6 +80,11 @@ if ! [ -x target/lighttpd/usr/sbin/lighttpd ]; then
     mkdir -p target/lighttpd
     apt-get update -q
     (cd target/lighttpd && apt-get download -q lighttpd && dpkg-deb -x lighttpd_*.deb .)
+fi
+if ! [ -x target/nginx/usr/sbin/nginx ]; then
+    mkdir -p target/nginx
+    apt-get update -q
+    (cd target/nginx && apt-get download -q nginx && dpkg-deb -x nginx_*.deb .)
 fi
 # Debian 12 has promtool only in the package prometheus, which would also start a server.
 if ! [ -x target/promtool/usr/bin/promtool ]; then

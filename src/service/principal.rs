@@ -3,7 +3,7 @@
 //! The checks in `http/caller` and `http/guard` produce these values; `http/route` passes them to
 //! the handlers.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use roundel_base::access::Caller;
@@ -64,7 +64,27 @@ pub(super) fn is_local(request: &Request) -> bool {
 
 /// Returns whether nobody on the LAN can read a request: it came over TLS or from this board.
 pub(super) fn is_confidential(request: &Request) -> bool {
-    request.secure || is_local(request)
+    request.secure || is_local(request) || request.from.ip() == Ipv6Addr::from(FORWARDED)
+}
+
+/// The clients of a proxy get an address in 100::/64, which is never routed (RFC 6666). It ends in
+/// the proxy's own address, or in zeros for a proxy on this board.
+const FORWARDED: u128 = 0x100 << 112;
+
+/// Returns the address that stands for the clients of the proxy that has sent a request.
+pub(super) fn behind_proxy(request: &Request) -> IpAddr {
+    let proxy = match request.from.ip().to_canonical() {
+        _ if is_local(request) => 0,
+        IpAddr::V4(it) => it.to_bits().into(),
+        IpAddr::V6(it) => (it.to_bits() as u64).max(1),
+    };
+    Ipv6Addr::from(FORWARDED | u128::from(proxy)).into()
+}
+
+/// Returns whether an address stands for the clients of a proxy that the owner does not trust.
+#[doc(hidden)]
+pub fn is_forwarded(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(it) if it.to_bits() >> 64 == FORWARDED >> 64)
 }
 
 /// Returns whether a datagram comes from this board.

@@ -5,8 +5,10 @@
 //! first piece. The runtime enforces the minimum rate, and disposes of a body that is left unread.
 
 use std::future::Future;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -14,12 +16,19 @@ use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 
 use crate::exchange::{Answer, Request};
-use crate::principal::is_confidential;
+use crate::principal::{is_confidential, is_forwarded};
 use crate::quota::{Class, RequestMemory, Source, Ticket};
 
 /// The next piece of a body, or `None` at its end.
 pub type PieceFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Option<Bytes>, BodyError>> + Send + 'a>>;
+
+/// Returns whether the right by which a request was admitted still holds. Expiry does not end it.
+#[doc(hidden)]
+pub type Grant = Arc<dyn Fn() -> bool + Send + Sync>;
+/// The period in which a request that waits checks its [`Grant`].
+#[doc(hidden)]
+pub const GRANT_PERIOD: Duration = Duration::from_secs(2);
 
 /// The reason why a body ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -115,6 +124,10 @@ pub(crate) struct Account {
     pub(crate) ticket: Mutex<Option<Arc<Ticket>>>,
     /// The charge for a body that is kept in memory.
     pub(crate) memory: Mutex<Option<RequestMemory>>,
+    /// Checked for each piece of the request and of the response.
+    grant: Mutex<Option<Grant>>,
+    /// A hash of the client's valid credentials; 0 without any.
+    pub(crate) credential: Mutex<u64>,
 }
 
 impl StreamRequest {
@@ -128,7 +141,7 @@ impl StreamRequest {
     ) -> Self {
         let source = Source {
             address: head.from.ip().to_canonical(),
-            class: match carrier.is_exempt() {
+            class: match carrier.is_exempt() && !is_forwarded(head.from.ip()) {
                 true => Class::Exempt,
                 false => Class::Unauthenticated,
             },
@@ -138,6 +151,8 @@ impl StreamRequest {
             source: Mutex::new(source),
             ticket: Mutex::default(),
             memory: Mutex::default(),
+            grant: Mutex::default(),
+            credential: Mutex::default(),
         };
         StreamRequest {
             head,
@@ -173,7 +188,8 @@ impl StreamRequest {
     pub async fn next_piece(&mut self) -> Result<Option<Bytes>, BodyError> {
         self.account.release_permit();
         let body = self.body.get_mut().unwrap_or_else(PoisonError::into_inner);
-        body.next().await
+        let piece = body.next().await;
+        self.account.check_grant().and(piece)
     }
 
     /// Returns the rest of the body. Over HTTP/2 it may be read while the response is sent, and a
@@ -185,6 +201,29 @@ impl StreamRequest {
 }
 
 impl Account {
+    /// Makes the request end when this no longer holds.
+    pub(crate) fn depend_on(&self, grant: impl Fn() -> bool + Send + Sync + 'static) {
+        *lock(&self.grant) = Some(Arc::new(grant));
+    }
+
+    pub(crate) fn check_grant(&self) -> Result<(), BodyError> {
+        self.grant()
+            .is_none_or(|it| it())
+            .then_some(())
+            .ok_or(BodyError::Broken)
+    }
+
+    /// Returns the grant, for a response that outlives its request.
+    pub(crate) fn grant(&self) -> Option<Grant> {
+        lock(&self.grant).clone()
+    }
+
+    pub(crate) fn set_credential(&self, credential: impl Hash) {
+        let mut hasher = DefaultHasher::new();
+        credential.hash(&mut hasher);
+        *lock(&self.credential) = hasher.finish();
+    }
+
     pub(crate) fn source(&self) -> Source {
         *lock(&self.source)
     }

@@ -124,7 +124,10 @@ fn connect_drive(browser: &Browser) {
     let (is_done, text) = shell(&format!(
         "curl -fsS --digest -u {user}:{password} -X PROPFIND {url}"
     ));
-    assert!(is_done && text.contains("<D:href>/dav/</D:href>"), "{text}");
+    assert!(
+        is_done && text.contains("<D:href>/dav/files/</D:href>"),
+        "{text}"
+    );
 }
 
 fn define_notification(browser: &Browser) {

@@ -512,3 +512,29 @@ fn keyed_board_ignores_announcements_without_a_valid_mac() {
         "it is worth a link, which then proves nothing"
     );
 }
+
+#[test]
+fn imported_key_does_not_admit_a_board_that_had_only_paired() {
+    // Either ring may survive the merge.
+    for _ in 0..8 {
+        let mut world = World::new(4);
+        (0..2).for_each(|it| world.start(it));
+        world.partition(&[&[0, 1], &[2, 3]]);
+        let key = world.key.take();
+        (2..4).for_each(|it| world.start(it));
+        world.run_for(SECOND * 3);
+        assert!(is_one_ring(&mut world, &[2, 3]));
+        world.key = key;
+        world.heal();
+        for imported in [2, 3] {
+            assert_ne!(current_kid(&world, 3), current_kid(&world, 0));
+            world.kill(imported);
+            world.start(imported);
+            for at in (0..4).cycle().take(12) {
+                world.announce(at);
+                world.run_for(SECOND * 2);
+            }
+            assert!(is_one_ring(&mut world, &Vec::from_iter(0..=imported)));
+        }
+    }
+}

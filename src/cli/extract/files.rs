@@ -124,7 +124,9 @@ fn write_file(
     }
     let path = root.join(path_of(&stored_as, is_taken(&format!("{stored_as}/"))));
     fs::create_dir_all(path.parent().unwrap_or(root))?;
-    if path.exists() {
+    if stored_as.ends_with('/') && object.size() == 0 {
+        return fs::remove_file(root.join(PART));
+    } else if path.exists() {
         return Err(io::Error::other(
             "the target does not distinguish it from another name",
         ));

@@ -35,7 +35,8 @@ pub(crate) struct Args {
     /// The bucket [default: show all that have history].
     #[arg(value_name = "ring:BUCKET")]
     bucket: Option<String>,
-    /// Keep removed and replaced files for this long, such as 30d, 4w, 6mo or 1y. With 0, keep none.
+    /// Keep removed and replaced files for this long, such as 30d, 4w, 6mo or 1y. With 0, keep
+    /// none.
     #[arg(long, value_name = "TIME", value_parser = parse_keep)]
     keep: Option<u64>,
     /// Apply --keep to all buckets that are created later.

@@ -128,6 +128,13 @@ async fn save(
         ));
     }
     let path = destination.prepare()?;
+    // The marker of a folder stands for that folder, which now exists.
+    if name.key().ends_with('/')
+        && stored.is_some_and(|it| it.size == 0)
+        && !destination.relative.is_empty()
+    {
+        return Ok(None);
+    }
     let replaces = path.exists();
     let stored = match stored {
         // A listing lacks the sizes of the parts.

@@ -197,6 +197,9 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     let mut board = target::connect(client)
         .await?
         .with_answer_time_max(REPLY_TIMEOUT);
+    if matches!(request, KeyRequest::Rotate(_)) && !client.json {
+        confirm_rotation(&mut board).await?;
+    }
     let mut calls = request.params(&mut board).await?;
     let mut params = calls.pop().unwrap_or_else(|| json!({}));
     for params in &calls {
@@ -247,16 +250,45 @@ pub(super) fn show_result(result: &RawValue, json: bool, out: &mut Out) -> std::
 /// Lists the definitions made under an earlier cluster key, which any holder of that key could have
 /// written.
 fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
-    if names.is_empty() {
-        return Ok(());
+    let mut by_command = std::collections::BTreeMap::<&str, Vec<String>>::new();
+    for name in names {
+        let command = match name.split_once('/').map(|it| it.0) {
+            None => "script show NAME",
+            Some("s3") => "key s3 --list",
+            Some("token") => "key token --list",
+            Some("hook") => "key hook --list",
+            Some("notify" | "expect") => "notify",
+            Some("public") => "ls",
+            Some("site" | "copy") => "site",
+            Some(_) => continue,
+        };
+        by_command.entry(command).or_default().push(escaped(name));
     }
-    let names: Vec<_> = names.iter().map(|name| escaped(name)).collect();
-    writeln!(
-        out,
-        "defined under an earlier cluster key: {}. Check that these are yours with `roundel script \
-         show NAME`",
-        names.join(", ")
-    )
+    for (command, names) in by_command {
+        writeln!(
+            out,
+            "defined under an earlier cluster key: {}. Check that these are yours with `roundel \
+             {command}`",
+            names.join(", ")
+        )?;
+    }
+    Ok(())
+}
+
+/// A ring accepts one earlier cluster key, so a second rotation ends the day of the first.
+async fn confirm_rotation(board: &mut rpc::Client) -> Result<(), Failure> {
+    let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
+    if let Some(previous) = state.previous {
+        crate::output::out::note(&format!(
+            "warning: the cluster key was replaced less than a day ago. This rotation ends the key \
+             {} and its tokens at once",
+            escaped(&previous.kid)
+        ));
+        if std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+            crate::remove::ask("Rotate again?")?;
+        }
+    }
+    Ok(())
 }
 
 fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {

@@ -84,6 +84,9 @@ pub(super) async fn run_named(args: &Args, out: &mut Out) -> Result<(), Failure>
         if let Expiry::After(time) = args.expires {
             params["ttl_s"] = time.as_secs().into();
         }
+        if args.prefix.as_deref() == Some("") {
+            note("warning: the prefix is empty, so this token reaches all keys");
+        }
         if args.prefix.is_some() || args.bucket.is_some() {
             (params["prefix"], params["bucket"]) = (json!(args.prefix), json!(args.bucket));
         }

@@ -304,6 +304,7 @@ impl Board {
             return self.send_key(id, unconfirmed);
         };
         self.keys.record_joined(&peer, &kid);
+        self.check_paired_members(&peer);
         self.send_privacy(id);
         self.on_link_up(id, hello);
         self.send_key(id, unconfirmed);

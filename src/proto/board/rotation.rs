@@ -291,6 +291,21 @@ impl Board {
         }
     }
 
+    /// Handles a link under an imported key. Before this board meets another ring, it removes the
+    /// boards that it had only paired with, or that ring would give them the key as its members.
+    pub(super) fn check_paired_members(&mut self, peer: &Id) {
+        if self.keys.awaits_members() && self.cx.phase == Phase::Joined {
+            if !self.cx.is_member(peer) {
+                self.unknown_members()
+                    .into_iter()
+                    .for_each(|id| self.expel_board(id));
+            }
+            if self.unknown_members().is_empty() {
+                self.keys.trust_members();
+            }
+        }
+    }
+
     fn unknown_members(&self) -> Vec<Id> {
         if self.cx.phase != Phase::Joined || self.cx.is_partial() {
             return Vec::new();

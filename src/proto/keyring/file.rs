@@ -85,6 +85,11 @@ impl StoredKeyring {
                 version: 0,
                 ..self.privacy
             },
+            // Anybody may have paired with this board, so its members must prove the new key.
+            lineage: (!self.confirmed && self.keyring.current != key).then(|| Lineage {
+                known: Some(BTreeSet::new()),
+                ..Lineage::default()
+            }),
             ..StoredKeyring::given(key, self.revoked)
         }
     }

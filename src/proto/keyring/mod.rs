@@ -167,7 +167,11 @@ impl Keys {
         if previous_left.is_zero() {
             kept.keyring.previous = None;
         }
-        let unsigned = match kept.lineage {
+        let unsigned = match kept
+            .lineage
+            .as_ref()
+            .filter(|it| !it.drawn.is_empty() || it.known != Some(BTreeSet::new()))
+        {
             None if !open => vec![kept.keyring.current.clone()],
             _ => vec![],
         };
@@ -284,6 +288,16 @@ impl Keys {
     pub fn is_unknown(&self, id: &Id) -> bool {
         let known = self.lineage.known.as_ref();
         known.is_some_and(|known| !known.contains(id))
+    }
+
+    /// Returns whether the key was imported over a provisional one, and some member may lack it.
+    pub(crate) fn awaits_members(&self) -> bool {
+        self.lineage.known.is_some() && self.revoked.is_empty() && self.from_key_file
+    }
+
+    /// Ends that state, once every member has proved the key.
+    pub(crate) fn trust_members(&mut self) {
+        (self.lineage.known, self.is_dirty) = (None, true);
     }
 
     /// Returns whether the key came from a key file, which would restore it at the next start.

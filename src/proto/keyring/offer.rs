@@ -75,7 +75,8 @@ impl Keys {
             revoked: self.revoked.iter().copied().collect(),
         };
         // Releases without lineages ignore the bytes after the offer.
-        let theirs = (&offer, self.lineage.for_offer(key));
+        let mut theirs = (&offer, self.lineage.for_offer(key));
+        theirs.1.known.take_if(|_| self.awaits_members());
         Zeroizing::new(postcard::to_allocvec(&theirs).expect("postcard can encode every offer"))
     }
 

@@ -5,6 +5,7 @@ use hyper::header::HeaderMap;
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_service::exchange::{Fields, Request, Transport};
+use roundel_service::http::proxy::is_proxy_field;
 use roundel_service::stream::Headers;
 
 /// The remote and local addresses of a connection, and whether it uses TLS.
@@ -15,8 +16,12 @@ pub(super) struct ConnectionInfo {
     pub(super) secure: bool,
 }
 
-/// Builds a request from its head, without the body.
-pub(super) fn request_of(head: &hyper::http::request::Parts, info: ConnectionInfo) -> Request {
+/// Builds a request from its head, without the body. `note_forwarded` gets one from a proxy.
+pub(super) fn request_of(
+    head: &hyper::http::request::Parts,
+    info: ConnectionInfo,
+    note_forwarded: impl FnOnce(&mut Request),
+) -> Request {
     let fields = head.headers.iter();
     let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
     // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
@@ -29,7 +34,7 @@ pub(super) fn request_of(head: &hyper::http::request::Parts, info: ConnectionInf
         Some(target) => target.to_string(),
         None => head.uri.path().to_owned(),
     };
-    Request {
+    let mut request = Request {
         method: head.method.as_str().to_owned(),
         target,
         minor: u8::from(head.version != hyper::Version::HTTP_10),
@@ -39,7 +44,15 @@ pub(super) fn request_of(head: &hyper::http::request::Parts, info: ConnectionInf
         local: info.local,
         secure: info.secure,
         transport: Transport::Tcp,
+    };
+    if head
+        .headers
+        .keys()
+        .any(|name| is_proxy_field(name.as_str()))
+    {
+        note_forwarded(&mut request);
     }
+    request
 }
 
 /// Copies all header fields.

@@ -45,7 +45,7 @@ use roundel_security::rnd1::SCHEME;
 use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Post};
 use roundel_service::http::streamed::is_streamed;
-use roundel_service::stream::AnswerBody;
+use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
 
 use super::reception::{Client, Connections, Options, Slot, canonical, stopped};
@@ -202,7 +202,8 @@ async fn serve_http<B: Backend>(
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
             } else {
-                let (answer, fully_read) = exchange(request, info, slot, connections, posts).await;
+                let (answer, fully_read) =
+                    exchange(request, info, (slot, mode), connections, posts).await;
                 let (answer, body) = match answer.feed {
                     false => (answer, None),
                     true => match Box::pin(open_feed(connections, info.from.ip(), stop)).await {
@@ -270,7 +271,10 @@ async fn exchange_streamed<B: Backend>(
     shutdown: &watch::Receiver<bool>,
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
-    let (request, fields) = (request_of(&head, info), head.headers);
+    let (request, fields) = (
+        request_of(&head, info, |it| connections.service.note_forwarded(it)),
+        head.headers,
+    );
     let exchange = streamed::exchange(request, fields, body, (slot, mode), connections);
     let (answer, mut is_reusable) = exchange.await;
     let body = match answer.body {
@@ -303,7 +307,7 @@ async fn exchange_streamed<B: Backend>(
 async fn exchange<B: Backend>(
     request: hyper::Request<Incoming>,
     info: ConnectionInfo,
-    slot: &Arc<Slot>,
+    (slot, mode): (&Arc<Slot>, &Arc<Mode>),
     connections: &Connections<B>,
     posts: Option<&mpsc::Sender<Post>>,
 ) -> (Answer, bool) {
@@ -311,7 +315,7 @@ async fn exchange<B: Backend>(
     let is_head = head.method == hyper::Method::HEAD;
     let fields = head.headers.iter();
     let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
-    let mut request = request_of(&head, info);
+    let mut request = request_of(&head, info, |it| connections.service.note_forwarded(it));
     drop(head);
     // Do not buffer a large body that cannot be from a member. Reading a short one keeps the
     // connection usable.
@@ -327,7 +331,8 @@ async fn exchange<B: Backend>(
             slot.authenticate();
         }
     }
-    let mut memory = connections.request_memory(slot, info.from);
+    let grant = connections.service.feed_grant(&request);
+    let mut memory = connections.request_memory(slot, request.from);
     let (answer, fully_read) =
         match body::read(incoming, &mut memory, connections.options.pace()).await {
             Ok(body) => {
@@ -356,11 +361,20 @@ async fn exchange<B: Backend>(
     if let Some(work) = answer.later.clone() {
         post::finish(work, posts.cloned());
     }
-    let answer = match answer.feed {
-        true => answer,
-        false => answer.sealed(is_head),
-    };
+    if !answer.feed {
+        return (answer.sealed(is_head), fully_read);
+    } else if let Some(grant) = grant {
+        tokio::spawn(close_when_revoked(grant, Arc::downgrade(mode)));
+    }
     (answer, fully_read)
+}
+
+/// Closes the connection of a page's event stream once its credentials are no longer valid.
+async fn close_when_revoked(grant: Grant, mode: std::sync::Weak<Mode>) {
+    while mode.strong_count() > 0 && grant() {
+        tokio::time::sleep(GRANT_PERIOD).await;
+    }
+    mode.upgrade().inspect(|it| it.preempted.notify_one());
 }
 
 fn response(answer: Answer, body: Option<Outbound>, fully_read: bool) -> hyper::Response<Outbound> {

@@ -176,7 +176,10 @@ impl Slot {
 fn source(slot: &Slot, from: SocketAddr, is_authenticated: bool) -> Source {
     Source {
         address: from.ip(),
-        class: match (slot.is_counted(), is_authenticated) {
+        class: match (
+            slot.is_counted() || roundel_service::http::proxy::is_forwarded(from.ip()),
+            is_authenticated,
+        ) {
             (false, _) => Class::Exempt,
             (true, true) => Class::Authenticated,
             (true, false) => Class::Unauthenticated,

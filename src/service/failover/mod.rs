@@ -214,7 +214,7 @@ impl<'a, B: Backend> Failover<'a, B> {
     }
 
     /// Stores or removes a setting in the board's own name.
-    async fn store<T: Setting>(&self, value: Option<T>) -> Result<(), CallError> {
+    pub(crate) async fn store<T: Setting>(&self, value: Option<T>) -> Result<(), CallError> {
         let author = Author {
             by: Authority::Key,
             key: self

@@ -21,7 +21,7 @@ use roundel_security::key::ClusterKey;
 use roundel_wire::form;
 
 use crate::call::Denial;
-use crate::principal::TokenLifetime;
+use crate::principal::{TokenLifetime, is_forwarded};
 use crate::stream::StreamRequest;
 use crate::{Backend, Service};
 
@@ -32,6 +32,18 @@ impl<B: Backend> Service<B> {
     /// Returns whether anybody may read and list a bucket. It need not exist.
     pub(crate) fn is_bucket_public(&self, bucket: &BucketName) -> bool {
         self.keys().access == Access::Open || self.is_bucket_marked(bucket)
+    }
+
+    /// Returns whether a bucket is public. The request then ends when that changes.
+    pub(crate) fn is_public_for(&self, request: &StreamRequest, bucket: &BucketName) -> bool {
+        let is_public = self.is_bucket_public(bucket);
+        if is_public {
+            let (service, bucket) = (self.clone(), bucket.clone());
+            request
+                .account
+                .depend_on(move || service.is_bucket_public(&bucket));
+        }
+        is_public
     }
 
     /// Checks that a caller may read and list a bucket. The answer does not depend on whether the
@@ -52,8 +64,16 @@ impl<B: Backend> Service<B> {
     /// because unauthenticated clients have the scope `read`.
     pub(crate) fn check_address(&self, request: &StreamRequest) -> Result<(), Denial> {
         let caller = self.identify_by_address(&request.head).caller;
-        self.check_privacy(caller, request.is_confidential())?;
-        self.authorize(caller, Scope::Write)
+        if is_forwarded(request.head.from.ip()) {
+            return Err(Denial::NeedsCredentials);
+        }
+        let (service, is_confidential) = (self.clone(), request.is_confidential());
+        let check = move || {
+            service
+                .check_privacy(caller, is_confidential)
+                .and(service.authorize(caller, Scope::Write))
+        };
+        check().map(|()| request.account.depend_on(move || check().is_ok()))
     }
 
     /// Checks the rights of an S3 key that do not depend on a bucket being public.
@@ -68,6 +88,10 @@ impl<B: Backend> Service<B> {
         let key = key.ok_or("this S3 key was removed; create another with `roundel key s3`")?;
         let privacy = self.check_privacy(Caller::Token(key.scope), request.is_confidential());
         privacy.map_err(|denial| denial.to_string())?;
+        let (service, id) = (self.clone(), access_key.to_owned());
+        request
+            .account
+            .depend_on(move || service.s3_key(&id).is_some());
         match key.bucket {
             Some(own) if bucket.is_some_and(|bucket| *bucket != own) => Err(format!(
                 "this S3 key is limited to the bucket '{own}'; create another with `roundel key s3`"
@@ -109,21 +133,34 @@ impl<B: Backend> Service<B> {
         format!("{url}{separator}expires={expires}&share={tag}")
     }
 
-    /// Returns whether `query` is that of a valid share link for this file. Other parameters are
-    /// ignored.
-    pub(crate) fn check_share(&self, name: &ObjectName, object: &Object, query: &str) -> bool {
+    /// Returns whether a request has a valid share link for this file. Other parameters are
+    /// ignored. The request ends when the link is ended, but not when it expires.
+    pub(crate) fn check_share(
+        &self,
+        name: &ObjectName,
+        object: &Object,
+        request: &StreamRequest,
+    ) -> bool {
+        let (policy, query) = (&self.env().entrance, request.path_and_query().1.to_owned());
+        let is_current = parse_share(&query).is_some_and(|(expires, _)| {
+            expires == NEVER || ((policy.is_clock_set)() && (policy.now)().wall.0 / 1_000 < expires)
+        });
+        let (service, name, object) = (self.clone(), name.clone(), object.clone());
+        request
+            .account
+            .depend_on(move || service.is_signed(&name, &object, &query));
+        is_current && request.account.check_grant().is_ok()
+    }
+
+    fn is_signed(&self, name: &ObjectName, object: &Object, query: &str) -> bool {
         let (Some((expires, presented)), keys) = (parse_share(query), self.keys()) else {
             return false;
         };
         let (tag, token) = presented.split_at(presented.len().min(hmac::TAG_BYTES));
         let is_listed = |id| self.listed_token(id).is_some();
-        let policy = &self.env().entrance;
-        let is_current = expires == NEVER
-            || ((policy.is_clock_set)() && (policy.now)().wall.0 / 1_000 < expires);
         let messages = self.share_messages(name, object, expires, token);
         let mut accepted = keys.keyring.iter().flat_map(|keyring| keyring.keys());
-        is_current
-            && (token.is_empty() || token.try_into().is_ok_and(is_listed))
+        (token.is_empty() || token.try_into().is_ok_and(is_listed))
             && accepted.any(|key| {
                 messages
                     .iter()

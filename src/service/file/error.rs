@@ -36,9 +36,6 @@ pub(crate) enum FileError {
     /// A player asks for a time or a speed.
     #[error("files cannot be read from a time or at another speed; request a range of bytes")]
     TimeSeek,
-    /// A write has a precondition that is not supported.
-    #[error("a write takes either If-Match or 'If-None-Match: *'; leave out other conditions")]
-    Condition,
     /// The bucket is that of `/cas/chunks`.
     #[error("the bucket 'cas' is written only at /cas/chunks; use that path, or another bucket")]
     ReadOnly,
@@ -62,7 +59,6 @@ impl FileError {
             FileError::Range(_) => 416,
             FileError::Changed => 412,
             FileError::TimeSeek => 406,
-            FileError::Condition => 501,
             FileError::ReadOnly | FileError::Copied(_) => 403,
         }
     }

@@ -30,6 +30,7 @@ pub(crate) mod dlna;
 mod download;
 mod error;
 mod history;
+pub(crate) mod lock;
 pub(crate) mod media_type;
 mod method;
 mod slot;
@@ -59,7 +60,7 @@ pub(crate) use history::{Histories, exact_time, parse_version};
 pub(crate) use slot::Transfer;
 pub(crate) use survivor::Fallback;
 pub(crate) use total::Total;
-pub(crate) use upload::{UploadPlan, Uploaded, stored_headers, write_condition};
+pub(crate) use upload::{UploadPlan, Uploaded, has_condition, stored_headers, write_condition};
 
 use crate::program::S3Key;
 use crate::{Backend, Service};
@@ -83,6 +84,7 @@ pub(crate) struct FileState {
     pub(crate) key_uses: Mutex<BTreeMap<String, Time>>,
     /// The S3 key that accepts [`Fallback::Degraded`], with its access key.
     pub(crate) restore_key: Mutex<Option<(String, S3Key)>>,
+    pub(crate) locks: Mutex<lock::LocalLocks>,
 }
 
 /// The board of a service, as the procedures on files see it.

@@ -1,8 +1,9 @@
-//! Shares a board's transfer slots among source addresses.
+//! Shares a board's transfer slots among clients. A client is an address with a credential, because
+//! a whole family may be behind one proxy.
 //!
-//! A free slot goes to the waiting address that has fewest. A request that has waited for a while
-//! ends another transfer and takes its slot: a paused download, or else, if its own address has no
-//! slot, the newest transfer of the address that has most.
+//! A free slot goes to the waiting client that has fewest. A request that has waited for a while
+//! ends another transfer and takes its slot: a paused download, or else, if its own client has no
+//! slot, the newest transfer of the client that has most.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,12 +15,12 @@ use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
-use crate::quota::{Class, Source};
+use crate::quota::Class;
 use crate::stream::Carrier;
 
 /// Concurrent transfers of a board.
 const TRANSFERS_MAX: usize = 24;
-/// Concurrent transfers of one source address.
+/// Concurrent transfers of one client.
 const TRANSFERS_PER_SOURCE_MAX: usize = 18;
 /// The transfers, among [`TRANSFERS_MAX`], that unauthenticated clients may have.
 const UNAUTHENTICATED_TRANSFERS_MAX: usize = 8;
@@ -38,10 +39,19 @@ pub(super) struct Slots {
     running: BTreeMap<u64, Entry>,
     waiting: BTreeMap<u64, Entry>,
     arrivals: u64,
+    /// The number of slots that were granted so far.
+    grants: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Client {
+    /// The address, and a hash of the credential.
+    pub(super) id: (std::net::IpAddr, u64),
+    pub(super) class: Class,
 }
 
 struct Entry {
-    source: Source,
+    source: Client,
     carrier: Arc<dyn Carrier>,
     granted: Arc<Notify>,
     /// Set while a download waits for its client.
@@ -57,20 +67,18 @@ pub(crate) struct Transfer {
 }
 
 impl Slots {
-    fn count_of(&self, source: Source) -> usize {
+    fn count_of(&self, source: Client) -> usize {
         let all = self.running.values();
-        all.filter(|it| it.source.address == source.address).count()
+        all.filter(|it| it.source.id == source.id).count()
     }
 
     /// Returns whether a source could start a transfer if the one numbered `without` ended.
-    fn has_room(&self, source: Source, without: Option<u64>) -> bool {
+    fn has_room(&self, source: Client, without: Option<u64>) -> bool {
         let is_below = |class: Option<Class>, total_max, own_max| {
             let others = self.running.iter().filter(|(number, it)| {
                 Some(**number) != without && class.is_none_or(|class| it.source.class == class)
             });
-            let own = others
-                .clone()
-                .filter(|it| it.1.source.address == source.address);
+            let own = others.clone().filter(|it| it.1.source.id == source.id);
             others.count() < total_max && own.count() < own_max
         };
         is_below(None, TRANSFERS_MAX, TRANSFERS_PER_SOURCE_MAX)
@@ -89,12 +97,13 @@ impl Slots {
             && let Some(entry) = self.waiting.remove(&number)
         {
             entry.granted.notify_one();
+            self.grants += 1;
             self.running.insert(number, entry);
         }
     }
 
     /// Returns the transfer that must make room for a source.
-    fn choose_victim(&self, source: Source, now: Time) -> Option<u64> {
+    fn choose_victim(&self, source: Client, now: Time) -> Option<u64> {
         let all = self.running.iter();
         let useful = all.filter(|(number, _)| self.has_room(source, Some(**number)));
         let idle = useful
@@ -112,7 +121,7 @@ impl Transfer {
     /// Joins the queue.
     pub(super) fn new(
         slots: &Arc<Mutex<Slots>>,
-        source: Source,
+        source: Client,
         carrier: Arc<dyn Carrier>,
     ) -> Self {
         let (mut all, granted) = (lock(slots), Arc::new(Notify::new()));
@@ -143,6 +152,11 @@ impl Transfer {
         let running = &lock(&self.slots).running;
         let active = running.values().filter(|it| it.idle_since.is_none());
         limit::BLOCK_WRITES_MAX.div_ceil(active.count().max(1))
+    }
+
+    /// Returns a number that changes whenever the queue advances.
+    pub(super) fn progress(&self) -> u64 {
+        lock(&self.slots).grants
     }
 
     /// Records since when a download has been waiting for its client.
@@ -190,8 +204,8 @@ mod tests {
 
     fn start(hosts: &[u8]) -> Vec<Transfer> {
         let (slots, class) = (Arc::default(), Class::Unauthenticated);
-        let sources = hosts.iter().map(|it| Source {
-            address: [192, 0, 2, *it].into(),
+        let sources = hosts.iter().map(|it| Client {
+            id: ([192, 0, 2, *it].into(), 0),
             class,
         });
         sources

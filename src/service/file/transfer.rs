@@ -11,14 +11,14 @@ use std::time::Duration;
 use roundel_base::sync::lock;
 
 use super::error::FileError;
-use super::slot::Transfer;
+use super::slot::{Client, Transfer};
 use crate::quota::{Class, Overload, Ticket};
 use crate::stream::StreamRequest;
 use crate::{Backend, Service, race};
 
 /// Content of up to this many bytes needs no transfer slot, and is hashed in place.
 pub(super) const SMALL_BYTES_MAX: u64 = 64 * 1_024;
-/// A request waits this long for a transfer slot or a work permit.
+/// A request waits this long for a work permit, or for the queue of transfers to advance.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(30);
 /// The period in which a waiting request looks for a transfer that must make room.
 const PREEMPT_PERIOD: Duration = Duration::from_secs(3);
@@ -57,13 +57,24 @@ impl<B: Backend> Service<B> {
     ) -> Result<Transfer, FileError> {
         request.account.release_permit();
         let (source, carrier) = (request.account.source(), request.account.carrier.clone());
-        let transfer = Transfer::new(&self.shared.files.slots, source, carrier);
+        let (id, class) = (
+            (source.address, *lock(&request.account.credential)),
+            source.class,
+        );
+        let transfer = Transfer::new(&self.shared.files.slots, Client { id, class }, carrier);
         let preempt = async {
-            for _ in 1..WAIT_TIME_MAX.as_secs() / PREEMPT_PERIOD.as_secs() {
+            let (mut progress, mut waited) = (transfer.progress(), Duration::ZERO);
+            while waited < WAIT_TIME_MAX {
                 self.sleep(PREEMPT_PERIOD).await;
                 transfer.preempt(self.now().time);
+                let has_advanced =
+                    std::mem::replace(&mut progress, transfer.progress()) != progress;
+                waited = if has_advanced {
+                    Duration::ZERO
+                } else {
+                    waited + PREEMPT_PERIOD
+                };
             }
-            self.sleep(PREEMPT_PERIOD).await;
         };
         race(transfer.granted.notified(), preempt)
             .await

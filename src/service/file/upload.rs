@@ -5,7 +5,7 @@
 
 use roundel_base::object::{BLOCK_BYTES, ChecksumAlgorithm, Metadata, is_stored_field};
 use roundel_proto::object::{Condition, ObjectError, Writer, Written, check_metadata};
-use roundel_wire::conditional::strong_tags;
+use roundel_wire::conditional::{Conditions, Validators, Verdict, parse_date, strong_tags};
 
 use super::ServiceRing;
 use super::checksum::{Hasher, Sums};
@@ -159,20 +159,44 @@ pub(crate) fn stored_headers(headers: &Headers) -> Result<Metadata, FileError> {
     Ok(metadata)
 }
 
-/// Returns the condition of a write: If-Match, or `If-None-Match: *`.
-///
-/// # Errors
-/// [`FileError::Condition`] for any other precondition, which must not be ignored.
-pub(crate) fn write_condition(headers: &Headers) -> Result<Condition, FileError> {
+/// Returns whether a write has a precondition.
+pub(crate) fn has_condition(headers: &Headers) -> bool {
+    ["if-match", "if-none-match", "if-unmodified-since"]
+        .iter()
+        .any(|it| headers.get(it).is_some())
+}
+
+/// Evaluates the preconditions of a write (RFC 9110 §13.2.2) against the entity tag and the date of
+/// its target, if that exists. Returns the condition that must still hold at the commit.
+pub(crate) fn write_condition(
+    headers: &Headers,
+    current: Option<(String, u64)>,
+) -> Result<Condition, ObjectError> {
     let (matching, excluded) = (headers.joined("if-match"), headers.joined("if-none-match"));
-    match (matching.as_deref(), excluded.as_deref()) {
-        (None, _) if headers.get("if-unmodified-since").is_some() => Err(FileError::Condition),
-        (None, None) => Ok(Condition::None),
-        (None, Some("*")) => Ok(Condition::Absent),
-        (Some("*"), None) => Ok(Condition::Exists),
-        (Some(tags), None) => Ok(Condition::Matches(
-            strong_tags(tags).map(str::to_owned).collect(),
-        )),
-        (_, Some(_)) => Err(FileError::Condition),
-    }
+    let conditions = Conditions {
+        if_match: matching.as_deref(),
+        if_none_match: excluded.as_deref(),
+        if_modified_since: None,
+        if_unmodified_since: headers
+            .get("if-unmodified-since")
+            .filter(|it| parse_date(it).is_some()),
+    };
+    let holds = current
+        .as_ref()
+        .map_or(matching.is_none(), |(etag, time_ms)| {
+            conditions.evaluate(Validators {
+                etag,
+                time_ms: *time_ms,
+            }) == Verdict::Proceed
+        });
+    Ok(match (conditions.if_match, current) {
+        _ if !holds => return Err(ObjectError::PreconditionFailed),
+        (Some("*"), _) => Condition::Exists,
+        (Some(tags), _) => Condition::Matches(strong_tags(tags).map(str::to_owned).collect()),
+        _ if conditions.if_none_match == Some("*") => Condition::Absent,
+        (None, Some((etag, _))) if conditions.if_unmodified_since.is_some() => {
+            Condition::Matches(vec![etag])
+        }
+        _ => Condition::None,
+    })
 }

@@ -188,6 +188,12 @@ impl<B: Backend> Service<B> {
         fields: &Fields,
         keys: &Keys,
     ) -> Result<Principal, Refusal> {
+        if matches!(request.method.as_str(), "PROPFIND" | "MKCOL") {
+            return refuse(
+                404,
+                "the network drive is not here; add /dav/BUCKET/ after the host in its address",
+            );
+        }
         let has_document = takes_documents(request);
         let notation = Notation::of_body(fields);
         let member = has_document.then(|| notation.digest_member(&request.body));
@@ -218,7 +224,8 @@ impl<B: Backend> Service<B> {
                 }
                 _ => refuse(
                     401,
-                    "this Authorization is not supported; send RND1 or Bearer credentials",
+                    "this Authorization is not supported; send RND1 or Bearer credentials, or use \
+                     /dav/BUCKET/ for the network drive",
                 ),
             },
         }

@@ -16,9 +16,10 @@ use roundel_proto::object::{Attributes, Committed, Condition, ObjectError};
 use roundel_wire::form::{self, FormError};
 use roundel_wire::jsonrpc::Code;
 
+use super::proxy::is_outsider;
 use crate::call::Denial;
 use crate::file::{Archive, Fallback, FileError, UploadPlan, Uploaded};
-use crate::file::{parse_version, stored_headers, write_condition};
+use crate::file::{has_condition, parse_version, stored_headers, write_condition};
 use crate::quota::has_credentials;
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Failure, Service};
@@ -215,7 +216,9 @@ impl<B: Backend> Service<B> {
         bucket: &BucketName,
         caller: Caller,
     ) -> Result<(), Denial> {
-        if self.is_bucket_public(bucket) {
+        if is_outsider(&request.head, caller) {
+            return Err(Denial::NeedsCredentials);
+        } else if self.is_public_for(request, bucket) {
             return Ok(());
         }
         self.check_privacy(caller, request.is_confidential())?;
@@ -250,7 +253,7 @@ impl<B: Backend> Service<B> {
             .objects_with(Fallback::for_read(version.is_some()))
             .get_version(name, version)
             .await;
-        let is_shared = |it: &Object| self.check_share(name, it, request.path_and_query().1);
+        let is_shared = |it: &Object| self.check_share(name, it, request);
         if needs_share && !object.as_ref().is_ok_and(is_shared) {
             return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
         }
@@ -314,17 +317,14 @@ impl<B: Backend> Service<B> {
         }
         let (objects, generation) = (self.objects(), self.generation());
         let expected_md5 = expected_md5(request)?;
-        let condition = write_condition(&request.headers)?;
         let mut metadata = stored_headers(&request.headers)?;
         // curl sends this type with --data-binary, whatever the data is.
         metadata.retain(|it| it.0 != "content-type" || it.1 != "application/x-www-form-urlencoded");
-        if condition != Condition::None {
-            // The write checks again. This check spares the client from sending the body.
-            match objects.get(name).await {
-                Ok(current) => condition.check(Some(&current))?,
-                Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => condition.check(None)?,
-                Err(_) => {}
-            }
+        let mut condition = Condition::None;
+        if has_condition(&request.headers) {
+            let current = objects.current(name).await?.and_then(|it| it.entry.object);
+            condition =
+                write_condition(&request.headers, current.map(|it| (it.etag(), it.time_ms)))?;
         }
         let has_bucket = objects.check_bucket(name.bucket()).await.is_ok();
         if !has_bucket {
@@ -360,12 +360,12 @@ impl<B: Backend> Service<B> {
         request: &StreamRequest,
         name: &ObjectName,
     ) -> Result<StreamAnswer, Rejection> {
-        let condition = write_condition(&request.headers)?;
         let objects = match request.headers.get("x-roundel-moved") {
             Some(_) => self.objects().with_local_claims(),
             None => self.objects(),
         };
-        condition.check(Some(&objects.get(name).await?))?;
+        let current = objects.get(name).await?;
+        let condition = write_condition(&request.headers, Some((current.etag(), current.time_ms)))?;
         if let Some(version) = objects.delete(name, &condition).await? {
             self.notify_object(name, None, version).await;
         }

@@ -13,7 +13,7 @@ use roundel_wire::mdns::LABEL_BYTES_MAX;
 
 use super::notation::Notation;
 use crate::exchange::{Fields, Request};
-use crate::principal::{Refusal, refuse};
+use crate::principal::{Refusal, is_forwarded, refuse};
 use crate::{Backend, Environment, Service};
 
 /// Checks target, Host and Origin. Returns the header fields.
@@ -56,6 +56,7 @@ pub(super) fn check_s3_head(
         |host: &str| is_own(host) || bucket_of(host).is_some() || is_certified(service, host);
     let foreign = match check_head_for(request, &is_known) {
         Err(malformed) if malformed.status == 400 => return Err(malformed),
+        _ if is_forwarded(request.from.ip()) => Some(super::proxy::NEEDS_CREDENTIALS.to_owned()),
         checked => checked.err().map(|refusal| refusal.reason),
     };
     let host = request

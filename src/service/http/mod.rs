@@ -34,6 +34,9 @@ mod metrics;
 mod notation;
 mod path;
 mod privacy;
+#[doc(hidden)]
+pub mod proxy;
+mod revocation;
 mod route;
 pub mod streamed;
 mod webhook;

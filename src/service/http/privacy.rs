@@ -10,13 +10,14 @@ use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message};
 
 use super::path::{CHALLENGE, HOOK, is_page, path};
+use super::proxy::{self, is_outsider};
 use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
 use crate::upnp::media::MEDIA;
 use crate::{Backend, Failure, Service};
 
-const FEED: &str = "/presentation/events";
+pub(super) const FEED: &str = "/presentation/events";
 
 impl<B: Backend> Service<B> {
     /// Checks a request against the rules of a private ring.
@@ -24,6 +25,11 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// 401 with the next step.
     pub(super) fn enforce_privacy(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
+        if is_outsider(request, caller)
+            && (!is_public(request) || request.target.starts_with(MEDIA))
+        {
+            return refuse(401, proxy::NEEDS_CREDENTIALS);
+        }
         match self.check_privacy(caller, is_confidential(request)) {
             Err(denial) if !is_public(request) => refuse(401, denial.to_string()),
             _ => Ok(()),
@@ -44,10 +50,11 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Returns whether the ring is private and this caller may see only what is public.
+    /// Returns whether this caller may see only what is public.
     pub(crate) fn is_locked_for(&self, request: &Request, caller: Caller) -> bool {
         self.check_privacy(caller, is_confidential(request))
             .is_err()
+            || is_outsider(request, caller)
     }
 
     /// Checks that a result may be posted to the caller's host, which happens without TLS.

@@ -13,11 +13,12 @@ use super::notation::Notation;
 use super::path::{CHALLENGE, CHORD, DELTAS, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
+use crate::quota::has_credentials;
 use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
 use crate::upnp::media::MEDIA;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Failure, Service, race};
 
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
@@ -91,7 +92,13 @@ impl<B: Backend> Service<B> {
         request: &Request,
         principal: &Principal,
     ) -> Result<Answer, Refusal> {
-        let answer = self.route_by_path(request, principal).await?;
+        let work = std::pin::pin!(self.route_by_path(request, principal));
+        // The owner's own paths end sessions, and never wait for events.
+        let answer = match has_credentials(principal.caller) && !is_page(&request.target) {
+            true => race(work, self.until_revoked(request, principal.caller)).await,
+            false => Some(work.await),
+        };
+        let answer = answer.unwrap_or_else(|| refuse(401, super::revocation::REVOKED))?;
         self.recheck_privacy(request, principal.caller)?;
         Ok(answer)
     }

@@ -8,6 +8,8 @@ use roundel_wire::dav::ROOT;
 use super::file::Rejection;
 use super::guard::{check_head, check_s3_head};
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
+use super::proxy::{self, is_outsider};
+use super::revocation::{REVOKED, Revocable};
 use crate::etcd::transport::is_gateway_path;
 use crate::exchange::Request;
 use crate::file::FileError;
@@ -52,6 +54,15 @@ impl<B: Backend> Service<B> {
         let account = request.account.clone();
         let routed = self.route_stream(request).await;
         let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
+        answer.body = match (answer.body, account.grant()) {
+            (_, Some(grant)) if answer.status == 400 && !grant() => {
+                return self.refuse_with(403, REVOKED).into();
+            }
+            (AnswerBody::Pieces(pieces), Some(grant)) => {
+                AnswerBody::Pieces(Box::new(Revocable(pieces, grant)))
+            }
+            (body, _) => body,
+        };
         if let AnswerBody::Whole(body) = &mut answer.body {
             match self
                 .quota()
@@ -91,6 +102,17 @@ impl<B: Backend> Service<B> {
         }
         let caller = self.principal(&request.head, fields, &self.keys())?.caller;
         let path = path(&request.head.target).to_owned();
+        let may_be_link = matches!(request.head.method.as_str(), "GET" | "HEAD")
+            && request.path_and_query().1.contains("share=");
+        if is_outsider(&request.head, caller) && !may_be_link {
+            return refuse(401, proxy::NEEDS_CREDENTIALS);
+        } else if let Some(grant) = self.grant_of(&request.head, caller) {
+            request.account.set_credential(&fields.authorization);
+            request.account.depend_on(move || grant());
+        } else {
+            // Sets the grant of a client whose address has rights.
+            let _ = self.check_address(&request);
+        }
         let handled = match below(CHUNKS, &path) {
             Some(hash) => self.handle_chunk(&mut request, hash, caller).await,
             None => {

@@ -35,7 +35,9 @@ impl<B: Backend> Service<B> {
     ) -> Result<Answer, Refusal> {
         let from = request.from.ip().to_canonical();
         let is_near = is_local(request) || (self.env().entrance.on_link)(from);
-        if !is_near || request.transport != Transport::Tcp {
+        if super::proxy::is_forwarded(from) {
+            return refuse(403, super::proxy::NEEDS_CREDENTIALS);
+        } else if !is_near || request.transport != Transport::Tcp {
             let reason = "webhooks are accepted only over TCP from this board's LAN; from \
                           elsewhere, use /kv with a token";
             return refuse(403, reason);

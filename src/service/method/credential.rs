@@ -36,6 +36,14 @@ pub(super) const METHODS: &[Method] = &[
         "Ends all share links that exist now.",
     ),
     method(
+        "set_proxy_trust",
+        Scope::Admin,
+        ProgramMethod::SetProxyTrust,
+        &[Param::required("on", "true or false")],
+        "{on}",
+        "Gives forwarded requests the rights of their proxy's address, or takes those away.",
+    ),
+    method(
         "create_hook",
         Scope::Admin,
         ProgramMethod::CreateHook,

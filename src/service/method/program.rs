@@ -46,6 +46,7 @@ pub enum ProgramMethod {
     ExportKey,
     /// Ends all share links.
     EndShares,
+    SetProxyTrust,
     /// Sets or removes the label of a board.
     SetLabel,
     /// Creates an S3 key.

@@ -5,13 +5,13 @@
 
 use serde_json::{Value, json};
 
-use roundel_base::access::Scope;
-use roundel_base::call::{Call, CallError};
+use roundel_base::access::{Caller, Scope};
+use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::limit;
 use roundel_base::object::{BucketName, FileCall};
 use roundel_base::sync::lock;
 use roundel_security::hex;
-use roundel_wire::jsonrpc::Code;
+use roundel_wire::jsonrpc::{Code, Json, Request, Response};
 
 use super::catalog::{PublicBucket, S3Key, StoredS3Key};
 use super::define;
@@ -168,8 +168,55 @@ impl<B: Backend> Service<B> {
         to_json(&json!({"access_key": key.access_key, "secret_key": key.secret_key}))
     }
 
+    /// Calls a method on the other online boards, each of which may have a restore key.
+    async fn call_other_boards(
+        &self,
+        method: &str,
+        params: &Value,
+        context: &CallContext,
+    ) -> Vec<Value> {
+        if matches!(context.caller, Caller::Relayed(_)) || context.dry.is_some() {
+            return Vec::new();
+        }
+        let (params, mut results) = (params.to_string(), Vec::new());
+        let request = Request {
+            method: method.into(),
+            params_text: Json::parse(&params).ok(),
+            id: Some(Json::NULL),
+            granted: Some(Scope::Admin),
+            ..Request::default()
+        };
+        let mut others = self.sites().online_boards().await;
+        others.remove(&self.env().id);
+        for dest in others {
+            let request = request.emit().into();
+            if let Ok(Reply::Relayed(Some(reply))) =
+                self.board.call(Call::Relay { dest, request }).await
+                && let Ok(Response {
+                    outcome: Ok(result),
+                    ..
+                }) = Response::parse(&reply)
+            {
+                results.extend(serde_json::from_str::<Value>(result.text()));
+            }
+        }
+        results
+    }
+
     /// Implements `list_s3_keys`.
-    pub(super) fn list_s3_keys(&self) -> Outcome {
+    pub(super) async fn list_s3_keys(&self, context: &CallContext) -> Outcome {
+        let lists = self
+            .call_other_boards("_list_s3_keys", &json!({}), context)
+            .await;
+        let theirs = lists
+            .iter()
+            .filter_map(|it| it["keys"].as_array())
+            .flatten();
+        let theirs = theirs.filter(|it| {
+            it["access_key"]
+                .as_str()
+                .is_some_and(|it| it.starts_with("RR"))
+        });
         let keys = self.settings().list::<StoredS3Key>().into_iter();
         let rows = keys.map(|key| {
             let used = lock(&self.shared.files.key_uses)
@@ -185,13 +232,22 @@ impl<B: Backend> Service<B> {
                 json!({"access_key": id, "name": "restore", "scope": key.scope,
                 "bucket": key.bucket.map(|it| it.to_string()), "time_ms": 0})
             });
-        to_json(&json!({"keys": rows.chain(restore).collect::<Vec<Value>>()}))
+        to_json(&json!({"keys": Vec::from_iter(rows.chain(restore).chain(theirs.cloned()))}))
     }
 
     /// Implements `remove_s3_key`.
     pub(super) async fn remove_s3_key(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         let access_key = args.text_of("access_key")?.unwrap_or_default();
         if self.s3_key(&access_key).is_none() {
+            let params = json!({"access_key": access_key});
+            if access_key.starts_with("RR")
+                && !self
+                    .call_other_boards("_remove_s3_key", &params, context)
+                    .await
+                    .is_empty()
+            {
+                return to_json(&params);
+            }
             // The argument is not repeated, because it may be a secret that was given by mistake.
             let reason = "no S3 key has this access key; list them with `roundel key s3 --list`";
             return Err(Failure::new(Code::NotFound, reason));

@@ -24,7 +24,7 @@ use super::method::to_json;
 use crate::certificate::{Chain, PEM_BYTES_MAX, Stored, date, remaining_ms};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
-use crate::setting::Setting;
+use crate::setting::{ProxyTrust, Setting};
 use crate::{Backend, Failure, Service};
 
 /// The longest lifetime of a token that expires: ten years, in seconds.
@@ -56,6 +56,17 @@ impl<B: Backend> Service<B> {
             .set("", &ShareSalt { share_salt }, context)
             .await?;
         to_json(&json!({"ended": true}))
+    }
+
+    /// Implements `set_proxy_trust`.
+    pub(super) async fn set_proxy_trust(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        let is_on = define::flag(args, "on")?;
+        if context.dry.is_none() {
+            self.failover()
+                .store(is_on.then_some(ProxyTrust {}))
+                .await?;
+        }
+        to_json(&json!({"on": is_on}))
     }
 
     /// Implements `create_token`.
@@ -138,10 +149,21 @@ impl<B: Backend> Service<B> {
                 date(&chain)
             )));
         }
+        let (now_ms, old) = (self.now().wall.0, self.imported_certificate().current());
+        // The issuer's clock may be a little ahead.
+        if chain.starts_ms() > now_ms + 300_000
+            && old.is_some_and(|it| it.starts_ms() <= now_ms && remaining_ms(self, &it) > Some(0))
+        {
+            return Err(Failure::params(format!(
+                "this certificate is not valid yet, so the present one stays; import it after {} \
+                 UTC",
+                roundel_base::time::WallTime(chain.starts_ms())
+            )));
+        }
         self.settings()
             .set("", &Stored { certificate_pem }, context)
             .await?;
-        describe_chain(&chain)
+        describe_chain(&chain, now_ms)
     }
 
     /// Implements `get_certificate`.
@@ -151,6 +173,7 @@ impl<B: Backend> Service<B> {
                 .imported_certificate()
                 .current()
                 .ok_or_else(no_certificate)?,
+            self.now().wall.0,
         )
     }
 
@@ -219,9 +242,12 @@ impl<B: Backend> Service<B> {
     }
 }
 
-fn describe_chain(chain: &Chain) -> Outcome {
+fn describe_chain(chain: &Chain, now_ms: u64) -> Outcome {
     let own = chain.certified().cert.first().map(|it| fingerprint(it));
-    to_json(&json!({"names": chain.names(), "expires_ms": chain.expires_ms(), "fingerprint": own}))
+    to_json(
+        &json!({"names": chain.names(), "expires_ms": chain.expires_ms(), "fingerprint": own,
+        "warnings": chain.warnings(now_ms)}),
+    )
 }
 
 fn no_certificate() -> Failure {

@@ -13,6 +13,7 @@ pub(super) const ADDED: &[&str] = &[
     "expect_writes",
     "sum_objects",
     "end_shares",
+    "set_proxy_trust",
     "drop_uploads",
     "set_private",
     "export_program",

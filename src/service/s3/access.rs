@@ -87,7 +87,7 @@ impl<B: Backend> S3Call<B> {
     }
 
     pub(super) fn check_read(&self, bucket: &BucketName) -> Result<(), Error> {
-        match self.service.is_bucket_public(bucket) {
+        match self.service.is_public_for(&self.request, bucket) {
             true => Ok(()),
             false => self.check_private_read(bucket),
         }

@@ -100,6 +100,9 @@ impl<B: Backend> Service<B> {
         let time_ms = *time_ms.get_or_insert(authorization.time_ms);
         access::check_date(&authorization, time_ms)?;
         self.note_s3_use(&authorization.access_key);
+        if is_secret {
+            request.account.set_credential(&authorization.access_key);
+        }
         let is_authenticated = access::is_authenticated(self, &request, &authorization.access_key);
         self.admit(&request, is_authenticated).await?;
         let operation = Operation::parse(&head, request.host_bucket.as_ref())?;

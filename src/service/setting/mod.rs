@@ -26,6 +26,7 @@ impl Table {
     pub(crate) const LEASE: Table = Table(Kind::Token, "token//lease");
     pub(crate) const RING_CERTIFICATE: Table = Table(Kind::Token, "token//ring-certificate");
     pub(crate) const LOCAL_CERTIFICATE: Table = Table(Kind::Token, "token//local-certificate");
+    const PROXY_TRUST: Table = Table(Kind::Token, "token//proxy-trust");
     pub(crate) const HOOKS: Table = Table(Kind::Hook, "hook/");
     pub(crate) const TARGETS: Table = Table(Kind::Hook, "notify/");
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
@@ -59,6 +60,14 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
         let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
         serde_json::from_str(&definition.text).ok()
     }
+}
+
+/// The clients of a reverse proxy have the rights of its address.
+#[derive(Serialize, serde::Deserialize)]
+pub(crate) struct ProxyTrust {}
+
+impl Setting for ProxyTrust {
+    const TABLE: Table = Table::PROXY_TRUST;
 }
 
 fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, CallError> {

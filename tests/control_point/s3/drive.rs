@@ -11,7 +11,7 @@ const SET_UP: &str = r#"
     status() { curl -s --digest -u "$user:$password" -o body -w '%{http_code}' "$@"; }
 "#;
 
-fn script(commands: &str) -> String {
+pub(super) fn script(commands: &str) -> String {
     format!("{SET_UP}\n{commands}")
 }
 
@@ -43,7 +43,7 @@ fn rclone_and_cadaver_copy_rename_and_compare_a_tree_while_a_board_is_killed() {
     let mut site = Site::start(&lab, "");
     site.run(&script(
         r#"mkdir -p 'tree/a+b (1)' tree/Ünï/deep tree/empty tree/many
-        for name in '100% & <more> #1?' '😀' "$(printf 'e\314\201')" 'é'; do
+        for name in '100% & <more> #1?' '😀' "$(printf 'e\314\201')" 'á'; do
             echo "$name" >"tree/a+b (1)/$name"
         done
         (cd tree/many && seq 230 | xargs touch)
@@ -124,4 +124,59 @@ fn login_needs_a_key_and_never_a_password_in_the_clear() {
         roundel key s3 --remove "$user"
         test "$(status "$dav/own/x")" = 401"#,
     ));
+}
+
+#[test]
+fn lftp_a_mac_and_an_extension_get_what_they_mean() {
+    let lab = Site::lab("dav-apps");
+    Site::start(&lab, "").run(&script(
+        r#"mkdir -p tree/album tree/Köln; echo 1 | tee tree/photo.jpg tree/album/a 'tree/Köln/b &'
+        roundel cp -r tree/. ring:box/; mkdir tree/empty
+        test "$(status -X MKCOL "$dav/box/empty")" = 201
+        ftp() { lftp -u "$user,$password" -e "set ssl:verify-certificate no; $1; quit" "$2"; }
+        ftp 'mv photo.jpg album' "$dav/box/" || true
+        ftp 'mirror . mirrored' "$dav/box/"; diff -r tree mirrored
+        roundel cp -r ring:box copied; diff -r tree copied
+
+        nfd=Ko%CC%88ln
+        test "$(status -X MKCOL "$dav/box/$nfd")$(status -T s3.env "$dav/box/$nfd/c")" = 405201
+        test "$(status -X PROPFIND "$dav/box/$nfd/")" = 207; grep "$nfd/c<" body
+        roundel ls ring:box/Köln/c
+
+        put() { status -T s3.env -H "X-OC-Mtime: $1" -H "$2" "$dav/box/note"; }
+        date='Sun, 09 Sep 2001 01:46:40 GMT'
+        test "$(put 1000000000 'If-None-Match: JoplinIgnore-1')" = 201
+        test "$(status -H "If-Modified-Since: $date" "$dav/box/note")" = 304
+        since="If-Unmodified-Since: $date"
+        test "$(put 900000000 "$since")$(put 1 "$since")" = 204412
+        test "$(status -H "If-Modified-Since: $date" "$dav/box/note")" = 200
+        test "$(status -X DELETE -H 'If-Match: "x"' "$dav/box/album/")" = 412
+
+        test "$(status -X MKCOL "$dav/DCIM")" = 403; grep /dav/files/ body
+        test "$(status -X PROPFIND "$AWS_ENDPOINT_URL/box")" = 404; grep /dav/BUCKET/ body
+        test "$(status -H 'Origin: moz-extension://a' "$dav/box/note")" = 200
+        test "$(status -H 'Origin: null' "$dav/box/note")" = 403"#,
+    ));
+}
+
+#[test]
+fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
+    let lab = Site::lab("dav-many");
+    let files = std::env::var_os("ROUNDEL_LONG").map_or(1_050, |_| 10_050);
+    Site::start(&lab, "").run(&script(&format!(
+        r#"mkdir flat; (cd flat && seq {files} | xargs touch); roundel cp -r flat ring:box/
+        test "$(status -X MOVE -H 'Destination: /dav/box/moved' "$dav/box/flat")" = 201
+        test "$(roundel ls -r ring:box | grep -c moved/)" = {files}
+        echo '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>' >lock
+        echo '<locktype><write/></locktype></lockinfo>' >>lock
+        lock() {{ status -X LOCK -d @lock "$dav/box/moved/$1"; }}
+        test "$(lock '[1-300]' | sed s/200//g)" = ''
+        token=$(grep -o 'opaquelocktoken:[0-9a-f-]*' body)
+        test "$(status -T lock -H "If: (<$token>)" "$dav/box/moved/300")" = 204
+        test "$(status -X UNLOCK -H "Lock-Token: <$token>" "$dav/box/moved/300")" = 204
+        eval "$(roundel key s3)"; user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
+        test "$(lock 1)$(lock 299)$(lock 300)" = 423423200
+        test "$(status -T lock "$dav/box/moved/299")" = 423
+        test "$(status -T lock "${{BOARD_URLS##* }}/dav/box/moved/300")" = 423"#
+    )));
 }

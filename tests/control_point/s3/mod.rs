@@ -5,4 +5,5 @@ mod boto3;
 mod drive;
 mod history;
 mod program;
+mod rights;
 mod site;

@@ -126,10 +126,26 @@ fn writes_honour_their_conditions() {
     with_board(|board| {
         let (put, delete) = ("PUT /files/box/lock", "DELETE /files/box/lock");
         let matching = format!("If-Match: {HELLO_ETAG}");
-        expect(board, 404, put, &[&matching], b"other");
+        expect(board, 412, put, &[&matching], b"other");
         expect(board, 201, put, &["If-None-Match: *"], b"hello");
         expect(board, 412, put, &["If-None-Match: *"], b"other");
-        expect(board, 501, put, &["If-None-Match: \"x\""], b"other");
+        expect(board, 201, put, &["If-None-Match: \"x\""], b"hello");
+        expect(
+            board,
+            412,
+            put,
+            &[&format!("If-None-Match: {HELLO_ETAG}")],
+            b"other",
+        );
+        for (status, year) in [(412, "Sat, 01 Jan 2000"), (201, "Fri, 01 Jan 2100")] {
+            expect(
+                board,
+                status,
+                put,
+                &[&format!("If-Unmodified-Since: {year} 00:00:00 GMT")],
+                b"hello",
+            );
+        }
         expect(board, 412, delete, &["If-Match: \"x\""], b"");
         let second = expect(board, 201, put, &[&matching], b"second");
         expect(board, 412, put, &[&matching], b"third");

@@ -21,7 +21,7 @@ use roundel_base::object::{Hold, Metadata, ObjectName, Stored, key};
 use roundel_base::version::Version;
 use roundel_base::{limit, mtime};
 
-/// The most files in a folder that is copied or moved.
+/// The most files that [`Objects::contents`] lists.
 pub const FILES_MAX: usize = 10_000;
 const CONCURRENT_MAX: usize = 8;
 /// The files that one step of a removal takes.
@@ -65,16 +65,33 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// As [`Objects::list`].
     pub async fn contents(&self, folder: &ObjectName) -> Result<Option<Vec<String>>, ObjectError> {
-        let (mut request, mut all) = (below(folder.key(), limit::PAGE_ITEMS_MAX), Vec::new());
-        let relative = |key: &str, _| key[folder.key().len()..].to_owned();
+        let (mut after, mut all) = (None, Vec::new());
         loop {
-            let page = self.list_with(folder.bucket(), &request, relative).await?;
-            all.extend(page.entries);
-            request.after = page.next;
-            if all.len() > FILES_MAX || request.after.is_none() {
+            let (keys, next) = self.contents_after(folder, after).await?;
+            all.extend(keys);
+            after = next;
+            if all.len() > FILES_MAX || after.is_none() {
                 return Ok((all.len() <= FILES_MAX).then_some(all));
             }
         }
+    }
+
+    /// Lists one page of those keys. Also returns the position of the next page.
+    ///
+    /// # Errors
+    /// As [`Objects::list`].
+    pub async fn contents_after(
+        &self,
+        folder: &ObjectName,
+        after: Option<String>,
+    ) -> Result<(Vec<String>, Option<String>), ObjectError> {
+        let request = ListRequest {
+            after,
+            ..below(folder.key(), limit::PAGE_ITEMS_MAX)
+        };
+        let relative = |key: &str, _| key[folder.key().len()..].to_owned();
+        let page = self.list_with(folder.bucket(), &request, relative).await?;
+        Ok((page.entries, page.next))
     }
 
     /// Copies or moves. A file that cannot be copied stays where it is.

@@ -57,7 +57,8 @@ impl Lock {
         self.key == key || (self.is_deep && is_below(key, &self.key))
     }
 
-    fn conflicts_with(&self, other: &Lock) -> bool {
+    /// Returns whether two locks exclude each other.
+    pub fn conflicts_with(&self, other: &Lock) -> bool {
         self.id != other.id
             && self.bucket == other.bucket
             && !(self.is_shared && other.is_shared)

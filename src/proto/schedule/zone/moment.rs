@@ -179,8 +179,8 @@ fn date(text: &str) -> Option<i64> {
     Some(midnight.unix_time() / DAY_SECONDS)
 }
 
-/// Reads `dec 22`, `22 december` or `dec 22, 2026`. Returns the days since 1970, and the rest of the
-/// text. Without a year it is the last such day.
+/// Reads `dec 22`, `22 december` or `dec 22, 2026`. Returns the days since 1970, and the rest of
+/// the text. Without a year it is the last such day.
 fn date_with_month(text: &str, today: i64) -> Option<(i64, &str)> {
     fn word(text: &str) -> (&str, &str) {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));

@@ -90,6 +90,7 @@ struct Acceptor<'a> {
     quota: &'a Quota,
     pace: Pace,
     spawn: Spawn<'a>,
+    note_forwarded: &'a (dyn Fn(&mut roundel_service::exchange::Request) + Sync),
 }
 
 /// Returns whether the first bytes of a connection are those of HTTP/2.
@@ -119,6 +120,7 @@ pub(super) async fn serve<B: Backend>(
         quota: connections.service.quota(),
         pace: connections.options.pace(),
         spawn: &spawn,
+        note_forwarded: &|it| connections.service.note_forwarded(it),
     };
     run(channel, slot, &acceptor, &connections.options, shutdown).await;
 }
@@ -252,7 +254,10 @@ impl Acceptor<'_> {
         if parts.headers.len() > limit::HEADERS_MAX {
             return Err(StreamRefusal::Fields);
         }
-        let (head, headers) = (request_of(&parts, self.info), headers_of(&parts.headers));
+        let (head, headers) = (
+            request_of(&parts, self.info, self.note_forwarded),
+            headers_of(&parts.headers),
+        );
         let fields = headers.iter();
         let fields = fields.map(|(name, value)| name.len() + value.len() + FIELD_OVERHEAD_BYTES);
         let head_bytes = head.method.len() + head.head_bytes() + fields.sum::<usize>();

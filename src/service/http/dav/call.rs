@@ -16,6 +16,8 @@ use crate::{Backend, Service};
 pub(super) type Outcome = Result<StreamAnswer, Rejection>;
 
 pub(super) const MISSING: &str = "this file or folder does not exist; list its folder again";
+const TOP: &str = "the top of the drive has only buckets; connect to the address of one, such as \
+    /dav/files/, where any name works";
 
 pub(super) fn refused<T>(status: u16, reason: &str) -> Result<T, Rejection> {
     Err(Rejection::Refused(status, reason.to_owned()))
@@ -89,7 +91,7 @@ impl<B: Backend> DavCall<B> {
     pub(super) fn check(&self, bucket: &BucketName, needed: Scope) -> Result<(), Rejection> {
         let (service, request) = (&self.service, &self.request);
         let checked = match &self.access_key {
-            _ if needed == Scope::Read && service.is_bucket_public(bucket) => Ok(()),
+            _ if needed == Scope::Read && service.is_public_for(request, bucket) => Ok(()),
             Some(key) => service.check_key(request, key, needed, Some(bucket)),
             None => service.check_address(request).map_err(|it| it.to_string()),
         };
@@ -104,7 +106,7 @@ impl<B: Backend> DavCall<B> {
     pub(super) fn bucket(&self, place: &Place, needed: Scope) -> Result<BucketName, Rejection> {
         let bucket = BucketName::new(&place.bucket).map_err(|error| match needed {
             Scope::Read => Rejection::Refused(404, MISSING.to_owned()),
-            _ => Rejection::Refused(403, format!("a folder at the top is a bucket, and {error}")),
+            _ => Rejection::Refused(403, format!("{TOP}. For a new bucket, {error}")),
         })?;
         self.check(&bucket, needed).map(|()| bucket)
     }
@@ -112,10 +114,7 @@ impl<B: Backend> DavCall<B> {
     /// Like [`DavCall::bucket`], for a place that must lie within a bucket.
     pub(super) fn name(&self, place: &Place, needed: Scope) -> Result<ObjectName, Rejection> {
         if place.key.is_empty() {
-            return refused(
-                403,
-                "the top has only buckets, which stay as they are; use a name in one",
-            );
+            return refused(403, TOP);
         }
         Ok(ObjectName::new(self.bucket(place, needed)?, &place.key)?)
     }

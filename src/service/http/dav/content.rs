@@ -4,47 +4,40 @@ use roundel_base::access::Scope;
 use roundel_base::mtime;
 use roundel_base::object::{Object, ObjectName};
 use roundel_proto::object::folder::{Resource, marker_of};
-use roundel_proto::object::{Attributes, Condition, ObjectError};
-use roundel_wire::conditional::format_date;
+use roundel_proto::object::{Attributes, Condition};
+use roundel_wire::conditional::{format_date, parse_date};
 
-use super::call::{DavCall, MISSING, Outcome, refused, text, unless_offline};
+use super::call::{DavCall, MISSING, Outcome, refused, unless_offline};
 use super::lock::Write;
 use super::property::{STORED, modified_ms};
 use crate::Backend;
-use crate::file::{FileError, UploadPlan, Uploaded, write_condition};
+use crate::file::{FileError, UploadPlan, Uploaded, has_condition, write_condition};
 use crate::http::file::{FILE_BYTES_MAX, Rejection, expected_md5};
 use crate::stream::StreamAnswer;
-
-const FOLDER: &str = "This is a folder of a network drive. Open this address in a file manager.";
 
 impl<B: Backend> DavCall<B> {
     pub(super) async fn get(&self) -> Outcome {
         if self.place.key.is_empty() {
-            if !self.place.bucket.is_empty() {
-                self.objects
-                    .check_bucket(&self.bucket(&self.place, Scope::Read)?)
-                    .await?;
-            }
-            return Ok(text(200, FOLDER));
+            return Box::pin(self.index()).await;
         }
         let name = self.name(&self.place, Scope::Read)?;
-        let Some(object) = self
+        let Some(mut object) = self
             .objects
             .current(&name)
             .await?
             .and_then(|it| it.entry.object)
         else {
             return match self.objects.folder(name.bucket(), name.key()).await? {
-                Some(_) => Ok(text(200, FOLDER)),
+                Some(_) => Box::pin(self.index()).await,
                 None => refused(404, MISSING),
             };
         };
+        let shown_ms = modified_ms(&object);
+        object.time_ms = self.compared_ms(&object);
         let answer = self
             .service
             .answer_object(&self.request, &name, &object, None);
-        let answer = answer
-            .await?
-            .with("last-modified", format_date(modified_ms(&object)));
+        let answer = answer.await?.with("last-modified", format_date(shown_ms));
         let mut answer = self.service.restrict_reuse(answer, name.bucket());
         // A file manager reads a film only as fast as it is played.
         answer.may_pause |= self.access_key.is_some();
@@ -56,11 +49,9 @@ impl<B: Backend> DavCall<B> {
         if self.request.header("content-range").is_some() {
             return refused(400, "a file is written as a whole; leave out Content-Range");
         }
-        let (md5, condition) = (
-            expected_md5(&self.request)?,
-            write_condition(&self.request.headers)?,
-        );
-        let old = self.old_file(&name, &condition).await?;
+        let md5 = expected_md5(&self.request)?;
+        let old = self.old_file(&name).await?;
+        let condition = self.condition(old.clone().map(Resource::File).as_ref())?;
         let write = [(
             &name,
             if old.is_some() {
@@ -113,22 +104,43 @@ impl<B: Backend> DavCall<B> {
     }
 
     /// Returns the file that an upload replaces, if it is known, after checking that it may.
-    async fn old_file(
-        &self,
-        name: &ObjectName,
-        condition: &Condition,
-    ) -> Result<Option<Object>, Rejection> {
-        let old = match unless_offline(self.objects.resource(name).await.map(Some), None)? {
+    async fn old_file(&self, name: &ObjectName) -> Result<Option<Object>, Rejection> {
+        match unless_offline(self.objects.resource(name).await.map(Some), None)? {
             Some(Some(Resource::Folder(_))) => {
-                return refused(405, "a folder has this name; choose another one");
+                refused(405, "a folder has this name; choose another one")
             }
-            Some(Some(Resource::File(old))) => Some(old),
-            Some(None) => self.check_parent(name).await.map(|()| None)?,
-            None => return Ok(None),
-        };
-        match condition.check(old.as_ref()) {
-            Ok(()) => Ok(old),
-            Err(_) => Err(ObjectError::PreconditionFailed.into()),
+            Some(Some(Resource::File(old))) => Ok(Some(old)),
+            Some(None) => self.check_parent(name).await.map(|()| None),
+            None if has_condition(&self.request.headers) => Ok(self
+                .objects
+                .current(name)
+                .await?
+                .and_then(|it| it.entry.object)),
+            None => Ok(None),
+        }
+    }
+
+    /// Evaluates the preconditions of a write. A folder has no entity tag.
+    pub(super) fn condition(&self, target: Option<&Resource>) -> Result<Condition, Rejection> {
+        let current = target.map(|it| match it {
+            Resource::File(file) => (file.etag(), self.compared_ms(file)),
+            Resource::Folder(marker) => ("/".into(), marker.as_ref().map_or(0, modified_ms)),
+        });
+        Ok(write_condition(&self.request.headers, current)?)
+    }
+
+    /// Returns the time with which the request's dates are compared. A new file may have an old
+    /// date, so that counts only if the client names exactly it.
+    fn compared_ms(&self, file: &Object) -> u64 {
+        let shown_ms = modified_ms(file);
+        let is_named =
+            |name| self.request.header(name).and_then(parse_date) == Some(shown_ms / 1_000);
+        match ["if-modified-since", "if-unmodified-since", "if-range"]
+            .into_iter()
+            .any(is_named)
+        {
+            true => shown_ms,
+            false => shown_ms.max(file.time_ms),
         }
     }
 
@@ -179,6 +191,7 @@ impl<B: Backend> DavCall<B> {
             return refused(405, EXISTS);
         }
         self.check_parent(&name).await?;
+        self.condition(None)?;
         self.check_locks(&[(&name, Write::Create)]).await?;
         self.objects
             .put_empty(&marker, time_ms, &Condition::None)

@@ -1,5 +1,5 @@
-//! PROPFIND. A large folder is sent page by page. If a page fails, the connection is closed, so
-//! that no list looks complete.
+//! PROPFIND, and the index of a folder in HTML. A large folder is sent page by page. If a page
+//! fails, the connection is closed, so that no list looks complete.
 
 use bytes::Bytes;
 
@@ -25,7 +25,10 @@ const PAGE_BYTES_MAX: usize = 256 * 1_024;
 /// The members of a folder that are still to be sent.
 struct Listing<B> {
     objects: Objects<ServiceRing<B>>,
-    query: Query,
+    /// `None` for an index.
+    query: Option<Query>,
+    /// The folder's URL as it is stored, and as the client has spelled it.
+    hrefs: [String; 2],
     bucket: BucketName,
     folder: String,
     /// `None` before the first page, and after the last.
@@ -48,10 +51,10 @@ impl<B: Backend> Listing<B> {
                 continue;
             };
             self.entries = PAGE_ENTRIES.min(self.entries * 2);
-            self.text += &text;
+            self.text += &respelled(text, &self.hrefs);
             self.after = page.next;
             self.text
-                .extend(self.after.is_none().then_some(MULTISTATUS_END));
+                .extend((self.after.is_none() && self.query.is_some()).then_some(MULTISTATUS_END));
             return Ok(());
         }
     }
@@ -62,14 +65,42 @@ impl<B: Backend> Listing<B> {
         let mut text = String::new();
         for (key, resource) in entries.into_iter().filter(|it| is_segment(&it.0[start..])) {
             let bucket = self.bucket.to_string();
-            self.query
-                .push(&mut text, &Place { bucket, key }, &resource, false);
+            match (&self.query, Place { bucket, key }) {
+                (Some(query), place) => query.push(&mut text, &place, &resource, false),
+                (None, place) => text += &link(&place, resource.is_folder()),
+            }
             if text.len() > PAGE_BYTES_MAX && self.entries > 1 {
                 return None;
             }
         }
         Some(text)
     }
+}
+
+/// Clients expect the URLs in a response to begin with that of their request.
+fn respelled(text: String, [stored, asked]: &[String; 2]) -> String {
+    if stored == asked {
+        text
+    } else {
+        text.replace(stored, asked)
+    }
+}
+
+fn link(place: &Place, is_folder: bool) -> String {
+    let name = place
+        .key
+        .rsplit('/')
+        .find(|it| !it.is_empty())
+        .unwrap_or(&place.bucket);
+    let name = name
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;");
+    format!(
+        "<li><a href=\"{}\">{name}{}</a>\n",
+        place.href(is_folder),
+        if is_folder { "/" } else { "" }
+    )
 }
 
 impl<B: Backend> Pieces for Listing<B> {
@@ -122,18 +153,66 @@ impl<B: Backend> DavCall<B> {
         }
         if query.find == Find::All || Query::lists(&query.find, &["lockdiscovery"]) {
             query.locks = self.known_locks(&bucket).await.unwrap_or_default();
+            query
+                .locks
+                .extend(self.local_locks(&self.place.bucket, &self.place.key, false));
         }
         let mut text = MULTISTATUS_START.to_owned();
         query.push(&mut text, &self.place, &resource, true);
-        if !has_members {
-            return Ok(xml(207, text + MULTISTATUS_END));
+        let text = respelled(text, &self.hrefs());
+        match has_members {
+            true => self.list(bucket, Some(query), text).await,
+            false => Ok(xml(207, text + MULTISTATUS_END)),
         }
+    }
+
+    fn hrefs(&self) -> [String; 2] {
+        let asked = Place::parse(&self.request.head.target)
+            .ok()
+            .and_then(|it| it.1);
+        [
+            self.place.href(false),
+            asked.unwrap_or_default().href(false),
+        ]
+    }
+
+    /// Answers GET for a folder, which programs such as lftp and wget take for its listing.
+    pub(super) async fn index(&self) -> Outcome {
+        let mut text = "<!doctype html>\n<title>Network drive</title>\n<ul>\n".to_owned();
+        let mut answer = if self.place.bucket.is_empty() {
+            for (name, _) in self.objects.buckets().await? {
+                let place = Place {
+                    bucket: name.to_string(),
+                    key: String::new(),
+                };
+                text.extend(
+                    self.check(&name, Scope::Read)
+                        .is_ok()
+                        .then(|| link(&place, true)),
+                );
+            }
+            xml(207, text)
+        } else {
+            let bucket = self.bucket(&self.place, Scope::Read)?;
+            self.objects.check_bucket(&bucket).await?;
+            self.list(bucket, None, text).await?
+        };
+        answer.status = 200;
+        Ok(answer
+            .with("content-type", "text/html; charset=utf-8")
+            .with("content-security-policy", "default-src 'none'")
+            .with("cache-control", "private, no-cache"))
+    }
+
+    /// Sends `text`, and then the members of the folder.
+    async fn list(&self, bucket: BucketName, query: Option<Query>, text: String) -> Outcome {
         let mut listing = Listing {
             objects: self.objects.clone(),
             folder: self.place.key.clone(),
             after: None,
             entries: PAGE_ENTRIES,
             slot: None,
+            hrefs: self.hrefs(),
             query,
             bucket,
             text,

@@ -14,14 +14,19 @@ use roundel_wire::dav::request;
 use roundel_wire::dav::response::ActiveLock;
 
 use super::call::{DavCall, Outcome, refused, xml};
+use crate::file::lock::LocalLocks;
 use crate::http::file::Rejection;
 use crate::stream::StreamAnswer;
 use crate::{Backend, race};
+use roundel_base::rng::RngExt;
 
 /// The longest time for which a lock is granted, in seconds.
 const TIMEOUT_S_MAX: u32 = 600;
 /// A write waits this long for the list of locks.
 const LIST_TIME_MAX: Duration = Duration::from_secs(2);
+/// The locks of one key that are stored as strong keys, and the bytes of the texts of each.
+const STORED_MAX: usize = 32;
+const STORED_BYTES_MAX: usize = 512;
 const LOCKED: &str = "another program has locked this file or folder; close it there, or wait for \
     up to ten minutes";
 
@@ -72,6 +77,60 @@ impl<B: Backend> DavCall<B> {
             self.service.sleep(LIST_TIME_MAX),
         );
         Some(listed.await?.ok()?.into_iter().map(|it| it.0).collect())
+    }
+
+    fn local(&self) -> std::sync::MutexGuard<'_, LocalLocks> {
+        roundel_base::sync::lock(&self.service.shared.files.locks)
+    }
+
+    pub(super) fn local_locks(&self, bucket: &str, key: &str, is_deep: bool) -> Vec<Lock> {
+        self.local()
+            .around((bucket, key), is_deep, self.service.now().time)
+    }
+
+    /// Takes a lock in the ring, or on this board if its key has had its share.
+    async fn acquire(&self, lock: &mut Lock) -> Result<(), Rejection> {
+        /// Removes a local lock that is not granted, also if its client disconnects.
+        struct Attempt<'a, B: Backend>(&'a DavCall<B>, Option<Lock>);
+        impl<B: Backend> Drop for Attempt<'_, B> {
+            fn drop(&mut self) {
+                self.1.iter().for_each(|it| _ = self.0.local().remove(it));
+            }
+        }
+        // Every lock is local at first, so that of two rivals on this board one sees the other.
+        let has_room = self.local().insert(lock, self.service.now().time);
+        let mut attempt = Attempt(self, Some(lock.clone()));
+        let local = self.local_locks(&lock.bucket, &lock.key, lock.is_deep);
+        let stored = Vec::from_iter(self.objects.locks(None).await?.into_iter().map(|it| it.0));
+        if local
+            .iter()
+            .chain(&stored)
+            .any(|it| it.conflicts_with(lock))
+        {
+            return refused(423, LOCKED);
+        }
+        let (own, id) = (
+            stored.iter().filter(|it| self.is_holder(it)).count(),
+            lock.id,
+        );
+        if own < STORED_MAX && lock.key.len() + lock.owner.len() <= STORED_BYTES_MAX {
+            match self.objects.lock(lock).await? {
+                Ok(()) => return Ok(()),
+                Err(Refused::Conflict) => return refused(423, LOCKED),
+                Err(Refused::TooMany) => lock.id = id,
+            }
+        }
+        match attempt.1.take_if(|_| has_room) {
+            Some(_) => Ok(()),
+            None => refused(507, "this key has too many locks; close some files"),
+        }
+    }
+
+    async fn release(&self, lock: &Lock) -> Result<(), ObjectError> {
+        if self.local().remove(lock) {
+            return Ok(());
+        }
+        self.objects.unlock(lock).await
     }
 
     fn if_lists(&self) -> Result<Vec<IfList>, Rejection> {
@@ -134,6 +193,13 @@ impl<B: Backend> DavCall<B> {
         for bucket in buckets {
             all.extend(self.known_locks(bucket).await?);
         }
+        for (name, write) in writes {
+            all.extend(self.local_locks(
+                name.bucket().as_str(),
+                name.key(),
+                *write == Write::Remove,
+            ));
+        }
         Some(all)
     }
 
@@ -171,7 +237,10 @@ impl<B: Backend> DavCall<B> {
     /// Returns whether all conditions of a list hold. Without `locks`, those on tokens do.
     async fn evaluate(&self, list: &IfList, locks: Option<&[Lock]>) -> Result<bool, Rejection> {
         let place = match &list.url {
-            Some(url) => Place::parse(url)?.1.unwrap_or_default(),
+            Some(url) => {
+                self.stored_spelling(Place::parse(url)?.1.unwrap_or_default())
+                    .await?
+            }
             None => self.place.clone(),
         };
         for (state, is_expected) in &list.conditions {
@@ -205,7 +274,7 @@ impl<B: Backend> DavCall<B> {
             .filter(|it| it.bucket == name.bucket().as_str())
         {
             if lock.key == name.key() || is_below(&lock.key, name.key()) {
-                let _ = self.objects.unlock(lock).await;
+                let _ = self.release(lock).await;
             }
         }
     }
@@ -229,7 +298,7 @@ impl<B: Backend> DavCall<B> {
             }
         }
         let mut lock = Lock {
-            id: [0; 16],
+            id: self.service.rng().random(),
             bucket: bucket.to_string(),
             key: self.place.key.clone(),
             is_deep: self.request.header("depth") != Some("0"),
@@ -238,13 +307,7 @@ impl<B: Backend> DavCall<B> {
             owner: info.owner,
             timeout_s,
         };
-        match self.objects.lock(&mut lock).await? {
-            Ok(()) => {}
-            Err(Refused::Conflict) => return refused(423, LOCKED),
-            Err(Refused::TooMany) => {
-                return refused(507, "the ring has 256 locks; close some files");
-            }
-        }
+        self.acquire(&mut lock).await?;
         if let Some(name) = &missing {
             let time_ms = self.service.write_time_ms().await;
             match self
@@ -255,8 +318,7 @@ impl<B: Backend> DavCall<B> {
                 Ok(_) | Err(ObjectError::PreconditionFailed) => {}
                 Err(error) => {
                     return self
-                        .objects
-                        .unlock(&lock)
+                        .release(&lock)
                         .await
                         .and(Err(error))
                         .map_err(Into::into);
@@ -272,6 +334,14 @@ impl<B: Backend> DavCall<B> {
 
     async fn renew(&self, bucket: &BucketName, timeout_s: u32) -> Outcome {
         let (lists, locks) = (self.if_lists()?, self.objects.locks(Some(bucket)).await?);
+        let mut local = self
+            .local_locks(&self.place.bucket, &self.place.key, false)
+            .into_iter();
+        if let Some(lock) = local.find(|it| self.holds(it, &lists) && it.covers(&self.place.key)) {
+            let lock = Lock { timeout_s, ..lock };
+            self.local().insert(&lock, self.service.now().time);
+            return Ok(xml(200, describe(&lock, |it| it.document())));
+        }
         let mut named = locks.into_iter().filter(|it| self.holds(&it.0, &lists));
         if let Some((lock, revision)) = named.find(|it| it.0.covers(&self.place.key)) {
             let lock = Lock { timeout_s, ..lock };
@@ -292,11 +362,13 @@ impl<B: Backend> DavCall<B> {
             text.trim_matches(['<', '>']),
             self.objects.locks(Some(&bucket)).await?,
         );
-        match locks
+        let mut all = self.local_locks(&self.place.bucket, &self.place.key, false);
+        all.extend(locks.into_iter().map(|it| it.0));
+        match all
             .iter()
-            .find(|it| token(&it.0) == text && it.0.covers(&self.place.key))
+            .find(|it| token(it) == text && it.covers(&self.place.key))
         {
-            Some((lock, _)) if self.is_holder(lock) => self.objects.unlock(lock).await?,
+            Some(lock) if self.is_holder(lock) => self.release(lock).await?,
             Some(_) => return refused(403, "another key holds this lock; wait until it ends"),
             None => return refused(409, "there is no such lock on this name; it may have ended"),
         }

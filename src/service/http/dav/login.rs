@@ -10,6 +10,7 @@ use roundel_wire::dav::header::Place;
 use super::call::text;
 use crate::call::Denial;
 use crate::file::{REALM, Verdict};
+use crate::http::proxy;
 use crate::stream::{StreamAnswer, StreamRequest};
 use crate::{Backend, Service};
 
@@ -22,11 +23,12 @@ const EXPOSED: &str = "this password was sent without encryption, so others on t
 pub(super) fn log_in<B: Backend>(
     service: &Service<B>,
     request: &StreamRequest,
+    needs_key: bool,
 ) -> Result<Option<String>, StreamAnswer> {
     let is_keyed = service.keys().access == Access::Keyed;
     let header = request.header("authorization").filter(|_| is_keyed);
     let (client, head) = (request.head.from.ip().to_canonical(), &request.head);
-    if header.is_none() && service.check_address(request).is_ok() {
+    if header.is_none() && !needs_key && service.check_address(request).is_ok() {
         return Ok(None);
     } else if service.is_private() && !request.is_confidential() {
         return Err(text(403, &Denial::NeedsTls.to_string()));
@@ -57,6 +59,7 @@ pub(super) fn log_in<B: Backend>(
     };
     if let Some(credentials) = credentials.filter(|_| verdict == Verdict::Valid) {
         service.note_s3_use(credentials.user());
+        request.account.set_credential(credentials.user());
         return Ok(Some(credentials.user().to_owned()));
     }
     let challenge = if head.secure {
@@ -71,5 +74,14 @@ pub(super) fn log_in<B: Backend>(
         };
         format!("Digest realm=\"{REALM}\", qop=\"auth\", algorithm=MD5, nonce=\"{nonce}\"{stale}")
     };
-    Err(text(401, LOG_IN).with("www-authenticate", challenge))
+    let is_outsider = header.is_none() && proxy::is_forwarded(client);
+    Err(text(
+        401,
+        if is_outsider {
+            proxy::NEEDS_CREDENTIALS
+        } else {
+            LOG_IN
+        },
+    )
+    .with("www-authenticate", challenge))
 }

@@ -6,9 +6,10 @@
 //! |---|---|
 //! | `call` | the state of one request, its rights, and its body |
 //! | `login` | Basic and Digest authentication |
+//! | `spelling` | finds a name in its other Unicode form |
 //! | `content` | GET, PUT and MKCOL |
 //! | `tree` | COPY, MOVE and DELETE |
-//! | `find`, `patch`, `property` | PROPFIND and PROPPATCH; the properties of a resource |
+//! | `find`, `patch`, `property` | PROPFIND and a folder's index; PROPPATCH; the properties |
 //! | `lock` | LOCK and UNLOCK; the If header, and the locks that a write must hold |
 
 mod call;
@@ -18,6 +19,7 @@ mod lock;
 mod login;
 mod patch;
 mod property;
+mod spelling;
 mod tree;
 
 use roundel_proto::object::ObjectError;
@@ -45,17 +47,25 @@ fn options(methods: &str) -> Answer {
     answer.with("DAV", "1, 2").with("MS-Author-Via", "DAV")
 }
 
+/// Returns whether an Origin is that of a browser extension or of an installed app.
+fn is_app_origin(origin: &str) -> bool {
+    let scheme = origin.split_once("://").map_or("", |it| it.0);
+    scheme.ends_with("-extension") || matches!(scheme, "app" | "capacitor" | "ionic" | "tauri")
+}
+
 /// Handles a request below `/dav`.
 pub(super) async fn handle<B: Backend>(
     service: &Service<B>,
-    request: StreamRequest,
+    mut request: StreamRequest,
 ) -> Result<StreamAnswer, Refusal> {
     // A key works under any host name, but never from a page of another site.
+    let fields = request.head.fields.as_mut();
+    let is_app = fields.is_ok_and(|it| it.origin.take_if(|it| is_app_origin(it)).is_some());
     check_head_for(&request.head, &|_| true)?;
     if request.head.method == "OPTIONS" {
         return Ok(options(METHODS).into());
     }
-    let access_key = match login::log_in(service, &request) {
+    let access_key = match login::log_in(service, &request, is_app) {
         Ok(access_key) => access_key,
         Err(answer) => return Ok(answer),
     };
@@ -73,6 +83,7 @@ pub(super) async fn handle<B: Backend>(
 }
 
 async fn run<B: Backend>(mut call: DavCall<B>) -> Outcome {
+    call.place = Box::pin(call.stored_spelling(call.place.clone())).await?;
     match call.request.head.method.as_str() {
         "GET" | "HEAD" => Box::pin(call.get()).await,
         "PUT" => Box::pin(call.put()).await,

@@ -84,6 +84,7 @@ impl<B: Backend> DavCall<B> {
         charged.map_err(FileError::from)?;
         drop(document);
         let resource = self.existing(&name).await?;
+        self.condition(Some(&resource))?;
         self.check_locks(&[(&name, Write::Change)]).await?;
         let status = if changes.iter().any(is_refused) {
             424

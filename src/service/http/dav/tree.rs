@@ -10,7 +10,7 @@ use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START, push_failu
 use super::call::{DavCall, Outcome, refused, xml};
 use super::lock::Write;
 use crate::Backend;
-use crate::file::{FileError, write_condition};
+use crate::file::FileError;
 use crate::http::file::Rejection;
 use crate::http::guard::without_port;
 use crate::stream::StreamAnswer;
@@ -24,10 +24,10 @@ impl<B: Backend> DavCall<B> {
         }
         let name = self.name(&self.place, Scope::Write)?;
         let resource = self.existing(&name).await?;
+        let condition = self.condition(Some(&resource))?;
         let locks = self.check_locks(&[(&name, Write::Remove)]).await?;
         let time_ms = self.service.write_time_ms().await;
         self.objects.keep_parent(&name, time_ms).await;
-        let condition = write_condition(&self.request.headers)?;
         let changes = self.remove(&name, &resource, &condition).await?;
         if changes.failed.is_empty() {
             self.release_below(&name, locks).await;
@@ -52,6 +52,10 @@ impl<B: Backend> DavCall<B> {
         }
         let (_slot, mut after) = (self.service.take_transfer(&self.request).await?, None);
         loop {
+            self.request
+                .account
+                .check_grant()
+                .map_err(FileError::from)?;
             after = self.objects.remove_some(name, after, &mut changes).await?;
             self.notify(&mut changes).await;
             if after.is_none() {
@@ -68,7 +72,7 @@ impl<B: Backend> DavCall<B> {
         }
     }
 
-    fn destination(&self) -> Result<ObjectName, Rejection> {
+    async fn destination(&self) -> Result<ObjectName, Rejection> {
         let Some(url) = self.request.header("destination") else {
             return refused(400, "the request has no Destination; add that header");
         };
@@ -82,7 +86,16 @@ impl<B: Backend> DavCall<B> {
             (authority, Some(place))
                 if authority.is_none_or(|it| without_port(it).eq_ignore_ascii_case(host)) =>
             {
-                self.name(&place, Scope::Write)
+                // A name may be renamed to its other form.
+                let stored = self.stored_spelling(place.clone()).await?;
+                self.name(
+                    if stored == self.place {
+                        &place
+                    } else {
+                        &stored
+                    },
+                    Scope::Write,
+                )
             }
             _ => refused(
                 502,
@@ -92,11 +105,27 @@ impl<B: Backend> DavCall<B> {
     }
 
     /// Returns what is at the destination, after checking that it may be written.
-    async fn replaced(&self, to: &ObjectName) -> Result<Option<Resource>, Rejection> {
+    async fn replaced(
+        &self,
+        source: &Resource,
+        to: &ObjectName,
+    ) -> Result<Option<Resource>, Rejection> {
         let old = self.objects.resource(to).await?;
         match (&old, self.request.header("overwrite")) {
             (None, _) => self.check_parent(to).await.map(|()| old),
             (_, Some("F" | "f")) => refused(412, "the destination exists; choose another name"),
+            (_, Some("T" | "t")) => Ok(old),
+            // `mv photo.jpg album` means into the folder, but some clients send just that.
+            (Some(it), _)
+                if it.is_folder() != source.is_folder()
+                    && self.objects.contents_after(to, None).await?.0 != ["/"] =>
+            {
+                refused(
+                    412,
+                    "a file and a folder replace each other only with Overwrite: T; to move a file \
+                 into a folder, name it as FOLDER/FILE",
+                )
+            }
             _ => Ok(old),
         }
     }
@@ -108,7 +137,7 @@ impl<B: Backend> DavCall<B> {
             &self.place,
             if is_move { Scope::Write } else { Scope::Read },
         )?;
-        let to = self.destination()?;
+        let to = self.destination().await?;
         let (one, other) = (from.to_string(), to.to_string());
         if one == other || is_below(&one, &other) || is_below(&other, &one) {
             return refused(
@@ -117,10 +146,8 @@ impl<B: Backend> DavCall<B> {
             );
         }
         let source = self.existing(&from).await?;
-        let old = self.replaced(&to).await?;
-        if let Resource::File(object) = &source {
-            write_condition(&self.request.headers)?.check(Some(object))?;
-        }
+        let old = self.replaced(&source, &to).await?;
+        self.condition(Some(&source))?;
         let writes = [(&to, Write::Remove), (&from, Write::Remove)];
         let locks = self
             .check_locks(&writes[..1 + usize::from(is_move)])
@@ -129,34 +156,7 @@ impl<B: Backend> DavCall<B> {
             true => Some(self.service.take_transfer(&self.request).await?),
             false => None,
         };
-        let (keys, time_ms) = (
-            self.keys_of(&from, &source).await?,
-            self.service.write_time_ms().await,
-        );
-        if keys
-            .iter()
-            .any(|it| to.key().len() + it.len() > KEY_BYTES_MAX)
-        {
-            return refused(
-                403,
-                "a name would exceed 1,024 bytes; choose a shorter destination",
-            );
-        }
-        let relocation = Relocation {
-            from: &from,
-            to: &to,
-            keys: &keys,
-            is_move,
-            time_ms,
-        };
-        let mut changes = self.objects.relocate(relocation).await;
-        if source == Resource::Folder(None) && keys == ["/"] {
-            let marker = ObjectName::new(to.bucket().clone(), &format!("{}/", to.key()))?;
-            self.objects
-                .put_empty(&marker, time_ms, &Condition::None)
-                .await?;
-        }
-        self.notify(&mut changes).await;
+        let mut changes = self.transfer((&from, &source), &to).await?;
         // Two folders are merged, and a file replaces another. Otherwise the old one must go.
         let replaced = old
             .as_ref()
@@ -171,26 +171,61 @@ impl<B: Backend> DavCall<B> {
         conclude(if old.is_some() { 204 } else { 201 }, &source, changes)
     }
 
-    /// Returns the keys to copy, relative to the source.
-    async fn keys_of(
+    /// Copies or moves page by page, until a page has a failure.
+    async fn transfer(
         &self,
-        from: &ObjectName,
-        source: &Resource,
-    ) -> Result<Vec<String>, Rejection> {
-        let is_shallow =
-            self.request.header("depth") == Some("0") && self.request.head.method == "COPY";
-        match source {
-            Resource::File(_) => Ok(vec![String::new()]),
-            Resource::Folder(_) if is_shallow => Ok(vec!["/".to_owned()]),
-            Resource::Folder(_) => self.objects.contents(from).await?.map_or_else(
-                || {
-                    refused(
-                        403,
-                        "this folder has over 10,000 files; take its subfolders one by one",
-                    )
-                },
-                Ok,
-            ),
+        (from, source): (&ObjectName, &Resource),
+        to: &ObjectName,
+    ) -> Result<Changes, Rejection> {
+        let (is_move, time_ms) = (
+            self.request.head.method == "MOVE",
+            self.service.write_time_ms().await,
+        );
+        let is_shallow = self.request.header("depth") == Some("0") && !is_move;
+        let (mut after, mut is_checked) = (None, to.key().len() <= from.key().len());
+        loop {
+            let (keys, next) = match source {
+                Resource::File(_) => (vec![String::new()], None),
+                Resource::Folder(_) if is_shallow => (vec!["/".to_owned()], None),
+                Resource::Folder(_) => self.objects.contents_after(from, after).await?,
+            };
+            after = next;
+            self.request
+                .account
+                .check_grant()
+                .map_err(FileError::from)?;
+            if keys
+                .iter()
+                .any(|it| to.key().len() + it.len() > KEY_BYTES_MAX)
+            {
+                return refused(
+                    403,
+                    "a name would exceed 1,024 bytes; choose a shorter destination",
+                );
+            } else if !is_checked {
+                // All names are checked before the first one changes.
+                is_checked = after.is_none();
+                continue;
+            } else if *source == Resource::Folder(None) && is_shallow {
+                let marker = ObjectName::new(to.bucket().clone(), &format!("{}/", to.key()))?;
+                self.objects
+                    .put_empty(&marker, time_ms, &Condition::None)
+                    .await?;
+            }
+            let mut changes = self
+                .objects
+                .relocate(Relocation {
+                    from,
+                    to,
+                    keys: &keys,
+                    is_move,
+                    time_ms,
+                })
+                .await;
+            self.notify(&mut changes).await;
+            if after.is_none() || !changes.failed.is_empty() {
+                return Ok(changes);
+            }
         }
     }
 }

@@ -5,9 +5,11 @@ import { copyable } from './dom.js';
 import { edit, reveal } from './dialog.js';
 import * as access from './access.js';
 import * as failover from './failover.js';
+import * as notify from './notify.js';
 import * as owner from './owner.js';
+import * as retention from './retention.js';
 
-const SYSTEMS = [['windows', 'Windows'], ['mac', 'macOS'], ['linux', 'Linux'], ['app', 'An app, Home Assistant or rclone']];
+const SYSTEMS = [['windows', 'Windows'], ['mac', 'macOS'], ['linux', 'Linux'], ['app', 'An app or Home Assistant']];
 /** @type {Record<string, string>} */
 const STEPS = {
   windows: 'In File Explorer, right-click This PC and choose Map network drive. As the folder, enter:',
@@ -30,17 +32,25 @@ function urlFor(system, isKeyed) {
 export function connect() {
   const isKeyed = owner.current().access === 'keyed';
   const when = () => isKeyed;
+  /** @type {(values: import('./dialog.js').Values) => boolean} */
+  const writes = (values) => values.bucket !== '' && values.scope === 'write';
+  const keep = retention.keepField();
   edit({
     title: 'Connect a drive',
     word: isKeyed ? 'Create key' : 'Show steps',
-    fields: [{ name: 'system', label: 'On', options: SYSTEMS },
+    fields: [{ name: 'system', label: 'On', options: SYSTEMS, hint: 'For rclone, choose Connect a backup program instead: on a drive, it deletes the old file when an upload fails.' },
       { name: 'name', label: 'Name of the key', spelling: 'name', hint: 'For example `laptop`. You can revoke the key under Access.', when },
-      { name: 'bucket', label: 'Bucket', spelling: 'bucket', isOptional: true, hint: 'It is created if it does not exist. Leave this empty to allow all buckets.', when },
-      { name: 'scope', label: 'Allowed to', options: [['write', 'Read and write'], ['read', 'Read only']], when }],
-    async submit({ system, name, scope, bucket }) {
-      if (isKeyed && bucket) await call('_set_bucket', { bucket });
+      { name: 'bucket', label: 'Bucket', spelling: 'bucket', value: 'files', isOptional: true, hint: 'It is created if it does not exist. Without one, the drive shows all buckets, and its top takes only lower-case folders.' },
+      { name: 'scope', label: 'Allowed to', options: [['write', 'Read and write'], ['read', 'Read only']], when },
+      { ...keep, when: (values) => writes(values) && keep.when?.(values) === true },
+      { ...notify.daysField(7), when: (values) => isKeyed && writes(values) && values.system === 'app' }],
+    async submit(values) {
+      const { system, name, scope, bucket, days } = values;
+      if (bucket) await call('_set_bucket', { bucket });
+      if (writes(values)) await retention.apply(values);
+      if (isKeyed && writes(values) && system === 'app' && days) await notify.expect(bucket, days);
       const key = isKeyed ? await call('_make_s3_key', { name: name.trim(), scope, bucket: bucket || undefined }) : null;
-      const url = urlFor(system, isKeyed) + (key && bucket ? `${bucket}/` : '');
+      const url = urlFor(system, isKeyed) + (bucket ? `${bucket}/` : '');
       reveal('Connect a drive', [STEPS[system], copyable(url),
         ...(key ? ['User name:', copyable(key.access_key), 'Password. Copy it now, because it is not shown again:', copyable(key.secret_key)]
           : ['No password is needed until the ring gets a cluster key.']),
