@@ -10,6 +10,8 @@ use crate::id::Id;
 
 /// Meta name of the mark, which says that this board has every file without its peer.
 pub const META_MARK: &str = "pair_mark";
+/// The meta that exists while the other board has a cluster key that this one lacks.
+pub const META_LOCKED_OUT: &str = "pair_locked_out";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
 /// The name of the setting that forbids the mark. It is stored like `program::CERTIFICATE`.

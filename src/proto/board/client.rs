@@ -174,6 +174,7 @@ impl Board {
     }
 
     fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
+        self.pair.check_not_locked_out()?;
         let removed = self.member.remove_board(&mut self.cx, id);
         let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
         let reply = match removed {
@@ -201,6 +202,7 @@ impl Board {
                 consistency,
             } => {
                 if key.is_own() {
+                    self.pair.check_not_locked_out()?;
                     self.files.note_write(cx, &key, &value);
                 }
                 bucket.put(cx, id, key, Some(value), consistency)

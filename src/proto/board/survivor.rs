@@ -53,8 +53,7 @@ impl Board {
                 .is_some_and(|it| it.endpoint.ip() == remote.ip())
             && hello.kids.iter().any(|it| !self.kids().contains(it))
         {
-            self.pair.is_locked_out = true;
-            self.pair.start_waiting(&mut self.cx);
+            self.pair.lock_out(&mut self.cx);
         }
     }
 

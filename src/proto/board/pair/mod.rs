@@ -77,8 +77,8 @@ pub(super) struct Pair {
     is_rejoining: bool,
     /// The owner has switched the mark off.
     is_off: bool,
-    /// The peer is alive with a cluster key that this board lacks, so it may have revoked this one.
-    pub(super) is_locked_out: bool,
+    /// Since this board started, the peer has greeted it with a cluster key that it lacks.
+    has_seen_foreign_key: bool,
     stored: stored::Stored,
     statuses: status::Statuses,
     pub(super) watch: watch::Watch,
@@ -163,16 +163,34 @@ impl Pair {
         self.stored.save(cx, None, None);
     }
 
+    /// Handles a peer that is alive with a cluster key that this board lacks.
+    pub(super) fn lock_out(&mut self, cx: &mut Context) {
+        self.has_seen_foreign_key = true;
+        // With the mark, this board has gone on alone, and the other key is an outdated one.
+        self.stored.set_locked_out(cx, self.stored.mark.is_none());
+        self.start_waiting(cx);
+    }
+
+    /// Fails on a board that may be revoked, since its files would never reach the ring.
+    pub(super) fn check_not_locked_out(&self) -> Result<(), CallError> {
+        match self.stored.is_locked_out {
+            false => Ok(()),
+            true => Err(CallError::unavailable(
+                "the other board has a newer cluster key, and may have revoked this one; use that \
+                 board. If it is gone for good, restart this one and run `roundel nodes \
+                 --carry-on`",
+            )),
+        }
+    }
+
     /// Gives the waiting board the mark, on the owner's word.
     pub(super) fn carry_on(&mut self, cx: &mut Context) -> Result<(), CallError> {
         self.advance(cx);
+        if self.has_seen_foreign_key {
+            self.check_not_locked_out()?;
+        }
+        self.stored.set_locked_out(cx, false);
         match (cx.pair.state, cx.pair.lone) {
-            _ if self.is_locked_out => {
-                return Err(CallError::unavailable(
-                    "the other board has a newer cluster key, and may have revoked this one; use \
-                     that board, or restart this one if it is gone for good",
-                ));
-            }
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {
                 self.take_mark(cx, it.absent, MarkCause::Owner);
                 self.advance(cx);
@@ -224,6 +242,9 @@ impl Pair {
         );
         let mut written = cx.pair.written_without;
         if former != peer {
+            if former.is_some() {
+                self.stored.set_locked_out(cx, false);
+            }
             self.start_waiting(cx);
             (self.sync, self.watch) = (None, watch::Watch::new(cx.now.time));
             // A board that has removed its peer writes without it from then on.

@@ -88,7 +88,9 @@ impl Pair {
 
     /// Handles a new link or member. The link before it may have lost a status.
     pub(in crate::board) fn on_reachable(&mut self, cx: &mut Context, id: &Id) {
-        self.is_locked_out &= !cx.is_linked(id);
+        if cx.is_linked(id) {
+            self.stored.set_locked_out(cx, false);
+        }
         self.advance(cx);
         if self.peer.is_some() && cx.is_member(id) {
             self.statuses.send(cx, id);
@@ -208,7 +210,7 @@ impl Pair {
     /// Returns the counter by which an overview reports the state.
     pub(in crate::board) fn counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
         Some(match cx.pair.state {
-            _ if self.is_locked_out => (pair::COUNTER_LOCKED_OUT, 1),
+            _ if self.stored.is_locked_out => (pair::COUNTER_LOCKED_OUT, 1),
             PairState::Ordinary => return None,
             PairState::Deciding => (pair::COUNTER_DECIDING, 1),
             PairState::Comparing => (pair::COUNTER_COMPARING, 1),
@@ -235,7 +237,7 @@ impl Pair {
         });
         let elected = cx.pair.lone.map(|it| it.survivor).or(best.map(|it| it.id));
         // A revoked board would take uploads that never reach the ring.
-        if self.is_locked_out || elected.is_some_and(|it| it != cx.me) {
+        if self.stored.is_locked_out || elected.is_some_and(|it| it != cx.me) {
             return Front::Other;
         }
         let has_majority = cx.storage_members().count() > 2 * cx.offline_storage_peers().len();

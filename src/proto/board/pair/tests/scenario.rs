@@ -201,6 +201,18 @@ fn revoked_board_takes_neither_the_mark_nor_the_address() {
         roundel_base::pair::Front::Other
     );
     assert!(!home.carry_on(1));
+    home.world.kill(1);
+    home.world.start(1);
+    home.wait(30);
+    let id = home.world.nodes[0].id;
+    assert!(home.world.request(1, Call::Forget { id }).is_err());
+    assert_eq!(
+        home.world.board(1).front(),
+        roundel_base::pair::Front::Other
+    );
+    assert!(home.put(1, "stranded", 3).is_err());
+    assert!(home.carry_on(1));
+    assert_serves(&mut home, 1);
 }
 
 #[test]
