@@ -41,9 +41,10 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
         ),
         Finding::RecordsLost => format!(
             "Part of the store of {board} was damaged, and no other board is known to have had it \
-             all. Keys or files may be lost or outdated, and removed ones may have come back. For \
-             30 days no space is freed, so that `roundel extract` can save what is left. Dismiss \
-             this with `roundel check --dismiss records`."
+             all. Keys or files may be lost or outdated, and removed ones may have come back. If \
+             it runs from an old copy, put the original back. For 30 days no space is freed, so \
+             that `roundel extract` can save what is left. Dismiss this with `roundel check \
+             --dismiss records`."
         ),
         Finding::FilesDamaged(count) => format!(
             "Parts of {} are damaged on every board. List them with `roundel check`. An earlier \

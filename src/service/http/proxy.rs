@@ -12,8 +12,8 @@ use crate::setting::ProxyTrust;
 use crate::{Backend, Service};
 
 pub(super) const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
-    token, an S3 key, a share link or the owner's login; if only people at home can reach the proxy, \
-    `roundel call set_proxy_trust '[true]'` gives them the rights of its address";
+    token, an S3 key, a share link or the owner's login; if only people at home can reach the \
+    proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of its address";
 
 /// Returns whether a header field with this lower-case name says that its request was forwarded.
 pub fn is_proxy_field(name: &str) -> bool {

@@ -318,6 +318,9 @@ vanished_blocks_come_back() {
     eventually diff -r {1,2}/data/roundel/store/large
     rm -r 2/data/roundel/store/large
     eventually diff -r {1,2}/data/roundel/store/large
+    # The board counts its directories every five seconds.
+    sleep 8 && rm -r 1/data/roundel/store/large/*
+    eventually diff -r {1,2}/data/roundel/store/large
     eventually says 1 'Problems +none'
 }
 

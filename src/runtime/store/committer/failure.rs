@@ -1,6 +1,7 @@
 //! What the committer does when a commit or a probe fails: it reopens the database, stops accepting
 //! writes, or has the board restart.
 
+use std::os::unix::fs::MetadataExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ impl Committer {
         self.resume_if_space();
         let (prober, state) = (&self.shared.prober, self.shared.status().state);
         if prober.run(Probe::Space).is_ok() && state == State::Open {
-            if *self.shared.is_raised.borrow() && !self.path.join(large::DIRECTORY).exists() {
+            if *self.shared.is_raised.borrow() && self.has_lost_directories() {
                 self.shared.blocks.send(Job::Start);
             }
             return;
@@ -54,6 +55,16 @@ impl Committer {
             let path = self.path.clone();
             self.request_restart(OpenError::DiskFailed { path, reason });
         }
+    }
+
+    /// Returns whether directories of blocks have vanished. The store itself removes none.
+    fn has_lost_directories(&mut self) -> bool {
+        let links = self
+            .path
+            .join(large::DIRECTORY)
+            .metadata()
+            .map_or(0, |it| it.nlink());
+        links < std::mem::replace(&mut self.directory_links, links).max(1)
     }
 
     pub(super) fn degrade(&self, error: &fjall::Error) {

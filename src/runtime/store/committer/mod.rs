@@ -61,6 +61,8 @@ pub(super) struct Committer {
     marked_used: bool,
     /// The time of the next check of the disk; `None` unless the store has opened.
     next_watch: Option<Instant>,
+    /// The link count of the directory of the blocks at the last check: one for each subdirectory.
+    directory_links: u64,
     /// The sequence number in the file `committed`.
     recorded: Option<u64>,
     /// The bytes of files when that number was last put into a name.
@@ -91,6 +93,7 @@ impl Committer {
             measure_due: false,
             rolled_back: false,
             marked_used: false,
+            directory_links: 0,
             next_watch: None,
             recorded: None,
             named_at: None,
