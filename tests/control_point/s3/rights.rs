@@ -41,7 +41,6 @@ fn clients_of_the_manuals_proxy_get_no_rights_from_its_address() {
         roundel call set_proxy_trust '[true]'
         test "$(code $proxy/files/films/a)" = 200
         roundel call set_proxy_trust '[false]'"#,
-        nginx = nginx.display()
     )));
     let url = format!(
         "http://127.0.0.1:{}/dav/films/a",
