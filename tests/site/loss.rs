@@ -52,6 +52,27 @@ fn assert_held(files: usize, step: usize, pause: Duration, harm: fn(&mut World, 
 }
 
 #[test]
+fn acceptance_does_not_cover_a_later_attack() {
+    for has_pass in [false, true] {
+        let mut world = copied(20);
+        world.rules().max_bytes = 100_000;
+        world.source.put("film", &[200_000]);
+        (0..11).for_each(|it| world.source.put(&format!("{it:02}.jpg"), &[1_000]));
+        world.pass();
+        assert!(is_held(&world));
+        world.rules().acceptance += 1;
+        if has_pass {
+            world.pass();
+            assert!(!is_held(&world));
+        }
+        world.wait(DAY);
+        (0..20).for_each(|it| world.source.put(&format!("{it:02}.jpg"), &[1_000]));
+        world.pass();
+        assert!(is_held(&world));
+    }
+}
+
+#[test]
 fn gradual_overwriting_is_held() {
     let overwrite = |world: &mut World, name: &str| world.source.put(name, &[1_000]);
     assert_held(10, 4, HOUR, overwrite);

@@ -91,7 +91,11 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         }
     }
     for (share, result) in started {
-        finish(board, args, (share, result), out).await?;
+        if let Err(failure) = finish(board, args, (share, result), out).await
+            && let Err(earlier) = std::mem::replace(&mut refused, Err(failure))
+        {
+            earlier.report(args.client.json);
+        }
     }
     if refused.is_ok() && args.share.is_none() && !args.client.json {
         note("a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys");
@@ -157,29 +161,37 @@ async fn finish(
         ));
     }
     report(&result, &text, &args.client, out)?;
-    if args.as_of.is_some() {
-        let sites = sites(board)
-            .await?
-            .sites
-            .into_iter()
-            .filter(|it| it.name == *site);
-        let kept = sites
-            .flat_map(|it| it.remote_copies)
-            .find(|it| it.share == *share);
-        if let Some(problem) = kept
-            .filter(|it| it.lacking > 0 && !it.held)
-            .and_then(|it| it.problem)
-        {
-            note(&escaped(&format!(
-                "the copy is incomplete, and may have been then. {problem}"
-            )));
-        }
+    if !args.old && !args.client.json {
+        note_gaps(board, args, share).await?;
     }
     if copy.public && !args.client.json {
         note(&escaped(&match result["bucket"] == **share {
             true => format!("{target} is public again"),
             false => format!("the original was public; see `roundel share {target} --public`"),
         }));
+    }
+    Ok(())
+}
+
+/// Says what the restored state may lack.
+async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), Failure> {
+    let sites = sites(board).await?.sites.into_iter();
+    let mut copies = sites
+        .filter(|it| it.name == args.site)
+        .flat_map(|it| it.remote_copies);
+    match copies.find(|it| it.share == share) {
+        Some(kept) if kept.held => note(
+            "the copy is held: it lacks later edits, and may have followed the first unwanted \
+             changes. Check the files; --old restores what the copy had before",
+        ),
+        Some(kept) if kept.lacking > 0 => note(&escaped(&format!(
+            "the copy is incomplete, and may have been then. {}",
+            kept.problem.unwrap_or_default()
+        ))),
+        _ if args.as_of.is_some() => {
+            note("files that were above the copy's size limit then are not included")
+        }
+        _ => {}
     }
     Ok(())
 }
@@ -218,7 +230,7 @@ fn find<'a>(
     let is_ours = |copy: &&CopyState| copy.restore && copy.share == share;
     let site = sites.iter().find(|site| site.name == name);
     let found = site.and_then(|site| Some((site, site.copies.iter().find(is_ours)?)));
-    let next = "what has arrived stays; to start again, empty the target or use --to BUCKET";
+    let next = "what has arrived stays; to start again, use --to BUCKET";
     found.ok_or_else(|| Failure::new(Kind::Failed, "the restore was cancelled", next))
 }
 

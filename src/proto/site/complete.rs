@@ -38,7 +38,7 @@ impl CompletePasses {
 }
 
 /// Returns the end of the last complete pass before a time, which is in milliseconds since 1970.
-/// If there is none, `is_partial` accepts what is left of that time.
+/// `is_partial` asks for whatever the copy had at that time instead.
 pub(super) async fn pass_before<R: Ring>(
     objects: &Objects<R>,
     bucket: &BucketName,
@@ -54,7 +54,7 @@ pub(super) async fn pass_before<R: Ring>(
     };
     let found = passes.0.iter().rfind(|it| it.wall_ms() <= time_ms);
     let rest = is_partial.then(|| Stamp::new(time_ms.min((1 << 47) - 1), u16::MAX));
-    found.copied().or(rest).ok_or_else(|| {
+    rest.or(found.copied()).ok_or_else(|| {
         Refusal::Unavailable(match passes.0.first() {
             Some(first) => format!(
                 "its oldest state is from {} UTC; add --partial to get what is left",

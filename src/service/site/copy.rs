@@ -300,8 +300,8 @@ impl<B: Backend> Sites<'_, B> {
         }
         if !self.is_empty(&target, origin.part().0).await? {
             return Err(Failure::params(format!(
-                "{target} is not empty, and a restore replaces nothing; empty it, or restore into \
-                 a new bucket with --to"
+                "{target} is not empty, and a restore replaces nothing; restore into a new bucket \
+                 with --to, since the copy may lack the newest changes"
             )));
         }
         let is_whole = matches!(origin, Origin::Copy(_));

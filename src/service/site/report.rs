@@ -400,7 +400,7 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     match problem {
         CopyProblem::Held(count) => format!(
             "This ring has removed or replaced {}, much of the copy with earlier changes. \
-             If you did not mean that, restore the copy. {}",
+             If you did not mean that, undo it, or restore the copy into a new bucket. {}",
             counted(count, "file"),
             ask("accept the removals otherwise")
         ),

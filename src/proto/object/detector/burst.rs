@@ -2,7 +2,7 @@
 //!
 //! The search goes back from the middle of the losses. Each earlier loss or move is a reason to go
 //! on. Each write of a file that was lost too is a reason to stop, since an undo to before it would
-//! miss that file. The search never passes a new snapshot or index of restic.
+//! miss that file. The search never passes a new snapshot of restic, or an index that is lost.
 
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +120,9 @@ impl Losses {
     fn backups(&self) -> Vec<u64> {
         let all = self.0.ended.lives.iter().chain(&self.0.recent.lives);
         let snapshots = all.filter(|it| it.role >= Some(Restic::Index));
+        // An index that is still there may be the work of the prune that is to be undone.
+        let snapshots =
+            snapshots.filter(|it| it.role > Some(Restic::Index) || it.ended_ms < u64::MAX);
         let ends = std::collections::BTreeSet::from_iter(snapshots.clone().map(|it| it.ended_ms));
         snapshots
             .map(|it| it.born_ms)
@@ -174,7 +177,7 @@ fn go_back(steps: &[Step], middle_ms: u64, count: i64) -> (u64, u64) {
         let time_ms = steps[0].time_ms;
         let counted = steps.iter().filter(|it| best.1 - time_ms <= it.reach_ms);
         score += counted.map(|it| it.gain).sum::<i64>();
-        if best.1 - time_ms > PAUSE_MS || score < best.0 - 1 {
+        if best.1 - time_ms > MINUTE_MS || score < best.0 - 1 {
             main_ms.get_or_insert(best.1);
         }
         if score > best.0 + few * i64::from(large.1 - time_ms > PRELUDE_MS) {

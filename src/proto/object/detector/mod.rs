@@ -11,7 +11,8 @@
 //!
 //! No steady turnover reaches the last two, however fast it is. One or two files count only if they
 //! are all, or if the bucket shrinks by 60 %. The removals of restic count only if they take every
-//! snapshot, or 60 % of the repository. `burst` finds the time before the losses.
+//! snapshot, or 60 % of the repository. A handful of files that are all replaced every few days
+//! cause only the first alarm. `burst` finds the time before the losses.
 
 mod burst;
 mod life;
@@ -24,12 +25,15 @@ use life::Life;
 pub(crate) use life::{End, File, Sample, hash};
 use name::Restic;
 
-const MINUTE_MS: u64 = 60_000;
+pub(crate) const MINUTE_MS: u64 = 60_000;
 pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// No loss counts for longer.
 pub(crate) const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
 const OLD_AGE_MS: u64 = 60 * 24 * HOUR_MS;
 const FIRST_UPLOAD_MS: u64 = 12 * HOUR_MS;
+/// The number and the ages of the dumps that a daily or weekly job replaces.
+const DUMPS_MAX: i128 = 6;
+const DUMP_AGES_MS: std::ops::Range<u64> = 12 * HOUR_MS..8 * 24 * HOUR_MS;
 /// The size of a sample, at 56 bytes for each life.
 const LIVES_MAX: usize = 32_768;
 /// The hashes of current files, at 8 bytes each. A move to any further file counts as a loss.
@@ -49,6 +53,7 @@ pub(crate) struct Detector {
     hashes: Vec<u64>,
     /// The first life that ends in each minute, because a sample may omit the first loss.
     minutes: BTreeMap<u64, Life>,
+    has_alarmed: bool,
 }
 
 /// A detector that has all files.
@@ -77,6 +82,7 @@ struct Lost {
     weighted_bytes: i128,
     paced_files: i128,
     paced_snapshots: i128,
+    dumps: i128,
 }
 
 /// A span of time in which a life is counted.
@@ -122,10 +128,10 @@ impl Detector {
     /// Adds a file that the bucket is about to get.
     pub(crate) fn add_pending(&mut self, file: File<'_>) {
         self.now.add(&Life::new(file, None), 1);
-        if self.hashes.len() < HASHES_MAX - 1 {
+        if self.hashes.len() < HASHES_MAX - 5 {
             self.hashes.push(file.content);
             self.hashes
-                .extend(name::stem(file.key).map(|it| hash(file.content, it.as_bytes())));
+                .extend(name::stems(file.key).map(|it| hash(file.content, it.as_bytes())));
         }
     }
 
@@ -134,6 +140,7 @@ impl Detector {
     pub(crate) fn finish(mut self, first_ms: Option<u64>) -> Losses {
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.sort_unstable();
+        self.has_alarmed = first_ms.unwrap_or(0) == 0;
         let is_current = |hash: u64| hashes.binary_search(&hash).is_ok();
         self.ended.lives.sort_unstable_by_key(|it| it.content);
         let groups = self.ended.lives.chunk_by_mut(|a, b| a.content == b.content);
@@ -156,16 +163,13 @@ impl Detector {
 }
 
 impl Losses {
-    /// Returns the number of files that were lost at a time.
-    pub(crate) fn count_at(&self, time_ms: u64) -> u64 {
-        let is_counted = |it: &&Life| it.is_lost() && it.ended_ms == time_ms;
-        self.0
-            .ended
-            .lives
-            .iter()
-            .filter(is_counted)
-            .map(Life::weight)
-            .sum()
+    /// Returns the number of files that were lost at a time, and the last write of any.
+    pub(crate) fn at(&self, time_ms: u64) -> (u64, u64) {
+        let lives = self.0.ended.lives.iter();
+        let lost = lives.filter(|it| it.is_lost() && it.ended_ms == time_ms);
+        lost.fold((0, 0), |sum, it| {
+            (sum.0 + it.weight(), sum.1.max(it.written_ms))
+        })
     }
 
     /// Returns the first moment from `since_ms` on whose files cause an alarm, of which at least
@@ -182,13 +186,22 @@ impl Losses {
         for events in events.chunk_by(|a, b| a.0 == b.0) {
             let (time_ms, now) = (events[0].0, &self.0.now);
             let next = backups.get(backups.partition_point(|it| it.0 <= time_ms));
-            let is_prune = all.paced_snapshots < present.snapshots
+            // A copy sees a new snapshot together with the removal of all older ones.
+            let is_renewed = now.snapshots > 0 && 3 * all.bytes < present.bytes;
+            let is_routine = self.0.has_alarmed
+                && (1..=DUMPS_MAX).contains(&all.dumps)
+                && (all.dumps..=DUMPS_MAX).contains(&now.files)
+                && all.dumps == all.files
+                && !has_shrunk(all.bytes, now.bytes);
+            let is_prune = (all.paced_snapshots < present.snapshots || is_renewed)
                 && !has_shrunk(
                     present.lasting_restic_bytes,
                     next.map_or(now.restic_bytes, |it| it.1),
                 );
             let is_due = |lost: &Lost| {
-                time_ms > since_ms && lost.is_alarming(&present, now, files_min.into())
+                time_ms > since_ms
+                    && !is_routine
+                    && lost.is_alarming(&present, now, files_min.into())
             };
             let moment = (time_ms, present.files, [&all, &unpruned].map(is_due));
             if events.iter().any(|it| it.3 < 0 && it.1.lost_ms.is_some()) {
@@ -283,6 +296,8 @@ impl Lost {
             self.files += count;
             self.bytes += bytes;
             self.squared_bytes += count.signum() * bytes.abs().min(1 << 50).pow(2);
+            self.dumps +=
+                count * i128::from(life.role.is_none() && DUMP_AGES_MS.contains(&life.age_ms()));
             self.weighted_files += factor * count;
             self.weighted_bytes += factor * bytes;
         } else if span == Span::PacedWindow {

@@ -61,8 +61,15 @@ pub(crate) fn is_temporary(key: &str) -> bool {
         || ENDS.iter().any(|it| name.ends_with(it))
 }
 
-/// Returns a key without its last extension. Numbers, which rotating logs get, are none.
-pub(super) fn stem(key: &str) -> Option<&str> {
-    let (stem, extension) = key.rsplit_once('.')?;
-    (!extension.contains('/') && extension.contains(char::is_alphabetic)).then_some(stem)
+/// Returns a key without its last one to five extensions. A final number, which rotating logs get,
+/// is none.
+pub(super) fn stems(key: &str) -> impl Iterator<Item = &str> {
+    let has_extension = key
+        .rsplit('.')
+        .next()
+        .is_some_and(|it| it.contains(char::is_alphabetic));
+    let dots = key
+        .rmatch_indices(['.', '/'])
+        .take_while(move |it| has_extension && it.1 == ".");
+    dots.take(5).map(|it| &key[..it.0])
 }

@@ -27,6 +27,10 @@ pub(super) struct Past {
     first_ms: Option<u64>,
     /// The number of files that the source had lost when the hold began; 0 if unknown.
     held_files: u64,
+    /// The last write of those files. An undo removes the newer ones, which is no loss.
+    newest_held_ms: Option<u64>,
+    /// The number of removals and replacements that the owner was last asked about; 0 if none.
+    pub(super) reported: u64,
 }
 
 impl Stored for Past {}
@@ -39,6 +43,7 @@ pub(super) struct Census {
     oldest_ms: Option<u64>,
     /// The files are keys, whose values are replaced all the time, and are often equal.
     has_keys: bool,
+    newest_held_ms: Option<u64>,
 }
 
 impl Past {
@@ -50,6 +55,16 @@ impl Past {
         }
     }
 
+    /// Returns whether an acceptance extends to this number of removals and replacements.
+    pub(super) fn covers(&self, count: u64) -> bool {
+        self.reported == 0 || count <= self.reported + self.reported / 4 + 2
+    }
+
+    /// Records that the copy has followed all removals. Returns whether that is a change.
+    pub(super) fn end_hold(&mut self) -> bool {
+        self.newest_held_ms.take().is_some()
+    }
+
     /// Begins a comparison.
     pub(super) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
         self.departures.expire(now_ms, DEPARTURES_MAX);
@@ -59,6 +74,7 @@ impl Past {
             now_ms,
             oldest_ms: None,
             has_keys,
+            newest_held_ms: self.newest_held_ms.filter(|_| !has_keys),
         }
     }
 
@@ -68,18 +84,23 @@ impl Past {
             .first_ms
             .or(census.oldest_ms.filter(|_| !census.has_keys));
         let losses = census.detector.finish(self.first_ms);
-        let files = losses.count_at(census.now_ms);
+        let (files, newest_ms) = losses.at(census.now_ms);
         if was_held && files > self.held_files / 2 {
             return true;
         }
         let is_held = files > 0 && losses.alarm(0, 1).is_some();
         self.held_files = if is_held { files } else { 0 };
+        if is_held {
+            // The dates of a source whose clock is ahead were cut off, and separate nothing.
+            self.newest_held_ms = Some(newest_ms).filter(|it| it + 1 < census.now_ms);
+        }
         is_held
     }
 
     /// Records that an object has left the copy in the pass of `time_ms`.
     pub(super) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
-        if !name::is_temporary(&head.key) {
+        let is_undone = is_removal && self.newest_held_ms.is_some_and(|it| it < head.time_ms);
+        if !is_undone && !name::is_temporary(&head.key) {
             let end = End {
                 time_ms,
                 is_removal,
@@ -93,6 +114,9 @@ impl Past {
 impl Census {
     /// Adds a name, with the object of the copy and that of the source.
     pub(super) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
+        let is_undone =
+            |it: &Head| theirs.is_none() && self.newest_held_ms.is_some_and(|ms| ms < it.time_ms);
+        let mine = mine.filter(|it| !is_undone(it));
         let [mine, theirs] = [mine, theirs].map(|head| {
             let file = file_of(head?, self.now_ms);
             match self.has_keys {

@@ -241,7 +241,7 @@ impl<R: Ring> Pass<'_, R> {
     async fn run(&mut self) -> Result<Outcome, Stop> {
         let is_accepted = self.check_rules().await?;
         if self.plan.rules.is_some() {
-            self.load_past(is_accepted).await?;
+            self.load_past().await?;
         }
         let mut difference = self.compare().await?;
         self.status = CopyStatus {
@@ -252,6 +252,9 @@ impl<R: Ring> Pass<'_, R> {
             problem: None,
             ..self.status.clone()
         };
+        if is_accepted {
+            self.accept(&difference).await?;
+        }
         let held = self.check_hold(&mut difference).await?;
         let old_cost = self.expire_old(held.is_some()).await?;
         let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(held.is_some())).await?);
@@ -270,7 +273,11 @@ impl<R: Ring> Pass<'_, R> {
             (Err(Stop::Problem(problem)), None) if lacks_room(&problem) => {
                 if !self.remove_all(&difference).await? {
                     return Ok(Outcome::More);
-                } else if problem.large_key().is_some() {
+                }
+                if problem.large_key().is_some() || difference.replaced.objects == 0 {
+                    self.use_up_acceptance().await?;
+                }
+                if problem.large_key().is_some() {
                     // The copy has all that it can take, and must be restorable as such.
                     Box::pin(self.record_complete()).await?;
                 }
@@ -297,7 +304,9 @@ impl<R: Ring> Pass<'_, R> {
         for head in difference.removals.values().rev() {
             self.remove(head).await?;
         }
-        Ok(difference.removals.len() as u64 == difference.removed.objects)
+        let is_done = difference.removals.len() as u64 == difference.removed.objects;
+        self.unstored += usize::from(is_done && self.past.as_mut().is_some_and(Past::end_hold));
+        Ok(is_done)
     }
 
     /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
@@ -315,10 +324,7 @@ impl<R: Ring> Pass<'_, R> {
         if !is_whole {
             return Ok(Outcome::More);
         }
-        if let Some(rules) = &self.plan.rules {
-            let acceptance = rules.acceptance;
-            self.update_state(|it| it.acceptance = acceptance).await?;
-        }
+        self.use_up_acceptance().await?;
         Box::pin(self.record_complete()).await?;
         let earlier_ms = self.plan.origin.part().1.and(difference.source_ms);
         self.status.whole_at = earlier_ms.or(Some(self.began_ms));
@@ -345,19 +351,44 @@ impl<R: Ring> Pass<'_, R> {
         }
     }
 
+    /// Lets this pass follow the source, unless that has lost more than the owner knew.
+    async fn accept(&mut self, difference: &Difference) -> Result<(), Stop> {
+        let count = difference.removed.objects + difference.replaced.objects;
+        if self.past.as_ref().is_some_and(|it| !it.covers(count)) {
+            return self.use_up_acceptance().await;
+        }
+        self.past.insert(Past::accepted()).reported = count.max(1);
+        self.unstored += 1;
+        self.store_past().await?;
+        self.past = None;
+        Ok(())
+    }
+
+    async fn use_up_acceptance(&mut self) -> Result<(), Stop> {
+        if let Some(rules) = &self.plan.rules {
+            self.update_state(|it| it.acceptance = rules.acceptance)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Returns the number of objects that the pass would remove or replace, if the copy is held.
     async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
-        let mut is_held = false;
+        let (mut is_held, count) = (
+            false,
+            difference.removed.objects + difference.replaced.objects,
+        );
         if let Some((past, census)) = self.past.as_mut().zip(difference.census.take()) {
             let before = past.clone();
             is_held = past.judge(census, self.was_held) || (self.was_held && difference.is_stale);
+            past.reported = count * u64::from(is_held);
             self.unstored += usize::from(*past != before);
         }
         self.store_past().await?;
         let cost = difference.present.cost;
         self.update_state(|it| it.held_cost = is_held.then(|| it.held_cost.unwrap_or(cost)))
             .await?;
-        Ok(is_held.then_some(difference.removed.objects + difference.replaced.objects))
+        Ok(is_held.then_some(count))
     }
 }
 

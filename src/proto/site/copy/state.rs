@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Pass;
-use super::hold::Past;
 use crate::object::{ObjectError, Objects, Ring, decode, unexpected_reply};
 use roundel_base::item::Key;
 use roundel_base::member::ClusterId;
@@ -80,16 +79,8 @@ impl<R: Ring> Pass<'_, R> {
         Key::own(&format!("rs{}/past", self.plan.target)).expect("a bucket's name is short")
     }
 
-    /// Reads the past, or clears it if the owner has accepted the losses.
-    pub(super) async fn load_past(&mut self, is_accepted: bool) -> Result<(), ObjectError> {
-        let stored: Past = read(self.objects, self.past_key()).await?;
-        if !is_accepted {
-            self.past = Some(stored);
-        } else if stored != Past::accepted() {
-            self.objects
-                .write(self.past_key(), Past::accepted().to_value())
-                .await?;
-        }
+    pub(super) async fn load_past(&mut self) -> Result<(), ObjectError> {
+        self.past = Some(read(self.objects, self.past_key()).await?);
         Ok(())
     }
 

@@ -117,7 +117,9 @@ impl Bucket {
                 self.copy.extend(theirs.map(|it| (key, it)));
             }
         }
-        if self.is_held && accepts {
+        if !self.is_held {
+            self.past.end_hold();
+        } else if accepts {
             (self.past, self.is_held, self.holds) = (Past::accepted(), false, self.holds + 1);
         }
     }
@@ -427,4 +429,85 @@ fn first_loss_is_exact_although_the_losses_are_sampled() {
     let mut bursts = Vec::new();
     detector.finish(None).extend(&mut bursts);
     assert_eq!((bursts[0].time_ms, bursts[0].files), (DAY_MS - 1, 40_000));
+}
+
+#[test]
+fn nightly_dumps_and_pruning_to_one_snapshot_raise_at_most_one_alarm() {
+    let nights: [fn(&mut Bucket, u64); 3] = [
+        |bucket, _| (0..4).for_each(|it| bucket.put(&format!("{it}.sql"), 9_000)),
+        |bucket, day| {
+            bucket.put(&format!("{}/all.tgz", day + 1), 9_000);
+            bucket.put(&format!("{}/sum", day + 1), 64);
+            bucket.remove_all(&format!("{day}/"));
+        },
+        |bucket, day| {
+            let old = bucket
+                .below("")
+                .into_iter()
+                .filter(|it| !it.starts_with("data/00"));
+            let data = [("data/00", 1 << 20), ("data/01", 9_000)][usize::from(day > 0)];
+            for (folder, size) in [data, ("index", 900), ("snapshots", 300)] {
+                bucket.put(&format!("{folder}/{day:064x}"), size);
+            }
+            old.filter(|_| day % 3 == 2)
+                .for_each(|it| bucket.write(&it, None));
+        },
+    ];
+    for (number, night) in nights.iter().enumerate() {
+        let mut bucket = Bucket::default();
+        for day in 0..30 {
+            bucket.now_ms = START_MS + day * DAY_MS;
+            night(&mut bucket, day);
+            bucket.pass(true);
+        }
+        assert!(bucket.bursts.len().max(bucket.holds) <= 1, "{number}");
+        bucket.now_ms += DAY_MS;
+        bucket.remove_all("");
+        bucket.pass(false);
+        assert!(bucket.is_held, "{number}");
+    }
+}
+
+#[test]
+fn hold_ends_when_the_originals_are_back_and_the_new_files_gone() {
+    let mut bucket = Bucket {
+        now_ms: START_MS,
+        ..Bucket::default()
+    };
+    (0..20).for_each(|it| bucket.put(&format!("{it}.jpg"), 9_000));
+    let good = bucket.files.clone();
+    for method in [1, 2] {
+        bucket.pass(false);
+        Attack {
+            method,
+            renaming: 0,
+            pause_hours: 0,
+            is_tidied: false,
+        }
+        .run(&mut bucket);
+        assert!(bucket.is_held);
+        bucket.files = good.clone();
+        bucket.pass(false);
+        assert_eq!(bucket.copy, good, "{method}");
+    }
+}
+
+#[test]
+fn time_of_a_prune_precedes_the_removal_of_its_snapshots() {
+    let mut bucket = Bucket {
+        now_ms: START_MS,
+        ..Bucket::default()
+    };
+    (0..4).for_each(|day| restic::<7>(&mut bucket, &mut seeded([5; 32], 0), day, 20));
+    let (good_ms, indexes) = (bucket.now_ms, bucket.below("index"));
+    bucket.below("snapshots")[..3]
+        .iter()
+        .for_each(|it| bucket.write(it, None));
+    bucket.put(&format!("index/{:064x}", 1), 900);
+    indexes
+        .iter()
+        .chain(&bucket.below("data")[1..])
+        .for_each(|it| bucket.write(it, None));
+    bucket.pass(false);
+    assert_eq!(bucket.bursts[0].time_ms, good_ms + 2);
 }
