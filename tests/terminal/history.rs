@@ -82,3 +82,24 @@ fn times_on_a_terminal_can_be_pasted_back() {
         roundel history ring:box --keep 1y | grep '365 days'"#,
     );
 }
+
+#[test]
+fn backup_after_an_ignored_warning_is_not_offered_for_purging() {
+    run(
+        r#"roundel rm -r ring:box/old --yes; roundel history ring:box --now
+        snapshot=ring:box/snapshots/$(printf %064d 1); roundel cp good/old/1 $snapshot
+        roundel undo ring:box --remove-new --yes 2>said
+        if grep -e --purge said; then exit 1; fi
+        back=$(grep -o 'roundel undo [^`]*' said)
+        fails 'only good ones' roundel history ring:box --purge --yes
+        $back --yes; roundel cp $snapshot - | cmp - good/old/1"#,
+    );
+}
+
+#[test]
+fn undo_neither_hides_a_warning_nor_causes_one() {
+    run(r#"fill old 12 junk; sleep 2
+        roundel undo ring:box --as-of 1s --yes 2>&1 | grep '^warning'
+        roundel undo ring:box/old --remove-new --yes
+        test "$(roundel history ring:box --now | grep -c warning:)" = 1"#);
+}

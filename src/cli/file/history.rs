@@ -126,8 +126,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     // The owner must not decide on a count that lacks the last hour.
     let is_asked = !args.yes && stdin().is_terminal();
     let drops = args.purge || is_shorter(&state, &args);
+    let row_has_undo = state["buckets"][0]["unwanted_after_ms"].is_u64();
     let needs_count = args.changes
-        || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty()))
+        || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty() || row_has_undo))
         || (args.dismiss && is_asked);
     if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {
         state = warning::fresh_state(client, bucket).await?;

@@ -80,7 +80,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     if args.earlier.as_of.is_none() {
         params["as_of"] = time_of_warning(client, &location, &params).await?;
-    } else if location.key.is_empty() && args.remove_new {
+    } else {
         // A burst that no pass has seen yet must be known, so that no purge drops its files.
         warning::fresh_state(client, bucket).await?;
     }
@@ -115,7 +115,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         None => writeln!(out, "no file in {location} has changed since")?,
     }
     out.flush()?;
-    if let Ok(state) = call(client, "_get_history", json!({"bucket": bucket})).await {
+    if let Ok(state) = warning::counted_state(client, Some(bucket)).await {
         left_out.extend(warning::advice(&state["buckets"][0]));
     }
     left_out.iter().for_each(|it| note(it));

@@ -76,6 +76,15 @@ pub(super) fn advice(row: &Value) -> Vec<String> {
     }
     let order = "dismiss the changes that you meant, and undo the earliest of the others";
     lines.extend((warnings(row).len() > 1).then(|| order.to_owned()));
+    let needed = &row["needed_until_ms"];
+    let is_displaced = lines.is_empty() && needed.is_u64() && row["unwanted_after_ms"].is_null();
+    lines.extend(is_displaced.then(|| {
+        format!(
+            "the undo has also taken back later files, which may be yours: see `roundel ls -r \
+             {name} --as-of {0}`. `roundel undo {name} --as-of {0}` brings them back",
+            exact_time(needed)
+        )
+    }));
     lines.extend(row["unwanted_after_ms"].is_u64().then(|| {
         format!(
             "if you need room, check your files, and then drop the old versions that were written \

@@ -3,8 +3,8 @@
 
 use super::Moves;
 use super::walk::{Name, Walk};
-use crate::object::detector::WINDOW_MS;
 use crate::object::detector::name::{is_lock, is_temporary};
+use crate::object::detector::{MINUTE_MS, WINDOW_MS};
 use crate::object::pipeline::Pipeline;
 use crate::object::{Condition, ObjectError, Objects, Ring};
 use roundel_base::object::{BucketName, Hold, Object, ObjectName};
@@ -153,15 +153,19 @@ impl Undo<'_> {
         let may_guess = !wants_all && key != self.path && name.object().is_none();
         if let Some(time) = self.time {
             let state = walk.state_at(time).await?;
-            let is_recent = state.row.as_ref().is_some_and(|it| {
-                !it.entry.is_undo && it.id.time_ms() + WINDOW_MS > time.wall_ms()
+            let row = state.row.as_ref().filter(|it| !it.entry.is_undo);
+            let age_ms = row.map_or(u64::MAX, |it| {
+                time.wall_ms().saturating_sub(it.id.time_ms())
             });
             let object = state.row.and_then(|it| it.entry.object);
+            // The time of a warning ignores empty and temporary files.
+            let mut is_earlier = object.is_none() && age_ms < MINUTE_MS && !is_lock(key);
             if !is_temporary(key) {
                 left.thinned += u64::from(state.is_thinned);
                 left.later += u64::from(state.has_later_loss);
-                left.earlier += u64::from(is_recent && has_other(walk, object.as_ref()).await?);
+                is_earlier |= age_ms < WINDOW_MS && has_other(walk, object.as_ref()).await?;
             }
+            left.earlier += u64::from(is_earlier);
             let is_left = may_guess && object.is_some() && is_lock(key);
             left.temporary += u64::from(is_left);
             return Ok((!is_left).then_some(object));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::History;
 use super::walk::{Name, Place, Row};
-use crate::object::detector::name::is_temporary;
+use crate::object::detector::name::{Restic, is_temporary};
 use crate::object::detector::{Burst, Detector, End, File, HOUR_MS, Sample, WINDOW_MS, hash};
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
@@ -45,6 +45,10 @@ pub(super) struct Findings {
     hours: BTreeMap<u64, Changes>,
     /// The number and the bytes of S3's numbered versions that are not current.
     numbered: (u64, u64),
+    /// The last write of an old version that lies between an undone burst and its undo.
+    displaced_ms: Option<u64>,
+    /// The last write of any old version.
+    newest_old_ms: u64,
 }
 
 /// The owner's answers to single warnings. A [`Dismissal`] answers all.
@@ -110,15 +114,21 @@ impl History {
     }
 
     /// Returns the time before which old versions may be the only good files: that of the latest
-    /// warning, or of the latest burst whose files an undo to an earlier one has not restored.
+    /// warning, or of the latest files that an undo to an earlier burst has not restored.
     pub fn needed_until_ms(&self) -> Option<u64> {
         let skipped = self.undone().into_iter().skip(1);
-        skipped.chain(self.warnings()).map(|it| it.time_ms).max()
+        let is_open = !self.undone().is_empty() && !self.answers.is_purged;
+        let times = skipped.chain(self.warnings()).map(|it| it.time_ms);
+        times
+            .chain(self.findings.displaced_ms.filter(|_| is_open))
+            .max()
     }
 
     /// Returns the time from which the old versions are the work of a burst that was undone.
     pub fn unwanted_after_ms(&self) -> Option<u64> {
-        let last = self.undone().pop().filter(|_| !self.answers.is_purged)?;
+        let is_outdated =
+            self.answers.is_purged || self.findings.newest_old_ms > self.answers.undo?.1;
+        let last = self.undone().pop().filter(|_| !is_outdated)?;
         last.main_ms
             .or(Some(last.time_ms))
             .filter(|it| Some(*it) >= self.needed_until_ms())
@@ -235,6 +245,12 @@ pub(super) struct Survey {
     open: Option<(File<'static>, Option<End>)>,
     /// The end that the previous entry gives to the next older one.
     newer: Option<End>,
+    /// Whether an undo has written the previous entry, and whether one has ended `open`.
+    by_undo: (bool, bool),
+    /// The bursts that were known before this pass.
+    known: Vec<Burst>,
+    /// The end of the last burst that was undone, and the time of that undo.
+    undone: Option<(u64, u64)>,
 }
 
 impl Survey {
@@ -257,6 +273,13 @@ impl Survey {
             found: Findings::default(),
             open: None,
             newer: None,
+            by_undo: (false, false),
+            known: history.bursts(),
+            undone: history
+                .undone()
+                .pop()
+                .zip(history.answers.undo)
+                .map(|(burst, undo)| (burst.end_ms, undo.1)),
         }
     }
 
@@ -283,10 +306,12 @@ impl Survey {
             bytes: it.size(),
             written_ms,
         });
+        let is_undone = std::mem::replace(&mut self.by_undo.0, row.entry.is_undo);
         match (&mut self.open, file) {
             (Some((open, _)), Some(file)) if open.content == file.content => *open = file,
             _ => {
                 self.close(name);
+                self.by_undo.1 = is_undone;
                 self.open = file.map(|it| {
                     (
                         it,
@@ -302,7 +327,7 @@ impl Survey {
 
     pub(super) fn end_name(&mut self, name: &Name) {
         self.close(name);
-        self.newer = None;
+        (self.newer, self.by_undo.0) = (None, false);
     }
 
     fn close(&mut self, name: &Name) {
@@ -310,7 +335,15 @@ impl Survey {
         let Some((file, end)) = self.open.take().filter(|_| !is_temporary(key)) else {
             return;
         };
-        self.detector.add(File { key, ..file }, end);
+        // Undoing the work of a burst is no loss.
+        let has_written =
+            |it: &Burst| (it.time_ms + 1..=it.end_ms + HOUR_MS).contains(&file.written_ms);
+        if !(self.by_undo.1 && self.known.iter().any(has_written)) {
+            self.detector.add(File { key, ..file }, end);
+        }
+        if end.is_some() {
+            self.note_old(key, file.written_ms);
+        }
         let Findings {
             first_ms, hours, ..
         } = &mut self.found;
@@ -335,6 +368,19 @@ impl Survey {
         }
         while hours.len() > HOURS_MAX {
             hours.pop_first();
+        }
+    }
+
+    /// Malware may go on writing after the last loss, but it makes no backups.
+    fn note_old(&mut self, key: &str, written_ms: u64) {
+        let found = &mut self.found;
+        found.newest_old_ms = found.newest_old_ms.max(written_ms);
+        let pause_ms = HOUR_MS * u64::from(Restic::of(key) != Some(Restic::Snapshot));
+        if self
+            .undone
+            .is_some_and(|(end_ms, undo_ms)| (end_ms + pause_ms + 1..undo_ms).contains(&written_ms))
+        {
+            found.displaced_ms = found.displaced_ms.max(Some(written_ms));
         }
     }
 

@@ -58,8 +58,8 @@ impl<B: Backend> Histories<'_, B> {
         let text = match histories.values().any(|it| it.warning().is_some()) {
             true => {
                 "Much of a bucket was replaced or removed, so its trash may hold the only good \
-                     files; `roundel history` shows how to undo that first, and then drop only \
-                     what was written since"
+                     files; `roundel history` shows how to undo that first, or to accept it if \
+                     it was meant, and then how to free room"
             }
             false => {
                 "Removed and replaced files take room until you empty the trash; see \
@@ -122,7 +122,7 @@ impl<B: Backend> Histories<'_, B> {
             ),
             None => format!(
                 "If you did not mean that, stop the program that writes there, and run `roundel \
-                 undo ring:{bucket} --as-of {time}`."
+                 undo ring:{bucket} --as-of {time}`, after an attack with --remove-new."
             ),
         };
         format!(
