@@ -95,7 +95,10 @@ impl Driver {
                     .map(|it| it.send(Command::Router(reply)).is_ok())
             });
         }
-        if now.since(self.failover.elected) >= ELECTION_INTERVAL {
+        // A board that yields answers unknown S3 keys with 503, which must end with its cause.
+        if now.since(self.failover.elected) >= ELECTION_INTERVAL
+            || *self.failover.front.borrow() == Front::Yielding
+        {
             self.failover.elected = now;
             let front = self.board.front();
             (self.failover.front).send_if_modified(|it| std::mem::replace(it, front) != front);

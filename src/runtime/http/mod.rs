@@ -272,7 +272,9 @@ async fn exchange_streamed<B: Backend>(
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
     let (request, fields) = (
-        request_of(&head, info, |it| connections.service.note_forwarded(it)),
+        request_of(&head, info, |it| {
+            roundel_service::http::proxy::note_forwarded(&connections.service, it)
+        }),
         head.headers,
     );
     let exchange = streamed::exchange(request, fields, body, (slot, mode), connections);
@@ -315,7 +317,9 @@ async fn exchange<B: Backend>(
     let is_head = head.method == hyper::Method::HEAD;
     let fields = head.headers.iter();
     let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
-    let mut request = request_of(&head, info, |it| connections.service.note_forwarded(it));
+    let mut request = request_of(&head, info, |it| {
+        roundel_service::http::proxy::note_forwarded(&connections.service, it)
+    });
     drop(head);
     // Do not buffer a large body that cannot be from a member. Reading a short one keeps the
     // connection usable.
@@ -331,7 +335,7 @@ async fn exchange<B: Backend>(
             slot.authenticate();
         }
     }
-    let grant = connections.service.feed_grant(&request);
+    let grant = roundel_service::http::revocation::feed_grant(&connections.service, &request);
     let mut memory = connections.request_memory(slot, request.from);
     let (answer, fully_read) =
         match body::read(incoming, &mut memory, connections.options.pace()).await {

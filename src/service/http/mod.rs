@@ -36,7 +36,8 @@ mod path;
 mod privacy;
 #[doc(hidden)]
 pub mod proxy;
-mod revocation;
+#[doc(hidden)]
+pub mod revocation;
 mod route;
 pub mod streamed;
 mod webhook;

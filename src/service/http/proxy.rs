@@ -25,12 +25,9 @@ pub(super) fn is_outsider(request: &Request, caller: Caller) -> bool {
     matches!(caller, Caller::Stranger { .. }) && is_forwarded(request.from.ip())
 }
 
-impl<B: Backend> Service<B> {
-    /// Replaces the address of a request that has such a field, unless the owner trusts proxies.
-    #[doc(hidden)]
-    pub fn note_forwarded(&self, request: &mut Request) {
-        if !self.settings().has::<ProxyTrust>("") {
-            request.from.set_ip(behind_proxy(request));
-        }
+/// Replaces the address of a request that has such a field, unless the owner trusts proxies.
+pub fn note_forwarded<B: Backend>(service: &Service<B>, request: &mut Request) {
+    if !service.settings().has::<ProxyTrust>("") {
+        request.from.set_ip(behind_proxy(request));
     }
 }

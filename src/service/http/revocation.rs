@@ -32,68 +32,77 @@ impl Pieces for Revocable {
     }
 }
 
-impl<B: Backend> Service<B> {
-    /// Returns the check of a caller's token or session.
-    pub(super) fn grant_of(&self, request: &Request, caller: Caller) -> Option<Grant> {
-        let (service, fields) = (self.clone(), request.fields.as_ref().ok()?);
-        if caller == Caller::Owner {
-            let (request, fields) = (request.clone(), fields.clone());
-            return Some(Arc::new(move || service.is_owner(&request, &fields)));
-        } else if !matches!(caller, Caller::Token(_) | Caller::Limited(..)) {
-            return None;
-        }
-        let token = fields
-            .authorization
-            .as_ref()?
-            .split_once(' ')?
-            .1
-            .trim()
-            .to_owned();
-        let (id, _) = Token::lifetime(&token);
-        Some(Arc::new(move || {
-            let is_listed = |_: &str| id.is_some_and(|id| service.listed_token(id).is_some());
-            service.keys().keyring.as_ref().is_some_and(|it| {
-                Token::check_listed(&token, it, WallTime(0), true, is_listed).is_ok()
-            })
-        }))
+/// Returns the check of a caller's token or session.
+pub(super) fn grant_of<B: Backend>(
+    service: &Service<B>,
+    request: &Request,
+    caller: Caller,
+) -> Option<Grant> {
+    let (service, fields) = (service.clone(), request.fields.as_ref().ok()?);
+    if caller == Caller::Owner {
+        let (request, fields) = (request.clone(), fields.clone());
+        return Some(Arc::new(move || service.is_owner(&request, &fields)));
+    } else if !matches!(caller, Caller::Token(_) | Caller::Limited(..)) {
+        return None;
     }
+    let token = fields
+        .authorization
+        .as_ref()?
+        .split_once(' ')?
+        .1
+        .trim()
+        .to_owned();
+    let (id, _) = Token::lifetime(&token);
+    Some(Arc::new(move || {
+        let is_listed = |_: &str| id.is_some_and(|id| service.listed_token(id).is_some());
+        service
+            .keys()
+            .keyring
+            .as_ref()
+            .is_some_and(|it| Token::check_listed(&token, it, WallTime(0), true, is_listed).is_ok())
+    }))
+}
 
-    /// Returns once the credentials of a request that waits are no longer valid.
-    pub(super) async fn until_revoked(&self, request: &Request, caller: Caller) {
-        let then = self.keys();
-        loop {
-            self.sleep(GRANT_PERIOD).await;
-            let is_valid = match (
-                self.grant_of(request, caller),
-                &then.keyring,
-                &self.keys().keyring,
-            ) {
-                (Some(grant), ..) => grant(),
-                (None, Some(old), Some(new)) => new.find(&old.current.kid()).is_some(),
-                _ => true,
-            };
-            if !is_valid {
-                return;
-            }
+/// Returns once the credentials of a request that waits are no longer valid.
+pub(super) async fn until_revoked<B: Backend>(
+    service: &Service<B>,
+    request: &Request,
+    caller: Caller,
+) {
+    let then = service.keys();
+    loop {
+        service.sleep(GRANT_PERIOD).await;
+        let is_valid = match (
+            grant_of(service, request, caller),
+            &then.keyring,
+            &service.keys().keyring,
+        ) {
+            (Some(grant), ..) => grant(),
+            (None, Some(old), Some(new)) => new.find(&old.current.kid()).is_some(),
+            _ => true,
+        };
+        if !is_valid {
+            return;
         }
     }
+}
 
-    /// Returns the grant of a request for the page's event stream, if that needs credentials.
-    #[doc(hidden)]
-    pub fn feed_grant(&self, request: &Request) -> Option<Grant> {
-        if !request.target.starts_with(FEED)
-            || !(self.is_private() || is_forwarded(request.from.ip()))
-        {
-            return None;
+/// Returns the grant of a request for the page's event stream, if that needs credentials.
+pub fn feed_grant<B: Backend>(service: &Service<B>, request: &Request) -> Option<Grant> {
+    if !request.target.starts_with(FEED)
+        || !(service.is_private() || is_forwarded(request.from.ip()))
+    {
+        return None;
+    }
+    match request.fields.as_ref().ok()?.authorization.as_deref() {
+        None if service.is_owner(request, request.fields.as_ref().ok()?) => {
+            grant_of(service, request, Caller::Owner)
         }
-        match request.fields.as_ref().ok()?.authorization.as_deref() {
-            None if self.is_owner(request, request.fields.as_ref().ok()?) => {
-                self.grant_of(request, Caller::Owner)
-            }
-            Some(it) if !it.starts_with(roundel_security::rnd1::SCHEME) => {
-                self.grant_of(request, self.enter(request).principal.ok()?.caller)
-            }
-            _ => None,
-        }
+        Some(it) if !it.starts_with(roundel_security::rnd1::SCHEME) => grant_of(
+            service,
+            request,
+            service.enter(request).principal.ok()?.caller,
+        ),
+        _ => None,
     }
 }

@@ -95,7 +95,13 @@ impl<B: Backend> Service<B> {
         let work = std::pin::pin!(self.route_by_path(request, principal));
         // The owner's own paths end sessions, and never wait for events.
         let answer = match has_credentials(principal.caller) && !is_page(&request.target) {
-            true => race(work, self.until_revoked(request, principal.caller)).await,
+            true => {
+                race(
+                    work,
+                    super::revocation::until_revoked(self, request, principal.caller),
+                )
+                .await
+            }
             false => Some(work.await),
         };
         let answer = answer.unwrap_or_else(|| refuse(401, super::revocation::REVOKED))?;

@@ -9,7 +9,7 @@ use super::file::Rejection;
 use super::guard::{check_head, check_s3_head};
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
 use super::proxy::{self, is_outsider};
-use super::revocation::{REVOKED, Revocable};
+use super::revocation::{REVOKED, Revocable, grant_of};
 use crate::etcd::transport::is_gateway_path;
 use crate::exchange::Request;
 use crate::file::FileError;
@@ -51,11 +51,12 @@ impl<B: Backend> Service<B> {
         if is_gateway_path(path(target)) && !s3::is_s3(request.header("authorization"), target) {
             return self.route_gateway(request).await;
         }
+        let is_s3 = s3::is_s3(request.header("authorization"), target);
         let account = request.account.clone();
         let routed = self.route_stream(request).await;
         let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
         answer.body = match (answer.body, account.grant()) {
-            (_, Some(grant)) if answer.status == 400 && !grant() => {
+            (_, Some(grant)) if answer.status == 400 && !is_s3 && !grant() => {
                 return self.refuse_with(403, REVOKED).into();
             }
             (AnswerBody::Pieces(pieces), Some(grant)) => {
@@ -106,7 +107,7 @@ impl<B: Backend> Service<B> {
             && request.path_and_query().1.contains("share=");
         if is_outsider(&request.head, caller) && !may_be_link {
             return refuse(401, proxy::NEEDS_CREDENTIALS);
-        } else if let Some(grant) = self.grant_of(&request.head, caller) {
+        } else if let Some(grant) = grant_of(self, &request.head, caller) {
             request.account.set_credential(&fields.authorization);
             request.account.depend_on(move || grant());
         } else {

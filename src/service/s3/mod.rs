@@ -139,6 +139,15 @@ impl<B: Backend> S3Call<B> {
             {
                 error.message = Box::pin(self.service.explain_full(&error.message)).await;
             }
+            if let Err(error) = &mut outcome
+                && self.request.account.grant().is_some_and(|it| !it())
+                && error.code.status() == 400
+            {
+                *error = Error::new(
+                    Code::InvalidAccessKeyId,
+                    "this S3 key was removed during the request; ask the owner for a new one",
+                );
+            }
             error::count(label, outcome.as_ref().err());
             outcome.unwrap_or_else(|error| error::answer(&error, &id))
         });

@@ -164,7 +164,8 @@ fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
     let lab = Site::lab("dav-many");
     let files = std::env::var_os("ROUNDEL_LONG").map_or(1_050, |_| 10_050);
     Site::start(&lab, "").run(&script(&format!(
-        r#"mkdir flat; (cd flat && seq {files} | xargs touch); roundel cp -r flat ring:box/
+        r#"mkdir flat; (cd flat && seq {files} | xargs touch)
+        roundel cp -r flat ring:box/flat
         test "$(status -X MOVE -H 'Destination: /dav/box/moved' "$dav/box/flat")" = 201
         test "$(roundel ls -r ring:box | grep -c moved/)" = {files}
         echo '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>' >lock

@@ -89,7 +89,7 @@ fn open_requests_end_with_their_credentials_but_not_with_their_expiry() {
         roundel key s3 --list --node $other | grep $AWS_ACCESS_KEY_ID
         roundel key s3 --remove $AWS_ACCESS_KEY_ID --node $other
         test "$(code -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" $board/dav/box/)" = 401
-        roundel key token --name unset --prefix '' 2>&1 | grep 'all keys'
+        roundel key token --name unset --scope read --prefix '' 2>&1 | grep 'all keys'
         roundel key rotate | grep 'key token --list'
         roundel key rotate 2>&1 | grep 'less than a day ago'"#
     )));

@@ -120,7 +120,9 @@ pub(super) async fn serve<B: Backend>(
         quota: connections.service.quota(),
         pace: connections.options.pace(),
         spawn: &spawn,
-        note_forwarded: &|it| connections.service.note_forwarded(it),
+        note_forwarded: &|it| {
+            roundel_service::http::proxy::note_forwarded(&connections.service, it)
+        },
     };
     run(channel, slot, &acceptor, &connections.options, shutdown).await;
 }
