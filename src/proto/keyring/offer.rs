@@ -205,7 +205,10 @@ impl Keys {
         // board's key as their next. It would be chosen as the newest common key, but it is
         // replaced here and would admit nobody. Expire it early.
         let goes_back = supersedes(&replaced, &self.keyring.current);
-        self.retire_key(now, replaced, is_compromised || goes_back);
+        // The ring has ended a key that it has replaced twice.
+        let is_ended =
+            !is_foreign && self.keyring.current.epoch() > replaced.epoch().saturating_add(1);
+        self.retire_key(now, replaced, is_compromised || goes_back || is_ended);
         if is_foreign {
             self.leave_former_ring(sender.how);
         }

@@ -219,3 +219,19 @@ fn key_that_the_ring_never_adopted_expires_early() {
     left.handle_timeout(Time::ZERO + limit::REVOKED_KEY_TIME);
     assert_eq!(left.keyring().previous, None);
 }
+
+#[test]
+fn board_that_missed_two_rotations_ends_its_key_as_the_ring_has() {
+    for rotations in [1, 2] {
+        let (mut ring, mut late) = (keyed_board(), keyed_board());
+        for number in 0..rotations {
+            ring.begin([number; 32], None);
+            ring.advance(Time::ZERO);
+        }
+        let offer = ring.offer(true, false);
+        late.handle_offer(Time::ZERO, &offer, &sender(Admission::Member, true));
+        late.handle_timeout(Time::ZERO + limit::REVOKED_KEY_TIME);
+        assert_eq!(late.keyring().current, ring.keyring().current);
+        assert_eq!(late.keyring().previous.is_some(), rotations == 1);
+    }
+}
