@@ -166,8 +166,12 @@ impl Pair {
     /// Handles a peer that is alive with a cluster key that this board lacks.
     pub(super) fn lock_out(&mut self, cx: &mut Context) {
         self.has_seen_foreign_key = true;
-        // With the mark, this board has gone on alone, and the other key is an outdated one.
-        self.stored.set_locked_out(cx, self.stored.mark.is_none());
+        // If this board took the mark by itself, it was up to date, and the other key is older.
+        let may_be_behind = self
+            .stored
+            .mark
+            .is_none_or(|it| it.cause == MarkCause::Owner);
+        self.stored.set_locked_out(cx, may_be_behind);
         self.start_waiting(cx);
     }
 

@@ -213,6 +213,9 @@ fn revoked_board_takes_neither_the_mark_nor_the_address() {
     assert!(home.put(1, "stranded", 3).is_err());
     assert!(home.carry_on(1));
     assert_serves(&mut home, 1);
+    home.world.start(0);
+    home.wait(60);
+    assert!(home.put(1, "stranded", 3).is_err());
 }
 
 #[test]
