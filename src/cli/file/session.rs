@@ -282,8 +282,8 @@ impl Session {
             return Ok(());
         };
         let what = format!(
-            "only one board answered. It has everything up to {} UTC; files that the offline \
-             boards have received since then are not included",
+            "only one board answered. Files that other boards have received since {} UTC are not \
+             included, and if its disk is failing, files of any age may be missing",
             WallTime(*synced_ms)
         );
         let next = "`roundel status` says how to carry on without them";

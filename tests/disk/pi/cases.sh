@@ -157,6 +157,7 @@ new_card_continues_with_a_failing_disk() {
     plug 1 new
     press 1 erase new 'is now on'
     eventually has 1 $safe
+    ! says 1 'continue with'
 }
 
 lone_board_does_not_rebuild_over_an_unreadable_journal() {

@@ -183,6 +183,7 @@ those, and the data check names any file that is lost. Keep the old disk until t
     [ -z "$unreplayed" ] || outcome="$outcome. Files from the last minutes before the old disk failed are missing, \
 unless another board has them. Upload them again, or keep that disk and see Recovery in the manual"
     next_check=''
+    [ -z "$store_device" ] || echo "$folder" >"$moved"
     switch_to "$1" "$2" "${copy##*/}"
 }
 

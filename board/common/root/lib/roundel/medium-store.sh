@@ -10,6 +10,8 @@
 unknown_folder=roundel-0000000000000000
 # The folder of the store that the daemon was last given to take over.
 given=/data/medium-given
+# The folder from which the store was last moved. It may name the board of an earlier card.
+moved=/data/medium-moved
 is_taking_over=''
 
 is_folder_name() {
@@ -36,7 +38,7 @@ stores_in() {
         if ! is_folder_name "$name" || [ "$1 $name" = "$store_device $folder" ]; then continue; fi
         if [ -L "$path" ] || [ -L "$path/store" ]; then continue; fi
         board=$(board_of "$path/store")
-        case ${board%% *} in - | "${own%% *}") ;; *) kind=other ;; esac
+        case ${board%% *} in - | "${own%% *}") ;; *) grep -qxF "$name" $moved || kind=other ;; esac
         if ! is_listable "$path/store"; then
             # An interrupted copy has no store yet.
             [ -e "$path/used" ] || ! is_listable "$path" || continue
