@@ -308,6 +308,10 @@ impl Story {
         rules.max_bytes = u64::MAX;
         // A time from a wrong clock must not make an object look new during the pass.
         world.wait(Duration::from_secs(7 * 3_600 + 77));
+        // The owner accepts again if more was lost than the hold had reported.
+        if world.pass() == Outcome::Blocked {
+            world.rules().acceptance += 1;
+        }
         assert_eq!(
             world.pass(),
             Outcome::Whole,

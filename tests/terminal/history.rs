@@ -90,7 +90,7 @@ fn backup_after_an_ignored_warning_is_not_offered_for_purging() {
         snapshot=ring:box/snapshots/$(printf %064d 1); roundel cp good/old/1 $snapshot
         roundel undo ring:box --remove-new --yes 2>said
         if grep -e --purge said; then exit 1; fi
-        back=$(grep -o 'roundel undo [^`]*' said)
+        back=$(grep -o 'roundel undo [^`]*' said | tail -1)
         fails 'only good ones' roundel history ring:box --purge --yes
         $back --yes; roundel cp $snapshot - | cmp - good/old/1"#,
     );
@@ -99,7 +99,7 @@ fn backup_after_an_ignored_warning_is_not_offered_for_purging() {
 #[test]
 fn undo_neither_hides_a_warning_nor_causes_one() {
     run(r#"fill old 12 junk; sleep 2
-        roundel undo ring:box --as-of 1s --yes 2>&1 | grep '^warning'
+        roundel undo ring:box --as-of 1s --yes 2>&1 | grep 'warning: 12 files'
         roundel undo ring:box/old --remove-new --yes
         test "$(roundel history ring:box --now | grep -c warning:)" = 1"#);
 }

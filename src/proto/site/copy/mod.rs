@@ -368,6 +368,8 @@ impl<R: Ring> Pass<'_, R> {
         if let Some(rules) = &self.plan.rules {
             self.update_state(|it| it.acceptance = rules.acceptance)
                 .await?;
+            self.unstored += usize::from(self.past.is_none());
+            self.past.get_or_insert_with(Past::accepted);
         }
         Ok(())
     }
