@@ -71,6 +71,17 @@ pub(super) fn is_confidential(request: &Request) -> bool {
 /// the proxy's own address, or in zeros for a proxy on this board.
 const FORWARDED: u128 = 0x100 << 112;
 
+pub(crate) const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
+    token, an S3 key, a share link or the owner's login; if only people at home can reach the \
+    proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of its address, which on \
+    the board itself are the administrator's";
+
+/// Returns whether a header field with this lower-case name says that its request was forwarded.
+#[doc(hidden)]
+pub fn is_proxy_field(name: &str) -> bool {
+    matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
+}
+
 /// Returns the address that stands for the clients of the proxy that has sent a request.
 pub(super) fn behind_proxy(request: &Request) -> IpAddr {
     let proxy = match request.from.ip().to_canonical() {

@@ -21,7 +21,7 @@ use roundel_base::time::WallTime;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Anybody who has the link and can reach the board can download the file. The link ends early if the \
-file is replaced, the token that made it ends, or the cluster key is rotated.
+file is replaced, the token that made it ends, or a day after the cluster key is rotated.
 
 Anybody on the LAN can read and list a public bucket, and televisions show its videos, music and \
 pictures. --public, --private and --end-all require admin access.

@@ -21,7 +21,8 @@ use roundel_security::key::ClusterKey;
 use roundel_wire::form;
 
 use crate::call::Denial;
-use crate::principal::{TokenLifetime, is_forwarded};
+use crate::principal::{TokenLifetime, is_forwarded, is_proxy_field};
+use crate::setting::ProxyTrust;
 use crate::stream::StreamRequest;
 use crate::{Backend, Service};
 
@@ -68,7 +69,11 @@ impl<B: Backend> Service<B> {
             return Err(Denial::NeedsCredentials);
         }
         let (service, is_confidential) = (self.clone(), request.is_confidential());
+        let has_proxy = request.headers.iter().any(|it| is_proxy_field(it.0));
         let check = move || {
+            if has_proxy && !service.settings().has::<ProxyTrust>("") {
+                return Err(Denial::NeedsCredentials);
+            }
             service
                 .check_privacy(caller, is_confidential)
                 .and(service.authorize(caller, Scope::Write))

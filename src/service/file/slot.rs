@@ -20,6 +20,8 @@ use crate::stream::Carrier;
 
 /// Concurrent transfers of a board.
 const TRANSFERS_MAX: usize = 24;
+/// Further slots, for the first transfer of a client with credentials, so that it ends no other.
+const SPARE_TRANSFERS: usize = 4;
 /// Concurrent transfers of one client.
 const TRANSFERS_PER_SOURCE_MAX: usize = 18;
 /// The transfers, among [`TRANSFERS_MAX`], that unauthenticated clients may have.
@@ -81,7 +83,11 @@ impl Slots {
             let own = others.clone().filter(|it| it.1.source.id == source.id);
             others.count() < total_max && own.count() < own_max
         };
-        is_below(None, TRANSFERS_MAX, TRANSFERS_PER_SOURCE_MAX)
+        let has_spare = || {
+            source.class == Class::Authenticated
+                && is_below(None, TRANSFERS_MAX + SPARE_TRANSFERS, 1)
+        };
+        (is_below(None, TRANSFERS_MAX, TRANSFERS_PER_SOURCE_MAX) || has_spare())
             && (source.class != Class::Unauthenticated
                 || is_below(
                     Some(source.class),
@@ -203,7 +209,11 @@ mod tests {
     }
 
     fn start(hosts: &[u8]) -> Vec<Transfer> {
-        let (slots, class) = (Arc::default(), Class::Unauthenticated);
+        start_as(Class::Unauthenticated, hosts)
+    }
+
+    fn start_as(class: Class, hosts: &[u8]) -> Vec<Transfer> {
+        let slots = Arc::default();
         let sources = hosts.iter().map(|it| Client {
             id: ([192, 0, 2, *it].into(), 0),
             class,
@@ -228,6 +238,15 @@ mod tests {
         let all = start(&[1, 2, 3, 4, 5, 6, 7, 8, 9]);
         all[8].preempt(Time::ZERO);
         assert_eq!(without_slot(&all), [8]);
+    }
+
+    #[test]
+    fn first_transfer_of_a_key_gets_a_spare_slot() {
+        let hosts = [&[1; 12][..], &[2; 12], &[3, 3, 4, 5, 6, 7]].concat();
+        assert_eq!(
+            without_slot(&start_as(Class::Authenticated, &hosts)),
+            [25, 29]
+        );
     }
 
     #[test]

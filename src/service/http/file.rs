@@ -256,6 +256,9 @@ impl<B: Backend> Service<B> {
         let is_shared = |it: &Object| self.check_share(name, it, request);
         if needs_share && !object.as_ref().is_ok_and(is_shared) {
             return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
+        } else if needs_share && super::proxy::is_forwarded(request.head.from.ip()) {
+            // A page of links must not use up the connections on which a proxy's clients log in.
+            request.account.carrier.authenticate();
         }
         let object = object?;
         let mut answer = self.answer_object(request, name, &object, None).await?;

@@ -6,19 +6,11 @@
 use roundel_base::access::Caller;
 
 use crate::exchange::Request;
+pub(super) use crate::principal::NEEDS_CREDENTIALS;
 use crate::principal::behind_proxy;
-pub use crate::principal::is_forwarded;
+pub use crate::principal::{is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;
 use crate::{Backend, Service};
-
-pub(super) const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
-    token, an S3 key, a share link or the owner's login; if only people at home can reach the \
-    proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of its address";
-
-/// Returns whether a header field with this lower-case name says that its request was forwarded.
-pub fn is_proxy_field(name: &str) -> bool {
-    matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
-}
 
 /// Returns whether a request came through a proxy, and has no credentials.
 pub(super) fn is_outsider(request: &Request, caller: Caller) -> bool {

@@ -36,7 +36,9 @@ impl<B: Backend> Service<B> {
         let from = request.from.ip().to_canonical();
         let is_near = is_local(request) || (self.env().entrance.on_link)(from);
         if super::proxy::is_forwarded(from) {
-            return refuse(403, super::proxy::NEEDS_CREDENTIALS);
+            let reason = "webhooks are accepted through a proxy only after `set_proxy_trust`; use \
+                          /kv with a token";
+            return refuse(403, reason);
         } else if !is_near || request.transport != Transport::Tcp {
             let reason = "webhooks are accepted only over TCP from this board's LAN; from \
                           elsewhere, use /kv with a token";

@@ -33,6 +33,16 @@ fn clients_of_the_manuals_proxy_get_no_rights_from_its_address() {
             test "$(code "$proxy/$path")" = 401; grep set_proxy_trust body
         done
         test "$(code "$proxy/files/films/a?share=x")" = 401
+        range() {{ code "$@" -d '{{"key":"YQ=="}}' $proxy/v3/kv/range; }}
+        test "$(range)" = 401; grep set_proxy_trust body
+        test "$(range -H "$(token etcd)")" = 200
+        # More links wait for a slot than an address may have unauthenticated connections.
+        head -c 16M /dev/zero | roundel cp - ring:films/b; large=$(roundel share ring:films/b)
+        (for n in $(seq 40); do
+            curl -s -m 8 --limit-rate 9k -o got -w '%{{http_code}}\n' \
+                "$proxy/files/${{large#*/files/}}" & sleep .1
+        done; wait) >codes
+        test "$(grep -cx -e 200 -e 000 codes)" = 40
         s3() {{ code --aws-sigv4 aws:amz:roundel:s3 -u "$1" \
             -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' $proxy/films/a; }}
         test "$(s3 roundel:roundel)$(s3 "$user:$password")" = 403200

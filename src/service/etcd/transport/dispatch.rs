@@ -14,6 +14,7 @@ use super::inbox::{Inbox, Timer};
 use crate::etcd::error::RpcError;
 use crate::etcd::session::Session;
 use crate::etcd::watch::WatchStream;
+use crate::principal::{NEEDS_CREDENTIALS, is_forwarded};
 use crate::quota::{Overload, RequestMemory};
 use crate::stream::StreamRequest;
 use crate::{Backend, Service, race};
@@ -76,6 +77,10 @@ impl<B: Backend> Service<B> {
         let session = Session::open(self, &request.head, token, requires_leader)?;
         if session.is_authenticated() {
             request.account.carrier.authenticate();
+        } else if is_forwarded(request.head.from.ip())
+            && method != Method::Unary(Unary::Authenticate)
+        {
+            return Err(RpcError::new(Code::Unauthenticated, NEEDS_CREDENTIALS));
         }
         let deadline = match request.header("grpc-timeout").map(parse_timeout) {
             None => None,
