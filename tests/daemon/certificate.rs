@@ -183,7 +183,15 @@ fn files_are_read_as_people_save_them_and_bad_ones_change_nothing() {
              for i in 1 2 3 4 5 6 7 8 9 10 11; do cat own.pem; done >many",
         );
         let clean = import(board, dir, "all");
-        assert_eq!(clean.0, 0, "{clean:?}");
+        assert!(clean.0 == 0 && !clean.1.contains("refuse"), "{clean:?}");
+        issue(
+            dir,
+            "user",
+            9,
+            &format!("{EC} {NAMES} -addext extendedKeyUsage=clientAuth"),
+        );
+        let printed = import(board, dir, "user.key user.pem issuer.pem").1;
+        assert!(printed.contains("not for a server"), "{printed}");
         for files in "joined,crlf,cr,indented,wide,marked,bag,sec1 own.pem issuer.pem".split(',') {
             assert_eq!(import(board, dir, files), clean, "{files}");
         }

@@ -56,10 +56,13 @@ pub struct Chain {
     certified: Arc<CertifiedKey>,
     names: Vec<String>,
     starts_s: u64,
+    /// The lifetime of the certificate itself.
+    pub(super) lifetime_s: u64,
     expires_s: u64,
     /// The first expiry of any certificate. Clients find another path around a cross-certificate.
     any_expires_s: u64,
     lacks_issuer: bool,
+    is_rejected: bool,
 }
 
 impl Chain {
@@ -101,7 +104,17 @@ impl Chain {
             .filter(|it| key.public_key() == Some(it.1.1.subject_public_key_info()));
         let (index, (own_s, own)) = own.max_by_key(|it| it.1.0).ok_or(ChainError::OtherKey)?;
         let issuers = parsed.iter().filter(|it| it.1.subject() == own.issuer());
-        let (issuer_s, starts_s) = (issuers.map(|it| it.0).max(), bound_s(own, 0).unwrap_or(0));
+        let starts_s = issuers
+            .clone()
+            .filter_map(|it| bound_s(&it.1, 0))
+            .min()
+            .max(bound_s(own, 0))
+            .unwrap_or(0);
+        let lifetime_s = own_s.saturating_sub(bound_s(own, 0).unwrap_or(0));
+        let issuer_s = issuers.map(|it| it.0).max();
+        let is_rejected = issuer_s.is_some()
+            && own.subject() != own.issuer()
+            && !is_issued(own, &certificates, *own_s);
         let expires_s = issuer_s.unwrap_or(u64::MAX).min(*own_s);
         let any_expires_s = parsed.iter().fold(expires_s, |first, it| first.min(it.0));
         let names = Vec::from_iter(own.valid_dns_names().map(str::to_ascii_lowercase));
@@ -113,9 +126,11 @@ impl Chain {
             certified: Arc::new(CertifiedKey::new(certificates, key)),
             names,
             starts_s,
+            lifetime_s,
             expires_s,
             any_expires_s,
             lacks_issuer: issuer_s.is_none(),
+            is_rejected,
         })
     }
 
@@ -147,6 +162,11 @@ impl Chain {
                  have that; import the full chain, such as fullchain.pem",
             ),
             (
+                self.is_rejected,
+                "it is not for a server, or the issuer in the chain has not signed it, so \
+                 clients refuse it; get the certificate and its chain again",
+            ),
+            (
                 now_ms < self.starts_ms(),
                 "it is not valid yet, so clients refuse it for now",
             ),
@@ -169,6 +189,26 @@ impl Chain {
     pub(crate) fn expires_ms(&self) -> u64 {
         self.expires_s.saturating_mul(1_000)
     }
+}
+
+/// Returns whether one of `all` has signed a certificate for a server.
+fn is_issued(certificate: &EndEntityCert<'_>, all: &[CertificateDer<'_>], time_s: u64) -> bool {
+    let anchors = Vec::from_iter(all.iter().flat_map(webpki::anchor_from_trusted_cert));
+    let (time, usage) = (
+        UnixTime::since_unix_epoch(Duration::from_secs(time_s)),
+        KeyUsage::server_auth(),
+    );
+    certificate
+        .verify_for_usage(
+            webpki::ALL_VERIFICATION_ALGS,
+            &anchors,
+            &[],
+            time,
+            usage,
+            None,
+            None,
+        )
+        .is_ok()
 }
 
 /// Returns the end of a certificate's validity that a time lies beyond. The library reveals it only

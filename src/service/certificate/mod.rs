@@ -76,7 +76,7 @@ impl Imported {
     pub(crate) fn add_alerts(&self, service: &Service<impl Backend>, report: &mut Report) {
         let Some(chain) = self.current() else { return };
         let key = "certificate".to_owned();
-        let lifetime_ms = chain.expires_ms().saturating_sub(chain.starts_ms());
+        let lifetime_ms = chain.lifetime_s.saturating_mul(1_000);
         let verb = match remaining_ms(service, &chain) {
             None => return report.undecided.push(key),
             Some(0) => "expired",
