@@ -175,6 +175,14 @@ fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
         token=$(grep -o 'opaquelocktoken:[0-9a-f-]*' body)
         test "$(status -T lock -H "If: (<$token>)" "$dav/box/moved/300")" = 204
         test "$(status -X UNLOCK -H "Lock-Token: <$token>" "$dav/box/moved/300")" = 204
+        ended="If: (<$token>)" empty='If-Match: "d41d8cd98f00b204e9800998ecf8427e"'
+        late() {{ status -T lock -H "$ended" -H "$empty" "$dav/box/moved/$1"; }}
+        test "$(late 301)$(late 301)$(late 1)" = 204412423
+        test "$(status -X LOCK -H "$ended" "$dav/box/moved/{{1,299,301,302}}")" = 412412412200
+        test "$(status -X DELETE -H 'Depth: 0' "$dav/box/moved")" = 409
+        roundel cp lock ring:box/other/7/a; roundel cp lock ring:box/third/7
+        merge() {{ status -X MOVE -H "Destination: /dav/box/$2" "$dav/box/$1"; }}
+        test "$(merge other third)$(merge third other)" = 409409
         eval "$(roundel key s3)"; user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
         test "$(lock 1)$(lock 299)$(lock 300)" = 423423200
         test "$(status -T lock "$dav/box/moved/299")" = 423

@@ -163,8 +163,15 @@ impl<B: Backend> DavCall<B> {
     ) -> Result<Vec<Lock>, Rejection> {
         let (locks, lists) = (self.locks_for(writes).await, self.if_lists()?);
         let mut holds = lists.is_empty();
+        // A lock may end before its upload begins, and davfs2 then drops the content in silence. An
+        // entity tag proves as well that nobody else has written.
+        let has_etag = self.request.head.method == "PUT"
+            && self.request.header("if-match").is_some_and(|it| it != "*");
         for list in &lists {
-            holds = holds || self.evaluate(list, locks.as_deref()).await?;
+            holds = holds
+                || self
+                    .evaluate(list, locks.as_deref().filter(|_| !has_etag))
+                    .await?;
         }
         if !holds {
             return refused(
@@ -342,6 +349,7 @@ impl<B: Backend> DavCall<B> {
             self.local().insert(&lock, self.service.now().time);
             return Ok(xml(200, describe(&lock, |it| it.document())));
         }
+        let is_locked = locks.iter().any(|it| it.0.covers(&self.place.key));
         let mut named = locks.into_iter().filter(|it| self.holds(&it.0, &lists));
         if let Some((lock, revision)) = named.find(|it| it.0.covers(&self.place.key)) {
             let lock = Lock { timeout_s, ..lock };
@@ -349,7 +357,49 @@ impl<B: Backend> DavCall<B> {
                 return Ok(xml(200, describe(&lock, |it| it.document())));
             }
         }
+        if !is_locked && let Some(lock) = self.grant_again(&lists, timeout_s).await {
+            return Ok(xml(200, describe(&lock, |it| it.document())));
+        }
         refused(412, "the lock has ended; open the file again")
+    }
+
+    /// Restores an ended lock on a file that still waits for its content.
+    async fn grant_again(&self, lists: &[IfList], timeout_s: u32) -> Option<Lock> {
+        let (State::Token(text), true) = lists.first()?.conditions.first()? else {
+            return None;
+        };
+        let id = u128::from_str_radix(&text.strip_prefix("opaquelocktoken:")?.replace('-', ""), 16)
+            .ok()?;
+        let name = self.name(&self.place, Scope::Write).ok()?;
+        self.objects
+            .get(&name)
+            .await
+            .ok()
+            .filter(|it| it.size() == 0)?;
+        let Place { bucket, key } = self.place.clone();
+        let (mut local, now) = (self.local(), self.service.now().time);
+        if local
+            .around((&bucket, &key), false, now)
+            .iter()
+            .any(|it| it.covers(&key))
+        {
+            return None;
+        }
+        let lock = Lock {
+            id: id.to_be_bytes(),
+            bucket,
+            key,
+            is_deep: false,
+            is_shared: false,
+            holder: self.access_key.clone().unwrap_or_default(),
+            owner: String::new(),
+            timeout_s,
+        };
+        if local.insert(&lock, now) {
+            return Some(lock);
+        }
+        local.remove(&lock);
+        None
     }
 
     pub(super) async fn unlock(&self) -> Outcome {

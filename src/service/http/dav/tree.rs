@@ -24,6 +24,16 @@ impl<B: Backend> DavCall<B> {
         }
         let name = self.name(&self.place, Scope::Write)?;
         let resource = self.existing(&name).await?;
+        // lftp's `rm` without `-r`. RFC 4918 §9.6.1 allows only infinity for a folder.
+        if resource.is_folder()
+            && self.request.header("depth") == Some("0")
+            && self.objects.contents_after(&name, None).await?.0 != ["/"]
+        {
+            return refused(
+                409,
+                "this folder is not empty; remove it with its content, without Depth: 0",
+            );
+        }
         let condition = self.condition(Some(&resource))?;
         let locks = self.check_locks(&[(&name, Write::Remove)]).await?;
         let time_ms = self.service.write_time_ms().await;
@@ -89,7 +99,7 @@ impl<B: Backend> DavCall<B> {
                 // A name may be renamed to its other form.
                 let stored = self.stored_spelling(place.clone()).await?;
                 self.name(
-                    if stored == self.place {
+                    if stored == self.place && self.request.head.method == "MOVE" {
                         &place
                     } else {
                         &stored
@@ -156,6 +166,9 @@ impl<B: Backend> DavCall<B> {
             true => Some(self.service.take_transfer(&self.request).await?),
             false => None,
         };
+        if source.is_folder() && old.as_ref().is_some_and(Resource::is_folder) {
+            self.check_merge(&from, &to).await?;
+        }
         let mut changes = self.transfer((&from, &source), &to).await?;
         // Two folders are merged, and a file replaces another. Otherwise the old one must go.
         let replaced = old
@@ -169,6 +182,48 @@ impl<B: Backend> DavCall<B> {
             self.release_below(&from, locks).await;
         }
         conclude(if old.is_some() { 204 } else { 201 }, &source, changes)
+    }
+
+    /// Refuses to merge two folders if one entry would hide another.
+    async fn check_merge(&self, from: &ObjectName, to: &ObjectName) -> Result<(), Rejection> {
+        let (mut after, mut last) = (None, String::new());
+        loop {
+            let (keys, next) = self.objects.contents_after(from, after).await?;
+            for key in keys {
+                let folders = key
+                    .match_indices('/')
+                    .map(|it| it.0)
+                    .filter(|at| *at > 0 && !last.starts_with(&key[..=*at]));
+                for end in Vec::from_iter(folders.chain((!key.ends_with('/')).then_some(key.len())))
+                {
+                    let place = Place {
+                        bucket: to.bucket().to_string(),
+                        key: format!("{}{}", to.key(), &key[..end]),
+                    };
+                    let old = self
+                        .objects
+                        .resource(&self.name(&place, Scope::Write)?)
+                        .await?;
+                    if old.is_some_and(|it| it.is_folder() != (end < key.len()))
+                        || self.stored_spelling(place.clone()).await? != place
+                    {
+                        return refused(
+                            409,
+                            &format!(
+                                "both folders have '{}', as a file and as a folder or in two Unicode \
+                             forms; rename one first",
+                                &key[1..end]
+                            ),
+                        );
+                    }
+                }
+                last = key;
+            }
+            after = next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// Copies or moves page by page, until a page has a failure.
