@@ -56,7 +56,7 @@ impl Start {
             }
         };
         // The board stays in its ring, and its owner can log in to set up another disk.
-        for name in ["keyring", "owner"] {
+        for name in ["keyring", "pairing", "owner"] {
             let (from, to) = (config.data.join(name), memory.join(name));
             let [theirs, mine] =
                 [&from, &to].map(|it| fs::metadata(it).and_then(|it| it.modified()).ok());
