@@ -80,8 +80,9 @@ pub(super) fn advice(row: &Value) -> Vec<String> {
     let is_displaced = lines.is_empty() && needed.is_u64() && row["unwanted_after_ms"].is_null();
     lines.extend(is_displaced.then(|| {
         format!(
-            "the undo has also taken back later files, which may be yours: see `roundel ls -r \
-             {name} --as-of {0}`. `roundel undo {name} --as-of {0}` brings them back",
+            "the undo has also taken back later files, which may be yours: `roundel cp -r {name} \
+             later --as-of {}` saves them to a folder, with the undone changes. Once you have all \
+             that you want, `roundel history {name} --purge --force` frees the room",
             exact_time(needed)
         )
     }));
