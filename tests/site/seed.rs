@@ -309,7 +309,7 @@ impl Story {
         // A time from a wrong clock must not make an object look new during the pass.
         world.wait(Duration::from_secs(7 * 3_600 + 77));
         // The owner accepts again if more was lost than the hold had reported.
-        if world.pass() == Outcome::Blocked {
+        if world.pass() != Outcome::Whole {
             world.rules().acceptance += 1;
         }
         assert_eq!(

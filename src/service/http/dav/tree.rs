@@ -210,8 +210,8 @@ impl<B: Backend> DavCall<B> {
                         return refused(
                             409,
                             &format!(
-                                "both folders have '{}', as a file and as a folder or in two Unicode \
-                             forms; rename one first",
+                                "both folders have '{}', as a file and as a folder or in two \
+                                 Unicode forms; rename one first",
                                 &key[1..end]
                             ),
                         );
