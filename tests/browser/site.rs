@@ -113,8 +113,9 @@ fn rings_pair_copy_and_restore_from_their_pages() {
         let home = &start_ring(directory.path(), "home", 38_400, 1);
         let aunt = &start_ring(directory.path(), "aunt", 38_500, 2);
         let browser = &Browser::start();
-        let text = "x".repeat(FILE_BYTES);
         for number in 0..FILES {
+            // Removing duplicates is no loss.
+            let text = format!("{number:x<FILE_BYTES$}");
             let file = json!({"bucket": "photos", "key": number.to_string(), "text": text});
             until("a file is stored", DEADLINE, || {
                 let stored = home.call("put_object", file.clone());
