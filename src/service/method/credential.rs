@@ -38,7 +38,8 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "set_proxy_trust",
         Scope::Admin,
-        ProgramMethod::SetProxyTrust,
+        // The released enum takes no new variant, and tokens themselves are never set.
+        ProgramMethod::Set(Kind::Token),
         &[Param::required("on", "true or false")],
         "{on}",
         "Gives forwarded requests the rights of their proxy's address, or takes those away.",

@@ -46,7 +46,6 @@ pub enum ProgramMethod {
     ExportKey,
     /// Ends all share links.
     EndShares,
-    SetProxyTrust,
     /// Sets or removes the label of a board.
     SetLabel,
     /// Creates an S3 key.

@@ -91,6 +91,7 @@ impl<B: Backend> Service<B> {
                 {
                     self.remove_definition(Kind::Method, args, context).await
                 }
+                ProgramMethod::Set(Kind::Token) => self.set_proxy_trust(args, context).await,
                 ProgramMethod::Set(kind) => self.set_definition(kind, args, context).await,
                 ProgramMethod::Remove(kind) => self.remove_definition(kind, args, context).await,
                 ProgramMethod::SetProgram => self.set_program(args, context).await,
@@ -114,7 +115,6 @@ impl<B: Backend> Service<B> {
                 ProgramMethod::CreateToken => self.create_token(args, context).await,
                 ProgramMethod::CreateHook => self.create_hook(args, context).await,
                 ProgramMethod::GetCredentials => self.get_credentials(),
-                ProgramMethod::SetProxyTrust => self.set_proxy_trust(args, context).await,
                 ProgramMethod::EndShares => self.end_shares(context).await,
                 ProgramMethod::ExportKey => self.export_key(),
                 ProgramMethod::SetLabel => self.set_label(args, context).await,
