@@ -179,6 +179,10 @@ fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
         late() {{ status -T lock -H "$ended" -H "$empty" "$dav/box/moved/$1"; }}
         test "$(late 301)$(late 301)$(late 1)" = 204412423
         test "$(status -X LOCK -H "$ended" "$dav/box/moved/{{1,299,301,302}}")" = 412412412200
+        status -X LOCK -d @lock -H 'Timeout: Second-2' "$dav/box/moved/303"
+        short="If: (<$(grep -o 'opaquelocktoken:[0-9a-f-]*' body)>)"
+        (sleep 3; roundel cp lock ring:box/moved/303; echo late) | curl -sk -u "$user:$password" \
+            -T - -H "$short" "https://$ROUNDEL_NODE/dav/box/moved/303" | grep 'lock has ended'
         test "$(status -X DELETE -H 'Depth: 0' "$dav/box/moved")" = 409
         roundel cp lock ring:box/other/7/a; roundel cp lock ring:box/third/7
         merge() {{ status -X MOVE -H "Destination: /dav/box/$2" "$dav/box/$1"; }}

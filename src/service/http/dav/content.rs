@@ -70,6 +70,12 @@ impl<B: Backend> DavCall<B> {
         self.check(name.bucket(), Scope::Write)?;
         if self.service.now().time.since(started).as_secs() > 0 {
             self.check_holder(&write).await?;
+            // The client's own lock may have ended, and another client may have written since.
+            if self.request.header("if").is_some()
+                && self.old_file(&name).await?.map(|it| it.md5) != old.as_ref().map(|it| it.md5)
+            {
+                self.check_locks(&write).await?;
+            }
         }
         let date = self.request.header("x-oc-mtime").and_then(mtime::parse);
         let properties = old
