@@ -43,7 +43,8 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
 use roundel_service::Backend;
-use roundel_service::exchange::{Answer, Post};
+use roundel_service::exchange::{Answer, Post, Request};
+use roundel_service::http::proxy;
 use roundel_service::http::streamed::is_streamed;
 use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
@@ -272,9 +273,7 @@ async fn exchange_streamed<B: Backend>(
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
     let (request, fields) = (
-        request_of(&head, info, |it| {
-            roundel_service::http::proxy::note_forwarded(&connections.service, it)
-        }),
+        request_of(&head, info, |it| note_forwarded(connections, mode, it)),
         head.headers,
     );
     let exchange = streamed::exchange(request, fields, body, (slot, mode), connections);
@@ -317,9 +316,7 @@ async fn exchange<B: Backend>(
     let is_head = head.method == hyper::Method::HEAD;
     let fields = head.headers.iter();
     let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
-    let mut request = request_of(&head, info, |it| {
-        roundel_service::http::proxy::note_forwarded(&connections.service, it)
-    });
+    let mut request = request_of(&head, info, |it| note_forwarded(connections, mode, it));
     drop(head);
     // Do not buffer a large body that cannot be from a member. Reading a short one keeps the
     // connection usable.
@@ -373,7 +370,29 @@ async fn exchange<B: Backend>(
     (answer, fully_read)
 }
 
-/// Closes the connection of a page's event stream once its credentials are no longer valid.
+/// Handles a request from a proxy. One without credentials ends with the trust in proxies.
+fn note_forwarded<B: Backend>(
+    connections: &Connections<B>,
+    mode: &Arc<Mode>,
+    request: &mut Request,
+) {
+    proxy::note_forwarded(&connections.service, request);
+    if !proxy::is_forwarded(request.from.ip())
+        && request
+            .fields
+            .as_ref()
+            .is_ok_and(|it| it.authorization.is_none())
+        && !mode.needs_trust.swap(true, Ordering::Relaxed)
+    {
+        let service = connections.service.clone();
+        tokio::spawn(close_when_revoked(
+            Arc::new(move || proxy::is_trusted(&service)),
+            Arc::downgrade(mode),
+        ));
+    }
+}
+
+/// Closes a connection once its grant has ended.
 async fn close_when_revoked(grant: Grant, mode: std::sync::Weak<Mode>) {
     while mode.strong_count() > 0 && grant() {
         tokio::time::sleep(GRANT_PERIOD).await;

@@ -44,6 +44,8 @@ pub(super) struct Mode {
     pub(super) is_answered: AtomicBool,
     /// The head that is written next has DLNA's fields.
     pub(super) is_for_player: AtomicBool,
+    /// The connection closes when the owner stops trusting proxies.
+    pub(super) needs_trust: AtomicBool,
     /// Notified when the connection must close, to free its transfer slot.
     pub(super) preempted: Notify,
 }

@@ -19,7 +19,12 @@ pub(super) fn is_outsider(request: &Request, caller: Caller) -> bool {
 
 /// Replaces the address of a request that has such a field, unless the owner trusts proxies.
 pub fn note_forwarded<B: Backend>(service: &Service<B>, request: &mut Request) {
-    if !service.settings().has::<ProxyTrust>("") {
+    if !is_trusted(service) {
         request.from.set_ip(behind_proxy(request));
     }
+}
+
+/// Returns whether the owner trusts proxies.
+pub fn is_trusted<B: Backend>(service: &Service<B>) -> bool {
+    service.settings().has::<ProxyTrust>("")
 }
