@@ -172,7 +172,7 @@ fn disk_and_card_are_replaced_one_at_a_time() {
     let mut guest = lone.start(&[]);
     plug(&machine, &new);
     wait_task(&guest, "is now on");
-    peer.shell(&format!("roundel nodes --forget {dead} --yes"));
+    peer.shell(&format!("roundel nodes --forget {dead}"));
     call_as_owner(&mut peer, "accept_node", json!({"node": guest.id()}));
     wait_problems(&guest, "has taken over");
     as_owner(&lone.lab, &peer, false, |browser| {

@@ -83,11 +83,14 @@ function turn(to) {
 
 const onPage = () => nodes.slice(page * ROWS_MAX, (page + 1) * ROWS_MAX);
 
+/** A lone board whose disk has failed is in no ring, and its owner needs its disks most. */
+const withMachines = () => (nodes.length || !self ? onPage() : [{ hash: self, name: 'This board', alive: true }]);
+
 /** Asks the boards that are in view, a few at a time. */
 export async function ask() {
   if (busy) return;
   busy = true;
-  const visible = router.isShown('boards') ? onPage() : router.isShown('overview') ? carded : [];
+  const visible = router.isShown('boards') ? withMachines() : router.isShown('overview') ? carded : [];
   const waiting = visible.filter((node) => node.alive);
   const worker = async () => {
     for (let node = waiting.shift(); node; node = waiting.shift()) {
@@ -105,7 +108,7 @@ export async function ask() {
 function paint() {
   if (page * ROWS_MAX >= nodes.length) page = Math.max(0, Math.ceil(nodes.length / ROWS_MAX) - 1);
   const visible = onPage();
-  machine.show(visible, nodes.length === 1);
+  machine.show(withMachines(), nodes.length <= 1);
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;

@@ -104,7 +104,7 @@ function replicated(cluster, stats) {
   const keys = many(stats.items, 'key');
   if (stats.store === 'diskless') {
     const text = stats.replicated === 'no' ? 'no: this board has no storage, and another board is offline' : `not here: each key is on ${copies} of the other boards`;
-    fact('health-copies', text, 'warn');
+    fact('health-copies', holders ? text : 'no: this board has no working storage, and has found no other', 'warn');
   } else if (stats.under_replicated > 0) {
     fact('health-copies', `no: ${stats.under_replicated} of ${keys} here have too few replicas${pending}`, 'warn');
   } else if (copies === 1) {
