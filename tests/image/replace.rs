@@ -52,7 +52,7 @@ fn as_owner(lab: &Lab, guest: &Guest<'_>, is_claim: bool, steps: fn(&Browser)) {
 }
 
 fn erase_new_disk(browser: &Browser) {
-    wait_for(browser, "#machines", "Erase and use");
+    wait_for(browser, "#machines", "Erase and use…");
     browser.click("[aria-label='Erase and use QEMU-new']");
     browser.fill("#field-disk", "QEMU-new");
     browser.save_form();
