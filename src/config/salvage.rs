@@ -8,6 +8,8 @@
 //! intended. It is not `open`, loopback and SOAP clients cannot write, and without a cluster key it
 //! does not pair with unknown boards. Its listening addresses are not narrowed, because it must
 //! stay reachable.
+//!
+//! Falling back to all defaults instead would let a typo take the board out of its ring.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -1,4 +1,7 @@
 //! The decided state with everything that proves it: the charters and the last certificate.
+//!
+//! A chain of all blocks would grow forever on SD cards. Each block has the Merkle root of the
+//! state instead, so a site that is behind can verify a snapshot, and a proof needs only one path.
 
 use std::ops::Bound;
 use std::sync::Arc;

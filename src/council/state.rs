@@ -2,6 +2,9 @@
 //!
 //! A change that cannot take effect is decided too, with an [`Outcome`] that says why. Every
 //! release must compute the same state, because its root is signed.
+//!
+//! A key belongs to the site that created it. Otherwise a dishonest site could overwrite a booking
+//! without breaking the protocol.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Readiness: when a board is ready, and how that is reported.
+//!
+//! `ready` is not printed as soon as the port is bound, because a script that waits for it would
+//! find no ring. The wait ends after three seconds, or a board without a network would never start.
 
 use roundel_base::access::Access;
 use roundel_base::call::{Call, Reply};

@@ -13,6 +13,10 @@
 //! of its source waits briefly for a slot (`reception/backlog`); if it gets none, it receives a 503
 //! and is closed. When the process runs out of file descriptors, the listener pauses and retries.
 //! On shutdown it stops accepting and lets running requests finish.
+//!
+//! Within TLS, HTTP/2 is chosen only for clients that do not offer HTTP/1.1, so browsers never use
+//! it. Request headers are read into a small buffer first, because hyper takes 16 KiB for each
+//! connection, even one that sends nothing more.
 
 use std::io;
 use std::os::fd::AsRawFd;

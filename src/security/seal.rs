@@ -13,6 +13,9 @@
 //! to an identity: hellos carry shares and are signed (`proto/session`), and `context` is the
 //! digest of both hellos. The direction is part of the key derivation, so the nonce counts one
 //! side's messages on one link.
+//!
+//! Nothing is sealed to a board's P-256 identity, because an SD card that is stolen later would
+//! then decrypt recorded traffic.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use x25519_dalek::{PublicKey, StaticSecret};

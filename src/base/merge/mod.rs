@@ -10,6 +10,9 @@
 //! A board changes a value by reading its record, applying a [`Mutation`], and writing the whole
 //! record back. A put or remove of the key ends the value that existed at its timestamp, including
 //! concurrent changes to that value. A value that is created later survives.
+//!
+//! The record that has seen the later remove does not win as a whole. A tombstone that one replica
+//! failed to collect would otherwise discard the counts of a value that was created after it.
 
 mod actor;
 mod error;

@@ -11,6 +11,10 @@
 //!
 //! So no restart, stale replica or unknown outcome loses an acknowledged change, and lanes do not
 //! accumulate while all replicas answer.
+//!
+//! One total for each board would be overwritten after a stale read, and one for each start would
+//! grow without limit. After a start or a partition, a lane may exist only on a former replica. A
+//! board then keeps up to four lanes, and folding needs a reply from the whole ring.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! The own keys under which the records and blocks of objects are stored.
+//!
+//! They start with the byte 0xFF, which UTF-8 never contains. A reserved prefix such as `files/`
+//! would change the meaning of keys that clients already have.
 
 use super::name::{BucketName, Extent, ObjectName, UploadId};
 use crate::item::Key;

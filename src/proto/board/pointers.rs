@@ -4,6 +4,9 @@
 //! of this board and the result. A lookup by id searches the ids of the online boards. A lookup by
 //! key returns the key's replicas according to the roster, online or not. In mode `partial` the
 //! pointers are learned, and a lookup takes several hops (`routing.rs`).
+//!
+//! The two lookups differ because routing needs boards that respond, whereas the replicas of a key
+//! must not move when a board goes offline.
 
 use super::Board;
 use crate::ring::structure::Row;

@@ -7,6 +7,9 @@
 //!
 //! A private board closes its unencrypted links and refuses new ones (`hello.rs`). The service
 //! enforces the rules for clients.
+//!
+//! The keyring file holds the setting so that it applies before the store opens, and before the
+//! first request is served.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -47,6 +47,9 @@
 //! (`board/rotation.rs`). The protocol does not run in mode `partial`, where no board knows the
 //! full set, nor with more than [`limit::FINGERPRINT_MEMBERS_MAX`] boards, which nobody would
 //! compare by eye.
+//!
+//! Digits of the cluster key's id would not do: an attacker who runs two rings could try keys until
+//! both show the same.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -22,6 +22,9 @@
 //!
 //! Polling order after each `handle_*`: [`Publisher::poll_transmit`] until empty, then
 //! [`Publisher::poll_timeout`]. Source: UDA 2.0 §4.1 (subscriptions), §4.3 (events).
+//!
+//! Events go only to the address that subscribed, and never in response to a datagram. Otherwise an
+//! attacker could make the board send to any host (the CallStranger vulnerability).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};

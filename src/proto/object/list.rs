@@ -1,4 +1,7 @@
 //! Lists objects and multipart uploads with S3's prefixes and delimiters.
+//!
+//! A listing that could miss a file fails, unless the client asks for the answer of the only board
+//! left. S3 cannot mark it as `degraded`, and a sync program would delete its local copies.
 
 use super::{ObjectError, Objects, Ring, decode, unexpected_reply};
 use roundel_base::call::{Call, PageRequest, Reply};

@@ -1,4 +1,6 @@
 //! Writes and reads the content of an object block by block, with several blocks in flight.
+//!
+//! Fewer are in flight just after a small write, whose sync waits for theirs.
 
 use std::collections::VecDeque;
 use std::ops::Range;

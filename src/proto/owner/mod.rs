@@ -21,6 +21,9 @@
 //! The caller hashes passwords outside its event loop; this machine only decides whether an attempt
 //! is allowed, and receives the result. Session tokens are stored as hashes, so looking one up
 //! reveals nothing about the others.
+//!
+//! The hash of the password is a file on each board, and is sent between boards sealed. As an item,
+//! clients could read it.
 
 mod attempt;
 mod code;

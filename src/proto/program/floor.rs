@@ -8,6 +8,9 @@
 //!
 //! A floor never changes. It is an entry in a namespace of its own, so every release stores and
 //! replicates it, in the same write that drops the tombstones.
+//!
+//! Floors count towards the program's 512 KiB, which is enough for about 100,000 names. A filter of
+//! a fixed size would fill up, and then delete the older scripts of a ring that merges later.
 
 use std::collections::BTreeSet;
 

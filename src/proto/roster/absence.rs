@@ -5,6 +5,9 @@
 //! ends when the board returns, or when a majority of the roster, the offline board included, has
 //! voted. Any board that counts this majority and has itself waited for the grace time performs the
 //! removal. A minority never does. While no board is offline there is no state and no timer.
+//!
+//! A timeout on each board would not do, because the minority side of a partition would then
+//! rewrite the roster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -14,6 +14,9 @@
 //!
 //! Links to older boards are authenticated only (`tagged.rs`). On both kinds of link a payload is
 //! not parsed before its tag has been checked.
+//!
+//! A frame gets its sequence number only when it is sent (`Board::seal`), because other frames can
+//! overtake one that waits for the store. A link therefore needs no window of acceptable numbers.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;

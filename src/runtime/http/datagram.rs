@@ -5,6 +5,8 @@
 //! unauthenticated client, whose address may be spoofed, gets no more bytes than it sent: a larger
 //! response is replaced by a 413, then by a bare status, then by nothing. A datagram that exceeds
 //! the quota of its source is dropped.
+//!
+//! Rate limits alone would reduce a reflection attack, but not prevent it.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //! Messages travel as calls over the ring's own links. Audit lines stay on the board that wrote
 //! them. `proto/relay` decides how messages spread, and `wire/relay` parses the lines. None of this
 //! runs on a board where the log is disabled.
+//!
+//! Boards do not use pzog's port 55551 among themselves. It is unauthenticated, so anyone could
+//! pose as a board.
 
 mod client;
 mod file;

@@ -2,6 +2,8 @@
 //!
 //! Every board looks at the mapping, whose description names a ring and a board. That board renews
 //! it, and the others replace it once that board is offline. Another device's mapping stays.
+//!
+//! The lease is short, because many routers let only the board that made a mapping remove it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -10,6 +10,9 @@
 //! | `greeting` | reads and writes the first messages of a connection |
 //! | `link` | drives the state machine of a link, and runs its tasks |
 //! | `server` | joins the streams of two sites that cannot reach each other |
+//!
+//! A link sends packets of at most 1,280 bytes. That costs under 1 %, and needs no message from a
+//! router that drops larger ones.
 
 mod dial;
 mod greeting;

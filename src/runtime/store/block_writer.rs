@@ -7,6 +7,9 @@
 //! refers to it. Only this thread changes the files, so no lock is needed.
 //!
 //! Each of the three steps costs a commit of the file system, so several blocks take them together.
+//!
+//! `syncfs` is not used: it waits for the files of other programs, and does nothing on some file
+//! systems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

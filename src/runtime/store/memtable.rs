@@ -6,6 +6,8 @@
 //!
 //! fjall fixes a size when it creates the keyspace, and stores it in its keyspace 0.
 //!
+//! Avoiding the pause would take a fork of lsm-tree, which would miss its fixes.
+//!
 //! Source: fjall 3.1, `src/meta_keyspace.rs` and `src/keyspace/options.rs`.
 
 use std::path::Path;

@@ -3,6 +3,8 @@
 //! Blocks do not name their file, so a lost record would make intact content useless. The scrub
 //! replaces the dump once a day if it has changed. Each record is one block in the format of a
 //! `table`, with its own checksum.
+//!
+//! A log of all names would be more current, but would amount to a second storage engine.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};

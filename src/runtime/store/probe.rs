@@ -1,5 +1,7 @@
 //! Tests whether the store's disk works. Reads and hash trees come from memory, so a board would
 //! otherwise not notice a dead disk until its next write.
+//!
+//! An idle disk is read only for `status` and the daily scrub. A short timer would keep it awake.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

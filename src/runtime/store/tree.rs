@@ -1,4 +1,9 @@
 //! The hash tree in the database: loads it, computes it from the records, and replaces it.
+//!
+//! The sums of the 258 key ranges let a repair read only the ranges that differ. Those of the
+//! blocks let a board without room be compared without its blocks. Computing them at each start
+//! would read every record just when a returning board needs repair. The tree is stored with each
+//! commit, because older releases and the recovery from damage rely on that.
 
 use fjall::{Readable, Snapshot};
 

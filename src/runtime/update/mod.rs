@@ -7,6 +7,9 @@
 //! `update.new`. Parts are appended in order and hashed. A file with the right length and hash is
 //! synced and renamed to `update.ready`, which root looks for; any other is removed. A file left by
 //! a power cut is replaced by the next upload.
+//!
+//! If this process could write the slots, an attacker who controls it could change one between
+//! verification and boot. The upload has parts because signed calls do not cover one long PUT.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};

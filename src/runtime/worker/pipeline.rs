@@ -6,6 +6,9 @@
 //! worker that is waiting for a reply is told to drop them. A worker that is executing reads no
 //! messages, so it is terminated after the current run. No job waits for another job's endless
 //! loop.
+//!
+//! Without pipelining, switching between processes would take most of the time. A long run drops to
+//! idle priority: at a fixed low priority, an endless loop still cost a quarter of the reads.
 
 use std::collections::VecDeque;
 use std::time::Duration;

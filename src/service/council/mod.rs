@@ -15,6 +15,9 @@
 //! | `report` | the result of `get_council`, and the problems for `status` |
 //! | `entry`, `membership` | the JSON-RPC methods |
 //! | `decision` | waits for a change to be decided, and explains its outcome |
+//!
+//! The council's keys have their own namespace, because clients may already use any prefix of the
+//! ring's keys.
 
 mod decision;
 mod driver;

@@ -3,6 +3,10 @@
 //!
 //! A revocable token is signed like any other, but is valid only while a definition lists its id.
 //! Removing that definition revokes it on every board. The token itself is not stored.
+//!
+//! Every board has all definitions, so it checks a token without asking another board. Unlike
+//! items, definitions cannot be changed with the scope `write`. A list of revoked tokens would grow
+//! forever, and losing it would make them valid again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -7,6 +7,9 @@
 //!
 //! If the first request was interrupted, or its response is too large to cache, the retry runs
 //! again, unless it would count twice.
+//!
+//! The sequence number cannot identify a retry, because a repeated one may be a replay and must be
+//! refused. Nor can the id alone: a client that always sends the same id would lose writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

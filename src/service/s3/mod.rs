@@ -14,6 +14,10 @@
 //! | `version` | versioning |
 //! | `response` | the parts that responses share, and the response of a slow operation |
 //! | `error` | failures as S3's codes |
+//!
+//! S3 has no port of its own, which owners would have to open, and no path prefix, which many
+//! clients cannot use. A missing feature is refused with 501. If it were ignored, a client would
+//! believe that its data is encrypted or locked.
 
 mod access;
 mod body;

@@ -1,5 +1,9 @@
 //! A link to a site, as its tasks share it: the state machine, and the requests that await their
 //! responses.
+//!
+//! A link names its pairing and not only its board, because sites report their own board ids, and
+//! one could claim another's. Boards find out which of them has a link by forwarded calls, which
+//! needs no new message between boards.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

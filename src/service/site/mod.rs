@@ -16,6 +16,9 @@
 //! | `view` | what this board knows of all links of its ring; which board dials |
 //! | `progress` | notices copies that have stalled |
 //! | `report` | the result of `get_sites`, and the problems for `status` |
+//!
+//! Sites and the council are generic over the board's handle. A trait object would save nothing:
+//! the program has one type of handle, so they are compiled once either way.
 
 mod copier;
 mod copy;

@@ -1,4 +1,7 @@
 //! The charter, which lists the members of a council.
+//!
+//! A site has one vote, so that a home with many boards cannot outvote the others. Any of up to
+//! five boards signs it with its identity key, so there is no new secret to distribute or lose.
 
 use serde::{Deserialize, Serialize};
 

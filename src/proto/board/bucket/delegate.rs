@@ -5,6 +5,9 @@
 //! successor that does. That board coordinates with its own view of the replicas. After a timeout,
 //! or if the board turns out not to be a replica, the lookup is repeated until the operation's
 //! deadline. The outcome of a delegated write without a reply is *unknown*.
+//!
+//! A board does not coordinate with a roster received from another board, because two coordinators
+//! with rosters of different ages might have no replica in common.
 
 use super::*;
 use roundel_wire::peer::{OperationRequest, OperationResult, RingCall, RingReply};

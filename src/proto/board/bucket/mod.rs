@@ -9,6 +9,10 @@
 //! A read that finds differing replicas writes the newest version back before it replies, so that a
 //! later read cannot return an older one. A remove reads first, and writes a tombstone only if
 //! there was a value. A change of a merged value also reads first (`mutate`).
+//!
+//! Every message of an operation carries a digest of the sender's view, because operations under
+//! different rosters may have no replica in common. In mode `partial` the digest covers only the
+//! replicas of the keys involved (`View::agreement`).
 
 mod answer;
 mod background;

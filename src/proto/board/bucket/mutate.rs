@@ -7,6 +7,8 @@
 //! The read needs a quorum, or a reply from every online replica: wherever a put would be accepted,
 //! a change continues with the replicas at hand. Once the record is computed, every retry writes
 //! that same record, so nothing is counted twice.
+//!
+//! Even a count needs the read, because a total in memory would outlive the removal of its key.
 
 use std::collections::VecDeque;
 

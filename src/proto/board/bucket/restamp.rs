@@ -6,6 +6,10 @@
 //! rewrites its item (or tombstone) with a timestamp between then and now. Otherwise their version
 //! wins, and the loss is reported as a conflict. Locally, the old version is dropped in the same
 //! commit that stores its replacement.
+//!
+//! Accepting the timestamp would advance every clock in the ring, and doing nothing would leave the
+//! write with one replica. A timestamp that another board has accepted is never withdrawn, because
+//! its write may have been acknowledged.
 
 use super::background::BackgroundKind;
 use super::*;

@@ -14,6 +14,9 @@
 //!
 //! A board that is not ready has no protocol in common with a raised one, and stays outside with
 //! its data. A ring that meets a raised ring raises itself first, and stays apart until it can.
+//!
+//! Older boards cannot stay in a raised ring, because files would need a second placement that
+//! leaves them out.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -13,6 +13,8 @@
 //!
 //! A horizon names a board, but a copy of that board's store may have earned it. So it counts only
 //! for the records that the store in question has seen confirmed.
+//!
+//! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 
 use super::{Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, Phase, Rule};

@@ -1,5 +1,8 @@
 //! Bootstrap: tracks discovery hints, and decides whether a board without a ring probes others,
 //! waits for a lower id, or founds a ring.
+//!
+//! Only the lowest id founds a ring. If every board did, thirty boards that start together would
+//! need thirty merges. When two rings do meet, the one with the lower cluster id survives.
 
 use super::*;
 use crate::board::context::LinkedPeer;

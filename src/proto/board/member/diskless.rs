@@ -17,6 +17,10 @@
 //!
 //! Mode `partial` refuses diskless boards, because pointers and neighbourhoods assume that every
 //! board stores replicas.
+//!
+//! The board does not exit, because a supervisor would restart it in a loop and the web page could
+//! not show the problem. It keeps no replicas in memory, because one power cut would erase them on
+//! all such boards.
 
 use super::*;
 use roundel_base::call::{HealthProblem, MemberView, Unavailability};

@@ -1,5 +1,10 @@
 //! Joining: requesting admission from a member, adopting its roster, and catching up to become a
 //! full member.
+//!
+//! In mode `partial`, a joining board is redirected until it reaches its predecessor. It enters the
+//! roster before the pointers, or lookups would reach a board that its neighbours do not know. Only
+//! one board at a time joins between two members. If thirty joined a ring of four at once, they
+//! would know only each other, fetch no data, and return "not found" for existing keys.
 
 use super::*;
 use roundel_base::call::{JoinFailure, Unavailability};

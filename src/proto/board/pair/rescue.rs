@@ -11,6 +11,8 @@
 //!
 //! The comparison only adds records to the local store, so it may be cut short and repeated. No
 //! block is missing: the board that still has a file has not freed its blocks.
+//!
+//! Dropping the tombstone instead would not last, because hints and repairs would deliver it again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,6 +18,9 @@
 //! A replica that misses the final message keeps its tombstone and offers it in the next
 //! comparison. The tombstone is then collected again, which is wasteful but safe. A removed board
 //! that returns must not offer its old items (`member/partition.rs`).
+//!
+//! A link that is stalled for twenty seconds is closed, so no message from before the first check
+//! can still be in flight at the second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

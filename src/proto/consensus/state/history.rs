@@ -1,5 +1,8 @@
 //! The history of recent changes, for watchers and for reads of older revisions. It is only in
 //! memory, and differs between voters, so the result of a log entry must never depend on it.
+//!
+//! On disk it would wear the SD card, and the owner would have to compact it. etcd's clients
+//! already handle the error for a compacted revision.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -19,6 +19,9 @@
 //! generated, or when another is generated. A code without attempts left is reported as used up
 //! until then. Codes exist only in the memory of the board that generated them. `security/spake2`
 //! defines the values on the wire.
+//!
+//! A code is not shared across the ring, because the boards would have to agree on the number of
+//! attempts.
 
 use std::collections::BTreeSet;
 

@@ -13,6 +13,10 @@
 //! are all, or if the bucket shrinks by 60 %. The removals of restic count only if they take every
 //! snapshot, or 60 % of the repository. A handful of files that are all replaced every few days
 //! cause only the first alarm. `burst` finds the time before the losses.
+//!
+//! With one fixed window for all files, every rotating archive would look like an attack. So would
+//! a prune of restic, which can rewrite most of a small repository. Above 32,768 changes (4,096 in
+//! a copy), a sample is judged.
 
 mod burst;
 mod life;

@@ -7,6 +7,8 @@
 //!
 //! Two versions share an hour only if their timestamps and the counter both say so: the counter may
 //! stand still for months, and so may a clock.
+//!
+//! Only a pass thins. If a write did, a failed save could remove the last good version.
 
 use super::moves::Fingerprint;
 use super::walk::{NEWEST_KEPT, Row};

@@ -40,6 +40,9 @@
 //! from outside ([`Partial::handle_hint`]), which it checks like its successor's predecessor, and
 //! it resumes with its old pointers after a restart. The machine has no clock: the driver supplies
 //! ticks and timeouts.
+//!
+//! A restarted board resumes because there is no ring to join after a power cut on all boards. For
+//! Zave's rules it was merely slow. Hints from the roster let a split ring merge again.
 
 mod lookup;
 mod stabilise;

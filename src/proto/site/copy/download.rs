@@ -3,6 +3,8 @@
 //!
 //! An object of several blocks first gets a [`Partial`] record, which protects its blocks from
 //! being freed. Any board can then continue at the first missing block.
+//!
+//! A multipart upload would expire after a week, and could not continue within a part.
 
 use bytes::{Bytes, BytesMut};
 use md5::{Digest, Md5};

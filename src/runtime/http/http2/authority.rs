@@ -9,6 +9,8 @@
 //! - An ordinary field may not precede a pseudo-header, so the field is renamed only after
 //!   `:method`, `:scheme` and `:path`. That is Go's order. Other header blocks are left alone.
 //!
+//! A patched copy of h2 would avoid this, but would not receive its security fixes.
+//!
 //! Source: RFC 7541 §4.1 (the size of an entry), §6 (representations), Appendix A (static table).
 
 /// The first bit of a field that is an index, and of an integer's byte that is not its last.

@@ -9,6 +9,9 @@
 //! A call cannot be withdrawn from the leader. The last one is therefore kept while the hub is
 //! idle, and is continued for the next watch. Otherwise a client could pile calls up there by
 //! creating and cancelling watches.
+//!
+//! A watch that is behind requests its own events, so a slow client needs no queue, and a change of
+//! leader ends no stream.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,9 @@
 //! The UPnP services and their actions, each mapped to a JSON-RPC method.
+//!
+//! The descriptions, the SOAP handling and the manual's table all come from here, so their
+//! behaviour and errors cannot drift apart. Lists are JSON in a string, because strict clients
+//! cannot read CSV lists or vendor types. SOAP carries no credentials, so it is read-only unless
+//! `soap_writes` is set.
 
 use roundel_base::call::{NodeState, Overview};
 use roundel_base::id::Id;

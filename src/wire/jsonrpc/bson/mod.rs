@@ -21,6 +21,9 @@
 //! pulls in dates, decimals and maps that take longer to compile than everything else here, and its
 //! writer copies a document once per enclosing level.
 //!
+//! The encodings share no parsed tree, because a value must be returned with exactly the bytes that
+//! were written.
+//!
 //! Source: the BSON specification, version 1.1.
 
 use std::io;

@@ -9,6 +9,9 @@
 //! boards that store replicas. Each board has one grantee at a time, and stores it before it
 //! answers. Two boards request grants at once only while they see different rings; the higher id
 //! then yields.
+//!
+//! The group is founded when a strong key is first used. Founding it with the ring would write to
+//! every SD card for a feature that few rings use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

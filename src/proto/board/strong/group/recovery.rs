@@ -8,6 +8,9 @@
 //!
 //! The reports of a round are taken at different times, so two rounds have to agree. The board with
 //! the best log runs both itself, so that no delayed message can start an epoch.
+//!
+//! Recovery does not always wait for the owner, because one damaged SD card of two would then stop
+//! all locks, with no board to remove.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! A transaction is first evaluated on an overlay (`plan`), which yields its results and a list of
 //! puts and removals. Those are applied only if nothing failed and all of them fit.
+//!
+//! The calls are not translated into the other calls on strong keys, because ranges would then not
+//! be atomic, and watches would skip events.
 
 mod event;
 mod lease;
