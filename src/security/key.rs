@@ -30,6 +30,17 @@ pub struct ClusterKey {
     epoch: u32,
     secret: [u8; KEY_BYTES],
     kid: Kid,
+    /// Set only on the previous key of a keyring for clients. Equality ignores it.
+    earlier: Vec<EarlierKey>,
+}
+
+/// A key that was replaced before the previous one, and that clients may still use.
+#[derive(Clone, Debug)]
+pub struct EarlierKey {
+    /// The key.
+    pub key: ClusterKey,
+    /// It expires this long before the previous key.
+    pub lead: std::time::Duration,
 }
 
 /// The keys a board holds.
@@ -77,7 +88,20 @@ impl ClusterKey {
             epoch,
             secret,
             kid: Kid(kid),
+            earlier: Vec::new(),
         }
+    }
+
+    /// Returns the keys that were replaced before this one and are still valid, oldest first.
+    pub fn earlier(&self) -> &[EarlierKey] {
+        &self.earlier
+    }
+
+    /// Sets those keys.
+    #[must_use]
+    pub fn with_earlier(mut self, earlier: Vec<EarlierKey>) -> Self {
+        self.earlier = earlier;
+        self
     }
 
     /// Returns the epoch, which numbers a cluster's keys. A higher epoch is newer.
@@ -170,10 +194,12 @@ impl Keyring {
 
     /// Returns all accepted keys, the current one first.
     pub fn keys(&self) -> impl Iterator<Item = &ClusterKey> {
+        let earlier = self.previous.iter().flat_map(|it| &it.earlier);
         [&self.current]
             .into_iter()
             .chain(&self.next)
             .chain(&self.previous)
+            .chain(earlier.map(|it| &it.key))
     }
 
     /// Returns the key with this id.

@@ -197,9 +197,6 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     let mut board = target::connect(client)
         .await?
         .with_answer_time_max(REPLY_TIMEOUT);
-    if matches!(request, KeyRequest::Rotate(_)) && !client.json {
-        confirm_rotation(&mut board).await?;
-    }
     let mut calls = request.params(&mut board).await?;
     let mut params = calls.pop().unwrap_or_else(|| json!({}));
     for params in &calls {
@@ -271,22 +268,6 @@ fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
              {command}`",
             names.join(", ")
         )?;
-    }
-    Ok(())
-}
-
-/// A ring accepts one earlier cluster key, so a second rotation ends the day of the first.
-async fn confirm_rotation(board: &mut rpc::Client) -> Result<(), Failure> {
-    let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
-    if let Some(previous) = state.previous {
-        crate::output::out::note(&format!(
-            "warning: the cluster key was replaced less than a day ago. This rotation ends the key \
-             {} and its tokens at once",
-            escaped(&previous.kid)
-        ));
-        if std::io::IsTerminal::is_terminal(&std::io::stdin()) {
-            crate::remove::ask("Rotate again?")?;
-        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! roundel-keyring-1
 //! confirmed private 3 on     version and value of the setting "private", if it was ever set
+//! confirmed earlier 60 <key> a line of a key file, which expires 60 s before the previous key
 //! confirmed lineage          starts the section on where the keys come from
 //! confirmed drawn <16 hex> <public key> <signature>
 //! confirmed past <64 hex>    digests of replaced keys
@@ -19,6 +20,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::time::Duration;
 
 use zeroize::Zeroizing;
 
@@ -27,9 +29,10 @@ use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
 use roundel_security::hex;
-use roundel_security::key::{ClusterKey, Keyring};
+use roundel_security::key::{ClusterKey, EarlierKey, Keyring};
 
 const MARK: &str = "roundel-keyring-1";
+const EARLIER_PREFIX: &str = "confirmed earlier ";
 const PRIVACY_PREFIX: &str = "confirmed private ";
 
 /// The persisted state of a board's keys.
@@ -117,6 +120,10 @@ impl StoredKeyring {
             let value = if self.privacy.is_on { "on" } else { "off" };
             let _ = writeln!(text, "{PRIVACY_PREFIX}{} {value}", self.privacy.version);
         }
+        for EarlierKey { key, lead } in ring.previous.iter().flat_map(ClusterKey::earlier) {
+            let line = Zeroizing::new(key.to_text());
+            let _ = write!(text, "{EARLIER_PREFIX}{} {}", lead.as_secs(), *line);
+        }
         if let Some(lineage) = &self.lineage {
             push_lineage(&mut text, lineage);
         }
@@ -179,9 +186,13 @@ impl StoredKeyring {
             let secret = hex::decode(secret).ok_or(damaged)?;
             *slot = Some(ClusterKey::new(epoch, secret));
         }
+        let earlier = text
+            .lines()
+            .filter_map(read_earlier)
+            .take(super::EARLIER_KEYS_MAX);
         Ok(StoredKeyring {
             keyring: Keyring {
-                previous,
+                previous: previous.map(|it| it.with_earlier(earlier.collect())),
                 current: current.ok_or(KeyringFormatError::NoKey)?,
                 next,
             },
@@ -191,6 +202,14 @@ impl StoredKeyring {
             privacy: StoredKeyring::privacy_in(text),
         })
     }
+}
+
+fn read_earlier(line: &str) -> Option<EarlierKey> {
+    let (seconds, key) = line.strip_prefix(EARLIER_PREFIX)?.split_once(' ')?;
+    Some(EarlierKey {
+        key: ClusterKey::from_text(key).ok()?,
+        lead: Duration::from_secs(seconds.parse().ok()?),
+    })
 }
 
 fn push_lineage(text: &mut String, lineage: &Lineage) {

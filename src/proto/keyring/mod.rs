@@ -53,12 +53,14 @@ use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::hmac::MacKey;
 use roundel_security::identity::Signer;
-use roundel_security::key::{ClusterKey, Keyring, Kid};
+use roundel_security::key::{ClusterKey, EarlierKey, Keyring, Kid};
 use roundel_security::seal::Secret;
 
 /// Open clusters use the SHA-256 of this string as their key. It is no secret, but it ensures that
 /// open and keyed boards have no key in common.
 const OPEN_KEY_SEED: &[u8] = b"roundel: open cluster";
+/// Replaced keys that stay valid besides the previous one.
+const EARLIER_KEYS_MAX: usize = 15;
 
 /// The inputs from which a board's keys are initialised at start.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +131,8 @@ pub struct Keys {
     /// The next key excludes a board.
     revoking: bool,
     previous_until: Time,
+    /// Valid only for clients, and only as long as the previous key is. Oldest first.
+    earlier: Vec<EarlierKey>,
     /// The previous key was replaced to exclude somebody who holds it.
     previous_compromised: bool,
     secret: Secret,
@@ -164,9 +168,17 @@ impl Keys {
         let previous_left = kept_ago.map_or(Duration::ZERO, |ago| {
             limit::PREVIOUS_KEY_TIME.saturating_sub(ago)
         });
-        if previous_left.is_zero() {
-            kept.keyring.previous = None;
-        }
+        let previous = kept
+            .keyring
+            .previous
+            .take()
+            .filter(|_| !previous_left.is_zero());
+        let earlier = previous.iter().flat_map(ClusterKey::earlier);
+        let earlier = earlier
+            .filter(|it| it.lead < previous_left)
+            .cloned()
+            .collect();
+        kept.keyring.previous = previous.map(|it| it.with_earlier(Vec::new()));
         let unsigned = match kept
             .lineage
             .as_ref()
@@ -190,6 +202,7 @@ impl Keys {
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,
+            earlier,
             previous_compromised: false,
             secret: Secret::new(random[1]),
             join_requests: Table::new(),
@@ -210,6 +223,7 @@ impl Keys {
     /// exclude somebody, which only boards of the ring may use a little longer.
     pub fn client_keyring(&self) -> Keyring {
         let previous = self.keyring.previous.clone();
+        let previous = previous.map(|it| it.with_earlier(self.earlier.clone()));
         Keyring {
             previous: previous.filter(|_| !self.previous_compromised),
             ..self.keyring.clone()
@@ -356,7 +370,16 @@ impl Keys {
     /// Stores a replaced key as the previous one, which remains valid for a limited time.
     fn retire_key(&mut self, now: Time, key: ClusterKey, is_compromised: bool) {
         self.lineage.note_replaced(&key);
-        self.keyring.previous = Some(key);
+        match self.keyring.previous.replace(key) {
+            Some(key) if !is_compromised && !self.previous_compromised => {
+                let lead = (now + limit::PREVIOUS_KEY_TIME).since(self.previous_until);
+                self.earlier
+                    .drain(..self.earlier.len().saturating_sub(EARLIER_KEYS_MAX - 1));
+                self.earlier.iter_mut().for_each(|it| it.lead += lead);
+                self.earlier.push(EarlierKey { key, lead });
+            }
+            _ => self.earlier.clear(),
+        }
         self.previous_until = now
             + match is_compromised {
                 true => limit::REVOKED_KEY_TIME,
@@ -417,8 +440,12 @@ impl Keys {
         }
     }
 
-    /// Drops the previous key when it expires. Returns whether it did.
+    /// Drops the replaced keys that have expired. Returns whether the previous key is among them.
     pub fn handle_timeout(&mut self, now: Time) -> bool {
+        let count = self.earlier.len();
+        self.earlier
+            .retain(|it| now + it.lead < self.previous_until);
+        self.is_dirty |= self.earlier.len() < count;
         let due = self.keyring.previous.is_some() && now >= self.previous_until;
         if due {
             self.keyring.previous = None;
@@ -429,7 +456,9 @@ impl Keys {
 
     /// Returns when [`Keys::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        (self.keyring.previous.as_ref()).map(|_| self.previous_until)
+        let lead = self.earlier.first().map_or(Duration::ZERO, |it| it.lead);
+        let due = Time::ZERO + self.previous_until.since(Time::ZERO + lead);
+        self.keyring.previous.as_ref().map(|_| due)
     }
 }
 

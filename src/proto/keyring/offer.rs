@@ -205,7 +205,7 @@ impl Keys {
         // board's key as their next. It would be chosen as the newest common key, but it is
         // replaced here and would admit nobody. Expire it early.
         let goes_back = supersedes(&replaced, &self.keyring.current);
-        // The ring has ended a key that it has replaced twice.
+        // A board that has missed several rotations cannot tell whether its key is still valid.
         let is_ended =
             !is_foreign && self.keyring.current.epoch() > replaced.epoch().saturating_add(1);
         self.retire_key(now, replaced, is_compromised || goes_back || is_ended);

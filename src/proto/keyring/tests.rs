@@ -235,3 +235,40 @@ fn board_that_missed_two_rotations_ends_its_key_as_the_ring_has() {
         assert_eq!(late.keyring().previous.is_some(), rotations == 1);
     }
 }
+
+#[test]
+fn each_replaced_key_gets_its_own_day_unless_a_board_is_revoked() {
+    let hours = |count: u64| Duration::from_secs(count * 3_600);
+    let epochs = |keys: &Keys| Vec::from_iter(keys.client_keyring().keys().map(ClusterKey::epoch));
+    let rotate = |keys: &mut Keys, hour: u8, without| {
+        keys.begin([hour; 32], without);
+        keys.advance(Time::ZERO + hours(hour.into()));
+    };
+    let mut keys = keyed_board();
+    [0, 2, 5]
+        .into_iter()
+        .for_each(|hour| rotate(&mut keys, hour, None));
+    assert_eq!(epochs(&keys), [10, 9, 7, 8]);
+    assert_eq!(
+        keys.keyring().keys().count(),
+        2,
+        "links get no further keys"
+    );
+
+    let origin = Origin {
+        kept: super::StoredKeyring::from_text(&keys.poll_persist().unwrap().to_text()).ok(),
+        kept_ago: Some(hours(20)),
+        ..Origin::default()
+    };
+    let mut restarted = Keys::new(origin, Time::ZERO, [[0; 32]; 2]);
+    assert_eq!(epochs(&restarted), [10, 9, 8]);
+    rotate(&mut restarted, 0, Some(Id::of(b"stolen")));
+    rotate(&mut restarted, 0, None);
+    assert_eq!(epochs(&restarted), [13, 12]);
+
+    for (hour, left) in [(24, &[10, 9, 8][..]), (26, &[10, 9]), (29, &[10])] {
+        assert_eq!(keys.poll_timeout(), Some(Time::ZERO + hours(hour)));
+        keys.handle_timeout(Time::ZERO + hours(hour));
+        assert_eq!(epochs(&keys), left);
+    }
+}
