@@ -150,6 +150,8 @@ fn lftp_a_mac_and_an_extension_get_what_they_mean() {
         since="If-Unmodified-Since: $date"
         test "$(put 900000000 "$since")$(put 1 "$since")" = 204412
         test "$(status -H "If-Modified-Since: $date" "$dav/box/note")" = 200
+        test "$(status -X PROPFIND -H 'If-Match: "x"' "$dav/box/note")" = 412
+        test "$(status -X PROPFIND -H 'If-None-Match: JoplinIgnore-2' "$dav/box/")" = 207
         test "$(status -X DELETE -H 'If-Match: "x"' "$dav/box/album/")" = 412
 
         test "$(status -X MKCOL "$dav/DCIM")" = 403; grep /dav/files/ body

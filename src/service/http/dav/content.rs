@@ -126,7 +126,7 @@ impl<B: Backend> DavCall<B> {
         }
     }
 
-    /// Evaluates the preconditions of a write. A folder has no entity tag.
+    /// Evaluates the preconditions of a write or a PROPFIND. A folder has no entity tag.
     pub(super) fn condition(&self, target: Option<&Resource>) -> Result<Condition, Rejection> {
         let current = target.map(|it| match it {
             Resource::File(file) => (file.etag(), self.compared_ms(file)),

@@ -134,6 +134,7 @@ impl<B: Backend> DavCall<B> {
             }
             _ => Resource::Folder(None),
         };
+        self.condition(Some(&resource))?;
         let has_members = match self.request.header("depth") {
             _ if !resource.is_folder() => false,
             Some("0") => false,
