@@ -308,6 +308,7 @@ impl BlockWriter {
             *count -= 1;
             if *count == 0 {
                 self.inventory.pending.remove(block);
+                self.inventory.offer_sample(block);
             }
         }
         if may_unlink && self.inventory.is_orphan(block) {

@@ -365,6 +365,8 @@ struct Shared {
     is_closing: AtomicBool,
     /// Counts the damaged blocks whose records were dropped.
     blocks_dropped: AtomicUsize,
+    /// The file of one stored block. If it vanishes, others may have too.
+    sample_file: Mutex<Option<std::path::PathBuf>>,
     /// Failed reads of the database since an unreadable record was last replaced.
     unreadable: AtomicUsize,
     /// The store has format 3.

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use roundel_base::item::{Item, Key};
 use roundel_base::object::key;
 use roundel_base::store::Change;
-use roundel_base::sync::read_lock;
+use roundel_base::sync::{lock, read_lock};
 
 use super::Shared;
 use super::format::{self, Head};
@@ -43,6 +43,11 @@ pub(super) struct Inventory {
 }
 
 impl Inventory {
+    /// Makes a block's file the one that the committer watches, unless it has one.
+    pub(super) fn offer_sample(&self, block: &Key) {
+        lock(&self.shared.sample_file).get_or_insert_with(|| large::path(&self.path, block));
+    }
+
     /// Returns whether it is certain that no record and no pending commit refers to a block.
     pub(super) fn is_orphan(&self, block: &Key) -> bool {
         let db = read_lock(&self.shared.db);
@@ -114,7 +119,9 @@ impl Sweep {
                 for (block, head) in records {
                     let is_listed = self.names.remove(&block.as_str()[key::BLOCKS.len()..]);
                     self.step = Step::Records(block.clone());
-                    if let Some(head) = head.filter(|it| it.is_large && !is_listed) {
+                    if is_listed {
+                        inventory.offer_sample(&block);
+                    } else if let Some(head) = head.filter(|it| it.is_large) {
                         return self.examine_record(inventory, block, head);
                     }
                 }

@@ -322,6 +322,8 @@ vanished_blocks_come_back() {
     # The board counts its directories every five seconds.
     sleep 8 && rm -r 1/data/roundel/store/large/*
     eventually diff -r {1,2}/data/roundel/store/large
+    find 2/data/roundel/store/large -type f -delete
+    eventually diff -r {1,2}/data/roundel/store/large
     eventually says 1 'Problems +none'
 }
 

@@ -11,7 +11,7 @@ use crate::store::db::{self, Db, OpenError};
 use crate::store::space::Kind;
 use crate::store::{State, StoreReply, format, journal, large, salvage};
 use roundel_base::integrity::{DiskEvent, Probe};
-use roundel_base::sync::read_lock;
+use roundel_base::sync::{lock, read_lock};
 
 /// Maximum number of attempts to reopen the database after one failure.
 const REOPENINGS_MAX: u32 = 3;
@@ -34,7 +34,7 @@ impl Committer {
         self.resume_if_space();
         let (prober, state) = (&self.shared.prober, self.shared.status().state);
         if prober.run(Probe::Space).is_ok() && state == State::Open {
-            if *self.shared.is_raised.borrow() && self.has_lost_directories() {
+            if *self.shared.is_raised.borrow() && self.may_have_lost_blocks() {
                 self.shared.blocks.send(Job::Start);
             }
             return;
@@ -57,14 +57,18 @@ impl Committer {
         }
     }
 
-    /// Returns whether directories of blocks have vanished. The store itself removes none.
-    fn has_lost_directories(&mut self) -> bool {
+    /// Returns whether the sample file or a directory of blocks has vanished. If the store itself
+    /// has freed the sample, that costs one sweep.
+    fn may_have_lost_blocks(&mut self) -> bool {
         let links = self
             .path
             .join(large::DIRECTORY)
             .metadata()
             .map_or(0, |it| it.nlink());
-        links < std::mem::replace(&mut self.directory_links, links).max(1)
+        let sample = lock(&self.shared.sample_file).clone();
+        let is_gone = sample.is_some_and(|it| !it.exists());
+        lock(&self.shared.sample_file).take_if(|_| is_gone);
+        links < std::mem::replace(&mut self.directory_links, links).max(1) || is_gone
     }
 
     pub(super) fn degrade(&self, error: &fjall::Error) {
