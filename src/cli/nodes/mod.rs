@@ -12,7 +12,7 @@ use super::client::shape::{ClusterState, Node, NodeState, short};
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::file::state::{self, FileState};
-use super::output::out::{Out, Paint, escaped, format_ms, table};
+use super::output::out::{Out, Paint, escaped, format_ms, note, table};
 use super::output::picture::Mark;
 use roundel_base::id::Id;
 
@@ -95,6 +95,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
                 escaped(query),
                 short(&id)
             )?;
+            out.flush()?;
+            note(
+                "keep its disk until `roundel status` shows no problems: some files may be \
+                 only there",
+            );
         }
         return Ok(());
     }

@@ -251,7 +251,8 @@ fn fixed_text(problem: &HealthProblem) -> &'static str {
         }
         HealthProblem::NoRingToFound => {
             "This board is not in a ring. Without a data partition it cannot start one, so it is \
-             waiting to join one. Run `roundel doctor` to check the network."
+             waiting to join one. If it is your only board, see its disks under Boards on the web \
+             page. Otherwise run `roundel doctor` to check the network."
         }
         HealthProblem::Left { handed_over: true } => {
             "This board has left its ring. Rejoin with `roundel join ADDRESS`, or unplug it."

@@ -144,7 +144,9 @@ function controls(board, report) {
  */
 function erase(board, disk, state) {
   const next = state === 'missing' ? 'then starts empty on it, because its own disk is missing. Only other boards can refill it' : 'then moves its data to it';
-  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} ${next}.`;
+  const hasOldStore = machines.get(board.hash)?.report.storage.disks.some((it) => it.id !== disk.id && it.old_stores.length > 0);
+  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} ${next}.`
+    + (hasOldStore ? ' An old store is not moved: if you want its files, first choose Continue with it.' : '');
   edit({
     title: `Erase ${disk.name}?`,
     word: 'Erase and use',
