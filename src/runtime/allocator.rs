@@ -23,8 +23,8 @@ const SMALL_BYTES_MAX: usize = 32 * 1_024;
 #[cfg(target_env = "gnu")]
 const LARGE_BYTES: i32 = 1_024 * 1_024;
 
-/// Returns free pages to the kernel, including those between live blocks. Meant for the rare
-/// moments when much memory has just been freed, but safe to call at any time.
+/// Returns free pages to the kernel, including those between live blocks. It takes a system
+/// call for each free range, so it is too slow for every request.
 pub fn give_back_pages() {
     // SAFETY: malloc_trim(3) takes the allocator's own locks, and moves no block.
     #[cfg(target_env = "gnu")]
