@@ -1,6 +1,6 @@
 //! `roundel login` and `roundel logout`.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write, stdin};
 
 use serde_json::{Value, json};
 
@@ -10,15 +10,18 @@ use crate::client::rpc::Client;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
 use crate::output::out::{Out, note};
+use roundel_base::id::Id;
 
 /// Arguments of `roundel login`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Stores a token and the ring's boards in ~/.config/roundel/login.json. Later commands need no \
-options, and use any board that is online. With --key, a token is created for this computer, and \
-the cluster key is not stored. The web page shows the command for each new token.
+options, and use any board that is online. A token is created for this computer, with the \
+owner's password or with --key; neither is stored. The web page shows the command for each new \
+token.
 
 Examples:
+  roundel login
   roundel login --key cluster.key
   roundel login --node 192.168.1.7 --tls ID --token TOKEN")]
 pub(crate) struct Args {
@@ -32,22 +35,30 @@ pub(crate) struct Args {
 /// Verifies the credentials, and stores the login.
 pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect_anew(&args.client).await?;
-    let own: Value = client.call_as("get_node_state", &json!({})).await?;
-    let id = own["hash"].as_str().and_then(|it| it.parse().ok());
-    let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;
-    let mut login = Login {
+    let name = token_name();
+    let params = json!({"name": name, "scope": args.scope});
+    let given = args.client.token.clone().filter(|it| !it.is_empty());
+    let (id, created) = match create_token(&mut client, given.is_none().then_some(&params)).await {
+        Err(refusal)
+            if refusal.kind() == Kind::Unauthorised
+                && !client.has_credential()
+                && stdin().is_terminal() =>
+        {
+            super::password::create_token(&client, &params)
+                .await?
+                .ok_or(refusal)?
+        }
+        result => result?,
+    };
+    let created = created["token"].as_str().map(str::to_owned);
+    let login = Login {
         boards: vec![Board {
             id,
             address: client.address(),
         }],
-        token: args.client.token.clone().filter(|it| !it.is_empty()),
-        name: None,
+        name: created.is_some().then_some(name),
+        token: created.or(given),
     };
-    if login.token.is_none() && own["access"] == "keyed" {
-        create_token(&mut client, &args.scope, &mut login).await?;
-    } else if login.token.is_none() {
-        note("this ring is not confirmed, so it needs no token; log in again once it is");
-    }
     let earlier = Login::load(&ClientArgs::default()).ok().flatten();
     if let Some(earlier) = earlier.filter(|it| it.token != login.token) {
         revoke(&earlier).await;
@@ -71,32 +82,40 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
     }?)
 }
 
-async fn create_token(client: &mut Client, scope: &str, login: &mut Login) -> Result<(), Failure> {
+fn token_name() -> String {
     let host = nix::unistd::gethostname().unwrap_or_default();
     let host = host
         .to_string_lossy()
         .replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-    let name = format!(
+    format!(
         "login-{host:.40}-{:04x}",
         getrandom::u32().unwrap_or(0) as u16
-    );
-    let params = json!({"name": name, "scope": scope});
+    )
+}
+
+/// Returns the board's id, and the result of `create_token` if a token is wanted and needed.
+async fn create_token(client: &mut Client, params: Option<&Value>) -> Result<(Id, Value), Failure> {
+    const NEXT: &str = "give the owner's password on a terminal, add --key FILE, or create a token \
+        under Access on the web page and run its command";
+    let own: Value = client.call_as("get_node_state", &json!({})).await?;
+    let id = own["hash"].as_str().and_then(|it| it.parse().ok());
+    let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;
+    let Some(params) = params else {
+        return Ok((id, Value::Null));
+    };
+    if own["access"] != "keyed" {
+        note("this ring is not confirmed, so it needs no token; log in again once it is");
+        return Ok((id, Value::Null));
+    }
     let created = client
         .confidential()
         .await?
-        .call_as("_create_token", &params)
+        .call_as("_create_token", params)
         .await;
-    let created: Value =
-        created.map_err(Failure::from).map_err(|it| {
-            match it.kind() {
-        Kind::Unauthorised => it.with_next(
-            "add --key FILE, or create a token under Access on the web page and run its command",
-        ),
-        _ => it,
+    match created.map_err(Failure::from) {
+        Err(refusal) if refusal.kind() == Kind::Unauthorised => Err(refusal.with_next(NEXT)),
+        created => Ok((id, created?)),
     }
-        })?;
-    (login.token, login.name) = (created["token"].as_str().map(str::to_owned), Some(name));
-    Ok(())
 }
 
 /// Revokes the token that the login has created, and removes the file.

@@ -10,6 +10,7 @@ mod hook;
 pub mod join_code;
 pub(crate) mod login;
 pub mod owner_code;
+mod password;
 pub mod private;
 pub mod ring;
 mod s3;

@@ -3,11 +3,13 @@
 //!
 //! Drawing is left to the verbs (`top`, `shell`). Source: POSIX.1-2017 termios.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::panic;
 use std::sync::{Arc, Mutex};
 
-use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use nix::sys::termios::{
+    LocalFlags, SetArg, SpecialCharacterIndices, Termios, cfmakeraw, tcgetattr, tcsetattr,
+};
 use nix::unistd::{getpgrp, tcgetpgrp};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -62,6 +64,24 @@ impl Settings {
         saved.has_screen = true;
         io::stdout().write_all(ENTER_ALT_SCREEN)
     }
+}
+
+/// Asks for a line that is not shown. Returns `None` if it is empty, or after Ctrl-C.
+pub(crate) fn read_secret(prompt: &str) -> io::Result<Option<String>> {
+    const CTRL_C: u8 = 3;
+    let original = tcgetattr(io::stdin())?;
+    let (mut hidden, mut line) = (original.clone(), [0; 4_096]);
+    // Ctrl-C ends the line instead of the process, so that the echo is switched on again.
+    hidden.local_flags -= LocalFlags::ECHO | LocalFlags::ISIG;
+    hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = CTRL_C;
+    tcsetattr(io::stdin(), SetArg::TCSADRAIN, &hidden)?;
+    let length = write!(io::stderr(), "{prompt}").and_then(|()| io::stdin().read(&mut line));
+    tcsetattr(io::stdin(), SetArg::TCSADRAIN, &original)?;
+    writeln!(io::stderr())?;
+    let text = line[..length?]
+        .strip_suffix(b"\n")
+        .filter(|it| !it.is_empty());
+    Ok(text.map(|it| String::from_utf8_lossy(it).into_owned()))
 }
 
 impl Drop for Settings {
