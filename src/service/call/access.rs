@@ -55,7 +55,9 @@ impl<B: Backend> Service<B> {
     /// Checks that a caller may call a method. Those for keys and files check the reach later.
     pub(super) fn authorize_callee(&self, caller: Caller, callee: &Callee) -> Result<(), Denial> {
         match callee.built_in().map(|it| &it.run) {
-            Some(Run::Board { .. } | Run::File(_)) => self.check_scope(caller, callee.scope()),
+            Some(
+                Run::Board { .. } | Run::File(_) | Run::Notify(crate::method::NotifyMethod::Health),
+            ) => self.check_scope(caller, callee.scope()),
             _ => self.authorize(caller, callee.scope()),
         }
     }

@@ -39,8 +39,11 @@ impl Reach {
     ) -> Result<(), ExecuteError> {
         let has_all = |keys: Vec<Key>| keys.iter().all(|key| self.has_key(key));
         let is_allowed = match call {
-            // Clients find the other boards with these.
-            Call::Overview => matches!(method.name, "get_node_state" | "get_cluster_state"),
+            // Clients find the other boards with these, and `roundel status` shows them.
+            Call::Overview | Call::Check(_) => matches!(
+                method.name,
+                "get_node_state" | "get_cluster_state" | "get_node_stats" | "get_data_state"
+            ),
             Call::Put { key, .. }
             | Call::Get { key, .. }
             | Call::Remove { key, .. }

@@ -71,8 +71,11 @@ k--- RPC add_count "params":{"key":"a/n"}
 ---- RPC purge_history "params":["own"]
 "#;
 /// The methods that succeed for the token `b` without parameters.
-const STATES: [&str; 5] = [
+const STATES: [&str; 8] = [
     "get_cluster_state",
+    "get_data_state",
+    "get_health",
+    "get_node_stats",
     "get_file_state",
     "get_history",
     "get_node_state",
