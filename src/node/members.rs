@@ -47,7 +47,7 @@ impl Members {
     }
 
     /// Refreshes the addresses after [`REFRESH_DELAY`].
-    pub fn refresh(&self, handle: Handle) {
+    pub fn refresh(&self, handle: Handle, service: Service<Handle>) {
         if self.refreshing.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -56,6 +56,7 @@ impl Members {
             tokio::time::sleep(REFRESH_DELAY).await;
             members.refreshing.store(false, Ordering::Relaxed);
             if let Ok(Reply::Overview(overview)) = handle.call(Call::Overview).await {
+                service.env().journal.note_names(&overview.members);
                 let addresses = overview.members.iter().filter_map(|m| m.endpoint);
                 *write_lock(&members.addresses) = addresses.map(|endpoint| endpoint.ip()).collect();
             }

@@ -492,7 +492,8 @@ impl Node {
         let (service, mut front) = (self.service.clone(), self.handle.front());
         // A board that resumes alone has no event.
         self.elect();
-        self.members.refresh(self.handle.clone());
+        self.members
+            .refresh(self.handle.clone(), self.service.clone());
         tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
         loop {
             if waiting && belongs && !self.is_fingerprint_pending().await {

@@ -66,8 +66,13 @@ impl Node {
             } => {
                 return Some(RunError::ClonedCard { endpoint });
             }
-            Event::NodeUp(_) | Event::NodeRemoved(..) | Event::Merged { .. } => {
-                self.members.refresh(self.handle.clone());
+            Event::NodeUp(_)
+            | Event::NodeSuspected(_)
+            | Event::NodeDown(_)
+            | Event::NodeRemoved(..)
+            | Event::Merged { .. } => {
+                self.members
+                    .refresh(self.handle.clone(), self.service.clone());
             }
             _ => {}
         }

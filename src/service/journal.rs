@@ -4,12 +4,13 @@
 //! when the process exits. The node records each event of the board; `get_node_events` and the web
 //! page's feed read them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
 use serde::Serialize;
 
-use roundel_base::call::Event;
+use roundel_base::call::{Event, MemberView};
+use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Standing;
@@ -81,6 +82,8 @@ struct JournalState {
     last_number: u64,
     /// Boards that were last reported offline.
     down: BTreeSet<Id>,
+    /// The names of the members, and of the former ones that an entry concerns.
+    names: BTreeMap<Id, Name>,
 }
 
 impl Journal {
@@ -109,6 +112,22 @@ impl Journal {
         let state = self.state();
         let later = state.entries.iter().filter(|entry| entry.number > number);
         later.cloned().collect()
+    }
+
+    /// Remembers the names of the members, which the ring forgets when it removes a board.
+    pub fn note_names(&self, members: &[MemberView]) {
+        let mut state = self.state();
+        let concerned: BTreeSet<Id> = state.entries.iter().filter_map(|it| it.node).collect();
+        state.names.retain(|id, _| concerned.contains(id));
+        state.names.extend(
+            members
+                .iter()
+                .filter_map(|it| Some((it.id, it.name.clone()?))),
+        );
+    }
+
+    pub(crate) fn name_of(&self, board: &Id) -> Option<Name> {
+        self.state().names.get(board).cloned()
     }
 
     fn state(&self) -> MutexGuard<'_, JournalState> {
@@ -223,10 +242,7 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
         ),
         Event::Fingerprint { digits, members } => (
             "fingerprint",
-            format!(
-                "The ring's fingerprint is {digits} (boards: {members}). Compare it on each \
-                 board, then confirm the ring."
-            ),
+            format!("The ring's fingerprint is {digits} (boards: {members})."),
         ),
         Event::Departed => ("departed", "This board has left its ring.".to_owned()),
         Event::NodeAdded(_)

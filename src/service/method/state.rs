@@ -94,11 +94,11 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[Param::optional("after", "an event's sequence number")]),
-        result: "{events: [{number, uptime_ms, time_ms, event, node, text}]}",
+        result: "{events: [{number, uptime_ms, time_ms, event, node, text, name?}]}",
         doc: "Shows recent events in the ring, as observed by this board since it started.",
         run: Run::Here(|env, args| {
             let after = args.number("after", 0, u64::MAX)?;
-            events(&env.journal.after(after.unwrap_or_default()))
+            events(&env.journal, &env.journal.after(after.unwrap_or_default()))
         }),
     },
     Method {
@@ -182,12 +182,27 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
 }
 
 /// Renders the result of `get_node_events`.
-pub(crate) fn events(entries: &[Entry]) -> Outcome {
+pub(crate) fn events(journal: &crate::journal::Journal, entries: &[Entry]) -> Outcome {
+    #[derive(Serialize)]
+    struct Row<'a> {
+        #[serde(flatten)]
+        entry: &'a Entry,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
+    }
     #[derive(Serialize)]
     struct Events<'a> {
-        events: &'a [Entry],
+        events: Vec<Row<'a>>,
     }
-    json(&Events { events: entries })
+    let name_of = |entry: &Entry| Some(journal.name_of(&entry.node?)?.to_string());
+    let events = entries
+        .iter()
+        .map(|entry| Row {
+            entry,
+            name: name_of(entry),
+        })
+        .collect();
+    json(&Events { events })
 }
 
 fn with_overview(reply: Reply, show: impl FnOnce(&Overview) -> Outcome) -> Outcome {

@@ -255,7 +255,11 @@ impl<B: Backend> Service<B> {
     fn write_events(&self, text: &mut String, after: u64) -> Option<u64> {
         let entries = self.env().journal.after(after);
         let last = entries.last()?.number;
-        write_message(text, "events", crate::method::events(&entries));
+        write_message(
+            text,
+            "events",
+            crate::method::events(&self.env().journal, &entries),
+        );
         Some(last)
     }
 }

@@ -21,7 +21,7 @@ let last = 0;
 /** Remembers what boards are called, for events about those that are gone. */
 export function learn(nodes) {
   for (const node of nodes) {
-    if (names.get(node.hash) === called(node)) continue;
+    if (names.get(node.hash) === called(node) || called(node) === short(node.hash)) continue;
     names.set(node.hash, called(node));
     for (const name of log.querySelectorAll(`b[data-id="${CSS.escape(node.hash)}"]`)) say(name, called(node));
   }
@@ -150,7 +150,7 @@ function line(event, uptimeMs) {
   // A board whose clock is not set knows how long ago it was all the same.
   const at = event.time_ms ?? Date.now() - Math.max(0, uptimeMs - event.uptime_ms);
   const name = event.node
-    ? make('b', { 'data-id': event.node }, names.get(event.node) ?? short(event.node)) : null;
+    ? make('b', { 'data-id': event.node }, names.get(event.node) ?? called({ hash: event.node, name: event.name })) : null;
   return make('li', {},
     make('time', { datetime: new Date(at).toISOString(), title: moment(at) }, clock(at)),
     icon(shape, tone), make('p', {}, name, name ? ` ${event.text}` : event.text));
