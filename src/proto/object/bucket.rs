@@ -156,7 +156,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    async fn has_objects(&self, name: &BucketName) -> Result<bool, ObjectError> {
+    pub(super) async fn has_objects(&self, name: &BucketName) -> Result<bool, ObjectError> {
         let listing = self.list(name, &ListRequest::first(1)).await?;
         Ok(!listing.entries.is_empty())
     }

@@ -238,11 +238,18 @@ impl<R: Ring> Objects<R> {
         let Some(default) = self.default_history().await? else {
             return Ok(());
         };
-        if self.nearest::<Settings>(bucket).await?.is_none() {
+        let is_new = self.nearest::<Settings>(bucket).await?.is_none();
+        if is_new {
             self.write_record(Some(bucket), &default, Consistency::Quorum)
                 .await?;
         }
-        self.start_log(bucket, Consistency::Quorum).await
+        self.start_log(bucket, Consistency::Quorum).await?;
+        // Without files, there is nothing for a first pass to add to the log.
+        if is_new && self.has_objects(bucket).await == Ok(false) {
+            self.write_record(Some(bucket), &Totals::default(), Consistency::Quorum)
+                .await?;
+        }
+        Ok(())
     }
 
     async fn start_log(&self, bucket: &BucketName, to: Consistency) -> Result<(), ObjectError> {
