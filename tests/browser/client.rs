@@ -64,16 +64,18 @@ pub fn create(browser: &Browser, screenshot: &str) -> Vec<String> {
     texts.expect("a list of texts")
 }
 
-/// Follows the guided set-up up to its last step, which opens the form for a token.
-fn set_up(browser: &Browser) {
-    let next_step = |label: &str| {
-        browser.wait_for_text("#setup button.strong", label);
-        browser.click("#setup button.strong");
-    };
+/// Chooses the next step of the guided set-up.
+pub fn next_step(browser: &Browser, label: &str) {
+    browser.wait_for_text("#setup button.strong", label);
+    browser.click("#setup button.strong");
+}
+
+/// Takes the first step, past the browser's warning.
+pub fn claim(browser: &Browser) {
     browser.open("http://10.0.0.1:38400/");
     browser.wait_for_text("#verdict", "Needs you");
     browser.capture_page("set-up-1", None);
-    next_step("Set a password");
+    next_step(browser, "Set a password");
     browser.click("#sure-go");
     browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
     browser.click("#details-button");
@@ -82,10 +84,15 @@ fn set_up(browser: &Browser) {
     browser.fill("#door-new", PASSWORD);
     browser.fill("#door-again", PASSWORD);
     browser.click("#door-go");
-    next_step("Use ");
+}
+
+/// Follows the guided set-up, and skips its last step.
+fn set_up(browser: &Browser) {
+    claim(browser);
+    next_step(browser, "Use ");
     browser.fill("#field-zone", "Europe/Berlin");
     browser.save_form();
-    next_step("Notify me");
+    next_step(browser, "Notify me");
     let inbox = Inbox::serve(TcpListener::bind("10.0.0.2:0").unwrap());
     inbox.refusals.store(1, std::sync::atomic::Ordering::SeqCst);
     browser.fill("#field-url", &inbox.url);
@@ -102,13 +109,52 @@ fn set_up(browser: &Browser) {
     inbox.expect("test", "from attic");
     browser.go("overview");
     browser.wait_for_text("#summary-facts", "Problems go to webhook");
-    next_step("Keep history");
+    next_step(browser, "Keep history");
     browser.wait_for_text("#form", "Older releases of roundel cannot open it");
     browser.capture_viewport("set-up-history");
     browser.save_form();
-    browser.wait_for_text("#setup button.strong", "Create a token");
+    browser.wait_for_text("#setup button.strong", "Back up this computer");
     browser.capture_page("set-up-2", None);
-    next_step("Create a token");
+    browser.click("#setup button.plain");
+    browser.wait("its end", "document.getElementById('setup').hidden");
+}
+
+/// Pastes the commands of each kind of credential, with the defaults of its form.
+fn paste_every_command(browser: &Browser) {
+    let home = tempfile::tempdir().unwrap();
+    let key = browser.run("return window.saved");
+    std::fs::write(home.path().join("cluster.key"), key.as_str().unwrap()).unwrap();
+    let paste = |lines: &[String], then: &str| {
+        let (path, lines) = (home.path(), lines.join("\n"));
+        let (is_done, printed) = shell(&format!(
+            "cd {path:?}; export HOME=$PWD XDG_CONFIG_HOME=$PWD RESTIC_PASSWORD=secret
+            curl() {{ command curl -f \"$@\"; }}; (set -ex\n{lines}\n{then})"
+        ));
+        assert!(is_done, "{printed}");
+    };
+    let copy = "roundel status | grep Verified; roundel cp cluster.key ring:files/";
+    for (reach, then) in [("", copy), ("prefix", "roundel status"), ("bucket", copy)] {
+        browser.click("#token-new");
+        browser.fill("#field-name", &format!("pasted{reach}"));
+        if !reach.is_empty() {
+            browser.click(&format!("#field-reach [value={reach}]"));
+        }
+        if reach == "bucket" {
+            browser.fill("#field-bucket", "files");
+        }
+        paste(&create(browser, "token")[1..], then);
+    }
+    browser.click("#s3-new");
+    browser.fill("#field-name", "pasted");
+    paste(&create(browser, "s3-key"), "");
+    let log_in = format!(
+        "roundel logout; typed() {{ echo \"$1\" | \
+           script -qec \"'{ROUNDEL}' login --node 10.0.0.1\" /dev/null; }}
+         typed 'battery staple' | grep 'password is wrong'; typed '{PASSWORD}'; {copy}"
+    );
+    for command in ["#key-command code", "#private-command code"] {
+        paste(&[browser.text(command)], &log_in);
+    }
 }
 
 /// Connects a drive, and lists it with what the page has shown.
@@ -158,6 +204,8 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         set_up(&browser);
         assert!(!shell("roundel put lamp on --node 10.0.0.1").0);
 
+        browser.go("access");
+        browser.click("#token-new");
         browser.fill("#field-name", "Zoë's laptop");
         browser.wait_for_text("#form", "It will be called Zoes-laptop.");
         let token = create(&browser, "token");
@@ -196,5 +244,6 @@ fn fresh_card_gets_token_webhook_and_trigger_from_page_alone() {
         assert!(shell(&token[1]).1.contains("has been revoked"));
         assert!(shell(&hook[1]).1.contains("no such webhook"));
         browser.assert_console_clean();
+        paste_every_command(&browser);
     });
 }

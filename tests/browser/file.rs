@@ -16,7 +16,7 @@ use roundel_test_support::browser::{Browser, ENTER};
 const MARKUP: &str = "<img src=x onerror=window.hit=1>";
 
 /// Writes a file below `folder`, with its parent folders, and returns its path.
-fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+pub fn write(folder: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
     let path = folder.join(name);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, content).unwrap();
@@ -33,11 +33,11 @@ fn drop_paths(browser: &Browser, paths: &[&Path]) {
 }
 
 /// Chooses a file as the button *Upload files* does.
-fn choose(browser: &Browser, path: &Path) {
+pub fn choose(browser: &Browser, path: &Path) {
     browser.append("#file-upload-input", path.to_str().unwrap());
 }
 
-/// Activates the control with this accessible name by keyboard, once it is there.
+/// Activates the control with this accessible name by keyboard, after opening its menu.
 pub fn press(browser: &Browser, label: &str) {
     let control = format!(
         "document.querySelector({:?})",
@@ -47,7 +47,8 @@ pub fn press(browser: &Browser, label: &str) {
         label,
         &format!("!document.querySelector('dialog[open]') && {control}"),
     );
-    browser.run(&format!("{control}.focus()"));
+    let toggle = format!("{control}.closest('.menu > div')?.previousElementSibling");
+    browser.run(&format!("{toggle}?.click(); {control}.focus()"));
     browser.press(&[ENTER]);
 }
 
@@ -126,9 +127,9 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     browser.click("#file-crumbs li:nth-child(2) a");
 }
 
-fn cancel_slow_upload(browser: &Browser, local: &Path) {
+fn interrupt_and_cancel_upload(browser: &Browser, local: &Path) {
     let throttle = |bytes_per_s: i32| {
-        let conditions = json!({"offline": false, "latency": 0, "downloadThroughput": -1,
+        let conditions = json!({"offline": bytes_per_s == 0, "latency": 0, "downloadThroughput": -1,
             "uploadThroughput": bytes_per_s});
         browser.devtools("Network.emulateNetworkConditions", conditions);
     };
@@ -139,6 +140,12 @@ fn cancel_slow_upload(browser: &Browser, local: &Path) {
         browser.wait_for_text("#file-jobs", text);
     }
     browser.capture_viewport("files-upload");
+    browser.assert_console_clean();
+    throttle(0);
+    browser.wait_for_text("#file-jobs", "The upload continues when");
+    throttle(100_000);
+    browser.wait_for_text("#file-jobs", " left");
+    browser.console_errors();
     press(browser, "Cancel: Upload to photos");
     browser.wait_for_text("#file-done", "cancelled: 0 of 1 file");
     throttle(-1);
@@ -155,7 +162,7 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         browser.click("a[href='#/files']");
         create_bucket(&browser, "Photos");
         upload_and_replace(&browser, local.path());
-        cancel_slow_upload(&browser, local.path());
+        interrupt_and_cancel_upload(&browser, local.path());
 
         for key in ["a//b", "a/", ".."] {
             put(board, key);
@@ -408,12 +415,14 @@ fn owner_decides_who_reads_files_and_stored_page_cannot_act_as_owner() {
         browser.capture_page("files-visitor", None);
         browser.open("https://10.0.0.1:38400/presentation#/data/files/photos/");
         wait_for_rows(&browser, &["page.html"]);
+        press(&browser, "Actions for this folder");
         browser.click("#file-public");
         answer(&browser, "Make photos public?", "#sure-go");
         browser.wait_for_text("#file-public", "Make private");
         visit();
         wait_for_rows(&browser, &["page.html"]);
-        assert_eq!(browser.text("#file-rows .acts"), "Download");
+        press(&browser, "Actions for page.html");
+        assert_eq!(browser.text("#file-rows .menu"), "Download");
     });
 }
 

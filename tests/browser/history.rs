@@ -18,7 +18,7 @@ const PHOTO: &str = "<svg xmlns='http://www.w3.org/2000/svg' width='900' height=
 fn click(browser: &Browser, text: &str) {
     let button = format!(
         "[...document.querySelectorAll('button')].find((it) => it.textContent === {text:?} \
-         && it.checkVisibility())"
+         && (it.closest('.menu') ?? it).checkVisibility())"
     );
     browser.wait(
         text,

@@ -154,6 +154,11 @@ fn page_fits_all_screen_sizes_in_light_and_dark() {
         let mut ring = ring_with_files();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
+        browser.resize(1_440, 900);
+        let is_cut = "const name = document.getElementById('name');
+            name.textContent = 'adventurous-woodpecker';
+            return name.scrollWidth > name.clientWidth";
+        assert_eq!(browser.run(is_cut), false);
         for (width, height) in [(1_440, 900), (768, 1_024), (390, 844), (360, 740)] {
             browser.resize(width, height);
             in_each_view(&browser, |name| {

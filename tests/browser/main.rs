@@ -5,6 +5,7 @@
 //! `target/browser`. Needs root, iproute2, chromium and chromium-driver, and fails if any is
 //! missing.
 
+mod backup;
 mod bucket;
 mod canned;
 mod check;
@@ -19,6 +20,7 @@ mod machine;
 mod merged;
 mod message;
 mod owner;
+mod photo;
 mod process;
 mod remote;
 mod ring;

@@ -1,5 +1,6 @@
 //! A board on another host, which the browser reaches over a cable as 10.0.0.1.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
@@ -15,11 +16,17 @@ pub struct RemoteBoard {
     /// The board's thread ends when this is dropped, and the board with it.
     running: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
+    pub data_dir: PathBuf,
 }
 
 impl RemoteBoard {
     /// Starts the board, and gives the calling thread's namespace the address 10.0.0.2.
     pub fn start() -> Self {
+        Self::start_ring(&["attic"])
+    }
+
+    /// The same, with further boards on the next ports.
+    pub fn start_ring(names: &'static [&str]) -> Self {
         let laptop = gettid();
         let (started, is_started) = channel();
         let (running, is_running) = channel::<()>();
@@ -31,12 +38,14 @@ impl RemoteBoard {
                 "address add 10.0.0.1/24 dev lan0",
                 "link set lan0 up",
             ]);
-            started.send(()).expect("the laptop waits");
+            started.send(PathBuf::new()).expect("the laptop waits");
             is_running
                 .recv()
                 .expect("the laptop's end of the cable is up");
-            let _ring = Ring::with_owner_code("lan0", &["attic"], "0123-4567");
-            started.send(()).expect("the laptop waits");
+            let ring = Ring::with_owner_code("lan0", names, "0123-4567");
+            started
+                .send(ring.boards()[0].data_dir())
+                .expect("the laptop waits");
             let _ = is_running.recv();
         });
         is_started.recv().expect("the cable is there");
@@ -47,8 +56,8 @@ impl RemoteBoard {
             "link set lan1 up",
         ]);
         running.send(()).expect("the board waits");
-        is_started.recv().expect("the board runs");
         RemoteBoard {
+            data_dir: is_started.recv().expect("the board runs"),
             running: Some(running),
             thread: Some(thread),
         }

@@ -17,8 +17,9 @@ const SOURCES: &str = "web/assets";
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
     health.js owner.js failover.js key.js space.js check.js machine.js board.js cards.js \
     image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js bucket.js \
-    privacy.js notify.js retention.js access.js setup.js object.js total.js summary.js listing.js \
-    viewer.js job.js upload.js change.js undo.js earlier.js drive.js file.js site-form.js site.js \
+    privacy.js notify.js retention.js access.js object.js restic.js computer.js total.js \
+    summary.js setup.js listing.js viewer.js job.js transfer.js upload.js change.js undo.js \
+    earlier.js drive.js menu.js exif.js thumbnail.js row.js file.js site-form.js site.js \
     remedy.js verdict.js page.js";
 
 fn read(name: &str) -> Result<String, String> {

@@ -2,6 +2,7 @@
 
 mod address;
 mod home;
+mod page;
 
 use std::thread;
 use std::time::{Duration, Instant};

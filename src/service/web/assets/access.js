@@ -16,7 +16,7 @@ const REFRESH_MS = 3000;
 const NAME = { name: 'name', label: 'Name', spelling: 'name', hint: 'Who or what will use it.' };
 const SCOPES = [['write', 'Read and write'], ['read', 'Read only'], ['admin', 'Everything, like the owner']];
 const PROGRAMS = [['restic', 'restic, or another S3 program'], ['rclone', 'rclone']];
-const REACHES = [['prefix', 'Keys with a prefix, and no files'], ['bucket', 'One bucket'], ['all', 'All keys, files and scripts']];
+const REACHES = [['all', 'A computer: all keys, files and scripts'], ['prefix', 'A sensor: keys with a prefix, and no files'], ['bucket', 'An app: one bucket']];
 /** This board's address and id. A name such as roundel.local may lead to another board next time. */
 let address = location.host;
 let id = '';
@@ -44,7 +44,7 @@ export function show({ hash, addr, port }) {
 /** Returns the start of URLs for other programs. Plain HTTP spares them the self-signed certificate. */
 export const origin = () => `${isPrivateRing() ? 'https' : 'http'}://${host()}`;
 
-const host = () => failover.address() ?? address;
+export const host = () => failover.address() ?? address;
 
 const isPrivateRing = () => /** @type {{private_ring?: boolean}} */ (owner.current()).private_ring === true;
 
@@ -144,7 +144,7 @@ export function newS3Key(proposed) {
 }
 
 /** @param {string} bucket */
-async function isRestic(bucket) {
+export async function isRestic(bucket) {
   const page = await call('_list_objects', { bucket, prefix: 'keys/', limit: 1 }).catch(() => null);
   return /^keys\/[\da-f]{64}$/.test(page?.objects[0]?.key);
 }
@@ -165,7 +165,7 @@ function s3Commands({ access_key: access, secret_key: secret }, bucket, isRead, 
     copyable(`${rclone} ${isRead ? `ls roundel:${bucket}` : `copy Documents roundel:${bucket}/Documents`}`)];
 }
 
-export function newToken() {
+function newToken() {
   /** @type {(reach: string) => (values: any) => boolean} */
   const only = (reach) => (values) => values.scope !== 'admin' && values.reach === reach;
   edit({

@@ -5,7 +5,7 @@ import { bytes, keyText, many, moment, say } from './word.js';
 import { byId, copyable } from './dom.js';
 import { ask, choose, edit, reveal } from './dialog.js';
 import { each, run } from './job.js';
-import { LIST_ENTRIES_MAX, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
+import { LIST_ENTRIES_MAX, isMarker, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
 import * as access from './access.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
@@ -47,9 +47,13 @@ export function newBucket() {
 export function newFolder({ bucket, key }) {
   edit({
     title: 'New folder',
-    word: 'Open',
-    fields: [{ name: 'name', label: 'Name', hint: 'The folder is kept once you upload a file to it.' }],
-    submit: async ({ name }) => router.go(routeOf({ bucket, key: key + withSlash(name) })),
+    word: 'Create',
+    fields: [{ name: 'name', label: 'Name' }],
+    async submit({ name }) {
+      const folder = { bucket, key: key + withSlash(name) };
+      if ((await listFirst(folder, 1)).objects.length === 0) await call('_put_object', { ...folder, text: '' });
+      router.go(routeOf(folder));
+    },
   });
 }
 
@@ -154,9 +158,9 @@ export function removeFile(file) {
  */
 export async function removeFolder(folder) {
   const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
-  const files = listing?.objects ?? [];
+  const files = listing?.objects.filter((it) => !isMarker(it)) ?? [];
   const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
-  const text = listing && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${retention.consequence(folder.bucket)}`;
+  const text = listing && !listing.next && files.length === 0 ? 'It is empty.' : `This removes ${listing ? contents : 'all its files'} from every board. ${retention.consequence(folder.bucket)}`;
   ask(`Remove ${titleOf(folder)}?`, [text], 'Remove', () => {
     run(`Remove ${titleOf(folder)}`, async (job) => {
       const outcome = await forEachFile([{ place: folder }], job, 'removed', (file) => call('_remove_object', file));
@@ -211,9 +215,9 @@ async function forEachFile(items, job, participle, work) {
   try {
     for (const { place, kind } of items) {
       for await (const entries of kind === 'file' ? [[place]] : pagesOf(place, job.signal)) {
-        await each(entries.map((it) => it.key), CALLS_AT_ONCE, job.signal, async (key) => {
-          await work({ bucket: place.bucket, key });
-          done += 1;
+        await each(/** @type {{key: string}[]} */ (entries), CALLS_AT_ONCE, job.signal, async (entry) => {
+          await work({ bucket: place.bucket, key: entry.key });
+          if (!isMarker(entry)) done += 1;
           job.report(`${progress()} …`);
         });
       }
@@ -221,5 +225,6 @@ async function forEachFile(items, job, participle, work) {
   } catch (error) {
     throw error instanceof Failure && done > 0 ? new Failure(`Stopped with ${progress()}. ${error.message}`) : error;
   }
-  return `${job.signal.aborted ? 'Cancelled: ' : ''}${progress()}.`;
+  if (job.signal.aborted) return `Cancelled: ${progress()}.`;
+  return done ? `${progress()}.` : `${many(items.length, 'empty folder')} ${participle}.`;
 }

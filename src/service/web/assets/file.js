@@ -1,14 +1,17 @@
 // The Files view: the buckets, or one folder a page at a time. The route names the folder.
 
 import { Failure, call } from './wire.js';
-import { bytes, count, draw, keyText, make, many, minute, moment, say } from './word.js';
-import { button, byId, render, report } from './dom.js';
-import { folderOf, routeOf, titleOf, urlOf, zipUrlOf } from './object.js';
+import { count, keyText, make, many, moment, say } from './word.js';
+import { byId, render, report } from './dom.js';
+import { folderOf, routeOf, zipUrlOf } from './object.js';
 import { matcher, rowsOf, sort } from './listing.js';
 import { forgetTotal, totalOf } from './total.js';
-import { tagOf, view } from './viewer.js';
+import { NO_NAME, rowOf } from './row.js';
+import { isPicture } from './thumbnail.js';
+import { view } from './viewer.js';
 import * as access from './access.js';
 import * as change from './change.js';
+import * as computer from './computer.js';
 import * as drive from './drive.js';
 import * as earlier from './earlier.js';
 import * as job from './job.js';
@@ -24,18 +27,12 @@ import * as upload from './upload.js';
  * @typedef {import('./listing.js').Row} Row
  */
 
-const PAGE_ROWS = innerWidth < 700 ? 20 : 50;
+const [PAGE_ROWS, PAGE_TILES] = [50, 120];
 /** The folder is loaded again after this time, or later if loading it is slow. */
 const REFRESH_MS = 2000;
 const TYPING_MS = 250;
 /** Only `/cas/chunks` writes to this bucket. */
 const CHUNK_BUCKET = 'cas';
-const NO_NAME = '(no name)';
-const ICONS = {
-  bucket: 'M4 6c0-4 16-4 16 0s-16 4-16 0l2 13c0 3 12 3 12 0l2-13',
-  folder: 'M3 5h7l2 3h9v11H3z',
-  file: 'M6 3h8l5 5v13H6zM14 3v5h5',
-};
 /** @type {Place} */
 let folder = { bucket: '', key: '' };
 /** @type {?Bucket[]} Those that the reader may list. Null until they are known. */
@@ -43,6 +40,9 @@ let buckets = null;
 /** @type {?Row[]} The sorted rows. Null until the first ones have arrived. */
 let rows = null;
 let isComplete = false;
+let isGrid = false;
+/** @type {?boolean} The user's choice for this bucket. Without one, a folder of mostly pictures is a grid. */
+let wantsGrid = null;
 /** The index of the first row that is shown. */
 let first = 0;
 /** @type {Set<string>} The names of the selected rows of this page. */
@@ -55,7 +55,8 @@ let loads = 0;
 
 const [search, order, selectAll] = /** @type {HTMLInputElement[]} */ (['file-search', 'file-order', 'file-all'].map(byId));
 const isShown = () => router.isShown('files');
-const shownRows = () => rows?.slice(first, first + PAGE_ROWS) ?? [];
+const pageRows = () => (isGrid ? PAGE_TILES : PAGE_ROWS);
+const shownRows = () => rows?.slice(first, first + pageRows()) ?? [];
 const selection = () => shownRows().filter((it) => selected.has(it.name));
 const currentBucket = () => buckets?.find((it) => it.name === folder.bucket);
 const mayChange = (bucket = folder.bucket) => owner.writes() && bucket !== CHUNK_BUCKET && !earlier.isShown();
@@ -78,6 +79,12 @@ export function start() {
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
   byId('file-drive').onclick = drive.connect;
   byId('file-connect').onclick = () => access.newS3Key('backup');
+  byId('file-computer').onclick = () => computer.backUp();
+  byId('file-sheet').onclick = computer.chooseSheet;
+  byId('file-layout').onclick = () => {
+    wantsGrid = !isGrid;
+    showRows();
+  };
   byId('file-back').onclick = () => turn(-1);
   byId('file-on').onclick = () => turn(1);
   byId('file-remove').onclick = () => change.removeAll(selection());
@@ -126,7 +133,10 @@ function acceptDrops() {
 export async function load() {
   const wanted = folderOf(router.subpath());
   if (routeOf(wanted) !== routeOf(folder)) {
-    if (wanted.bucket !== folder.bucket) earlier.leave();
+    if (wanted.bucket !== folder.bucket) {
+      earlier.leave();
+      wantsGrid = null;
+    }
     [folder, search.value] = [wanted, ''];
     reset();
   }
@@ -144,7 +154,7 @@ function reset() {
 
 /** @param {number} pages */
 function turn(pages) {
-  first += pages * PAGE_ROWS;
+  first += pages * pageRows();
   showRows();
   byId('file-path').focus();
 }
@@ -223,13 +233,13 @@ function select(chosen, isSelected) {
 }
 
 function showSelection() {
-  const [shown, names] = [shownRows(), selection().map((it) => it.name)];
+  const [shown, names, total] = [shownRows(), selection().map((it) => it.name), rows?.length ?? 0];
   for (const name of selected) if (!names.includes(name)) selected.delete(name);
   byId('file-rows').querySelectorAll('input').forEach((box, at) => { box.checked = selected.has(shown[at].name); });
   byId('file-selection').hidden = folder.bucket === '' || shown.length === 0 || earlier.isShown();
   selectAll.checked = names.length === shown.length;
   selectAll.indeterminate = names.length > 0 && !selectAll.checked;
-  say(byId('file-selected'), names.length ? `${count(names.length)} selected` : 'Select all on this page');
+  say(byId('file-selected'), names.length ? `${count(names.length)} selected` : total > shown.length ? 'Select this page' : 'Select all');
   for (const id of ['file-move', 'file-remove']) byId(id).hidden = names.length === 0 || !mayChange();
   say(byId('file-zip'), names.length ? 'Download as ZIP' : 'Download this folder');
   byId('file-zip').setAttribute('href', zipUrlOf(folder, names));
@@ -244,6 +254,9 @@ function showControls() {
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
   byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
   byId('file-drive').hidden = byId('file-connect').hidden;
+  for (const id of ['file-computer', 'file-sheet']) byId(id).hidden = !isKeyed || !owner.rules();
+  byId('file-more').hidden = !bucket || !owner.writes();
+  byId('file-layout').hidden = !bucket;
   byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
   byId('file-access').hidden = !bucket?.public;
   render(byId('file-crumbs'), folder, crumbs);
@@ -262,23 +275,32 @@ function crumbs() {
 
 function showRows() {
   const total = rows?.length ?? 0;
-  while (first > 0 && first >= total) first -= PAGE_ROWS;
+  isGrid = wantsGrid ?? 2 * (rows?.filter(isPicture).length ?? 0) > total;
+  first -= first % pageRows();
+  while (first > 0 && first >= total) first -= pageRows();
   const shown = shownRows();
   const body = byId('file-rows');
+  /** @param {string} label */
+  const labelled = (label) => [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === label);
+  const openMenu = body.querySelector('[aria-expanded=true]')?.getAttribute('aria-label');
   const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute('aria-label') : undefined;
-  render(body, [shown, owner.writes(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map(rowOf));
+  render(body, [shown, isGrid, owner.writes(), earlier.current(), Boolean(retention.of(folder.bucket))], () => shown.map((row) => rowOf(row, {
+    isTile: isGrid, mayChange: mayChange(row.place.bucket), onSelect: (isSelected) => select([row], isSelected), onView: () => view(rows ?? [], row.name),
+  })));
+  // A refresh leaves an open menu open.
+  if (openMenu) labelled(openMenu)?.setAttribute('aria-expanded', 'true');
   if (focused && !body.contains(document.activeElement)) {
-    const same = [...body.querySelectorAll('a, button, input')].find((it) => it.getAttribute('aria-label') === focused);
-    /** @type {HTMLElement} */ (same ?? byId('file-path')).focus({ preventScroll: true });
+    /** @type {HTMLElement} */ (labelled(focused) ?? byId('file-path')).focus({ preventScroll: true });
   }
   byId('file-table').hidden = total === 0;
-  byId('file-table').classList.toggle('versioned', Boolean(retention.of(folder.bucket)));
+  byId('file-table').className = `files ${isGrid ? 'tiles' : 'lines'}`;
+  say(byId('file-layout'), isGrid ? 'List' : 'Grid');
   report('file-empty', rows?.length === 0 ? emptyText() : '');
-  const range = total > PAGE_ROWS ? `${count(first + 1)} to ${count(first + shown.length)} of ` : '';
+  const range = total > pageRows() ? `${count(first + 1)} to ${count(first + shown.length)} of ` : '';
   say(byId('file-range'), !isComplete ? 'Loading …' : total ? range + many(total, folder.bucket === '' ? 'bucket' : 'item') : '');
-  byId('file-pager').hidden = total <= PAGE_ROWS;
+  byId('file-pager').hidden = total <= pageRows();
   byId('file-back').toggleAttribute('disabled', first === 0);
-  byId('file-on').toggleAttribute('disabled', first + PAGE_ROWS >= total);
+  byId('file-on').toggleAttribute('disabled', first + pageRows() >= total);
   showSelection();
 }
 
@@ -290,33 +312,4 @@ function emptyText() {
   if (!owner.writes()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'
     : `There is no bucket named ${keyText(folder.bucket, 63)}. Choose Buckets to see those that exist.`;
-}
-
-/** @param {Row} row */
-function rowOf(row) {
-  const { kind, place, name, size, timeMs } = row;
-  const isFile = kind === 'file';
-  const text = keyText(name, 100) || NO_NAME;
-  /** @type {(label: string, action: (place: Place) => unknown) => HTMLElement} */
-  const act = (label, action) => button(label, () => action(place), 'plain', `${label} ${text}`);
-  const isPast = earlier.isShown();
-  const actions = row.tag === 'Removed' ? [] : [
-    (isFile || !isPast) && make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
-    isFile && owner.writes() && !isPast && act('Share link', change.share),
-    isFile && retention.of(place.bucket) && act('Versions', earlier.showVersions),
-    isPast && act('Restore', (it) => earlier.restore(it)),
-    kind !== 'bucket' && mayChange() && act('Rename', isFile ? change.renameFile : change.renameFolder),
-    mayChange(place.bucket) && act('Remove', isFile ? change.removeFile : change.removeFolder),
-  ];
-  const box = kind === 'bucket' || isPast ? null : make('input', { type: 'checkbox', 'aria-label': `Select ${text}` });
-  box?.addEventListener('change', () => select([row], box.checked));
-  const title = tagOf(row) ? button('', () => view(rows ?? [], name), 'plain', `View ${text}`)
-    : make(isFile ? 'span' : 'a', isFile ? {} : { href: `#/${routeOf(place)}`, 'aria-label': `Open ${text}` });
-  title.append(draw('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true' }, draw('path', { d: ICONS[kind] })), make('bdi', {}, text));
-  return make('tr', { role: 'row', class: kind },
-    make('th', { role: 'rowheader', scope: 'row', title: titleOf(place) },
-      make('div', {}, box, title, row.tag ? make('small', { class: 'pill' }, row.tag) : null)),
-    make('td', { role: 'cell', class: 'number' }, size === undefined ? null : bytes(size)),
-    make('td', { role: 'cell' }, timeMs ? minute(timeMs) : null),
-    make('td', { role: 'cell', class: 'acts' }, ...actions.filter(Boolean)));
 }

@@ -1,7 +1,7 @@
 // Loads, searches and sorts the rows of a folder. A board lists in byte order, so the page needs all of them.
 
 import { call } from './wire.js';
-import { LIST_ENTRIES_MAX } from './object.js';
+import { LIST_ENTRIES_MAX, isMarker } from './object.js';
 
 /**
  * @typedef {import('./object.js').Place} Place
@@ -11,6 +11,7 @@ import { LIST_ENTRIES_MAX } from './object.js';
  * @property {string} name
  * @property {number} [size]
  * @property {number} [timeMs]
+ * @property {string} [etag]
  * @property {string} [tag] A word that is shown beside the name of a bucket.
  */
 
@@ -48,8 +49,8 @@ export async function* rowsOf({ bucket, key: prefix }, search, past) {
     const page = await (isTrash ? call('_list_versions', { ...params, removed: true }) : call('_list_objects', { ...params, degraded: true, as_of: timeMs, partial: isPartial }));
     if ('thinned' in page) past.isThinned = true;
     const files = isTrash ? page.versions.map((it) => ({ ...row('file', it.key, `version=${it.version}`), size: it.size, timeMs: it.removed_ms }))
-      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, timeMs: it.time_ms }));
-    yield [...page.folders.map((key) => row('folder', key)), ...files].filter(matcher(search));
+      : page.objects.map((it) => ({ ...row('file', it.key, timeMs ? `as_of=${timeMs}${isPartial ? '&partial=true' : ''}` : undefined), size: it.size, etag: it.etag, timeMs: it.modified_ms ?? it.time_ms }));
+    yield [...page.folders.map((key) => row('folder', key)), ...files.filter((it) => !isMarker({ key: it.place.key, size: it.size }))].filter(matcher(search));
     after = page.next ?? undefined;
   } while (after !== undefined);
 }

@@ -6,12 +6,18 @@ import { keyText } from './word.js';
 /**
  * @typedef {{bucket: string, key: string, query?: string}} Place A file, or a folder if the key is a
  * prefix. The list of buckets has an empty `bucket`. The query selects an earlier version.
- * @typedef {{key: string, size: number, time_ms: number}} Entry
+ * @typedef {{key: string, size: number, etag: string, time_ms: number, modified_ms?: number}} Entry
  * @typedef {{objects: Entry[], folders: string[], next: ?string}} Listing
  */
 
 /** The most entries that a board lists at once. */
 export const LIST_ENTRIES_MAX = 1000;
+
+/**
+ * Returns whether a file only keeps a folder in existence, as on the drive and in S3.
+ * @param {{key: string, size?: number}} file
+ */
+export const isMarker = ({ key, size }) => size === 0 && key.endsWith('/');
 
 /** @param {string} path */
 const encode = (path) => path.split('/').map(encodeURIComponent).join('/');

@@ -79,7 +79,7 @@ if (!owner.isLocked) {
   check.start();
   space.start(showAll);
   notify.start(summary.show);
-  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary, failover]) part.start();
+  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

@@ -69,12 +69,13 @@ export function consequence(bucket) {
 
 /**
  * Returns the field with which a new bucket gets history.
+ * @param {boolean} [isProposed] By default, history is proposed if it needs no upgrade.
  * @returns {import('./dialog.js').Field}
  */
-export const keepField = () => ({
+export const keepField = (isProposed = state?.raised) => ({
   name: 'keep',
   label: 'Removed and replaced files',
-  value: state?.raised ? String(KEEP_S) : '0',
+  value: isProposed ? String(KEEP_S) : '0',
   options: [['0', 'Are gone at once'], [String(KEEP_S), 'Can be restored for 30 days']],
   hint: state?.raised ? undefined : `Restoring needs history. ${UPGRADE}`,
   when: ({ bucket }) => owner.rules() && !state?.default_keep_s && !of(bucket),

@@ -2,19 +2,30 @@
 
 import { poll } from './wire.js';
 import { make } from './word.js';
-import { button, byId, render } from './dom.js';
-import * as access from './access.js';
+import { button, byId, render, report } from './dom.js';
+import { forgetTotal } from './total.js';
+import * as computer from './computer.js';
 import * as key from './key.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
+import * as summary from './summary.js';
 import * as zone from './zone.js';
 
 /** Remembers in this browser that the optional steps were done or skipped. */
 const FINISHED = 'roundel-set-up';
-/** @type {?{hasZone: boolean, hasTarget: boolean, hasClient: boolean}} Known only to the owner. */
+const POLL_MS = 3000;
+/** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean}} Known only to the owner. */
 let optional = null;
+/** @type {Set<number>} */
+const skipped = new Set();
+/** Returns the bucket that is watched, while no backup has arrived. */
+const awaited = () => (optional?.hasBackup === false ? notify.expectedBuckets()[0] : undefined);
+
+export function start() {
+  setInterval(() => router.isShown('overview') && awaited() && load(), POLL_MS);
+}
 
 /** Whether the optional steps were done or skipped. */
 let isFinished = false;
@@ -27,10 +38,15 @@ try {
 /** Finds out which of the optional steps are done. */
 export async function load() {
   if (owner.rules() && !isFinished) {
-    const [program, made] = await Promise.all([poll('get_program'), poll('_get_credentials'), notify.load(), retention.load()]);
-    const hasTarget = Boolean(notify.targets()?.length);
-    if (program && made) optional = { hasZone: Boolean(program.zone), hasTarget, hasClient: made.tokens.length + made.hooks.length > 0 };
-    if (optional?.hasZone && hasTarget && retention.isUsed() && optional.hasClient) finish();
+    const [program] = await Promise.all([poll('get_program'), notify.load(), retention.load()]);
+    const buckets = notify.expectedBuckets();
+    const filled = buckets[(await Promise.all(buckets.map((it) => computer.hasBackup(it).catch(() => false)))).indexOf(true)];
+    if (filled && awaited()) {
+      report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Files.`);
+      forgetTotal(filled);
+      summary.load();
+    }
+    if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled) };
   }
   show();
 }
@@ -57,16 +73,18 @@ export function show() {
     [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', notify.add],
     [retention.isUsed(), 'Protect your files from mistakes', 'Replicas do not help when you, a sync or malware removes the wrong files. With history, you can undo that for 30 days.',
       'Keep history', () => retention.recommend(load)],
-    [optional?.hasClient === true, 'Connect a computer or a sensor', 'Programs use a token, and simple devices a webhook.', 'Create a token',
-      () => { router.go('access'); access.newToken(); }],
+    [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one block into a terminal, and your files are backed up every day.',
+      awaited() ? 'Show the steps again' : 'Back up this computer', () => computer.backUp(awaited())],
   ];
-  const next = steps.findIndex(([isDone]) => !isDone);
+  const next = steps.findIndex(([isDone], at) => !isDone && !skipped.has(at));
+  if (next < 0 && !isFinished) finish();
+  const skip = () => (isOwner && next > 0 ? skipped.add(next) && show() : finish());
   const isRequired = next === 0 ? session.access === 'provisional' || !isFinished : next === 1;
   const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 1 && isOwner && optional !== null));
   byId('setup').hidden = !isShown;
-  render(byId('setup-steps'), [steps, isShown], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
+  render(byId('setup-steps'), [steps, next, isShown], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
     { class: isDone ? 'finished' : null, 'aria-current': at === next && 'step' },
     make('div', {}, make('b', {}, title, isDone ? make('span', { class: 'unseen' }, ' (done)') : null), at === next ? make('p', { class: 'quiet' }, text) : null),
-    at === next && session.access === 'keyed' ? button('Skip the rest', finish, 'plain') : null,
+    at === next && session.access === 'keyed' ? button('Skip', skip, 'plain') : null,
     at === next ? button(label, action, 'strong') : null)));
 }

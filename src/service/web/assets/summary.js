@@ -85,7 +85,7 @@ export function show() {
       total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
     return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: expected?.stale, mayWatch: notify.targets() !== undefined };
   });
-  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Connect a backup program under Files.' : 'Log in to see them.';
+  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Files.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
     make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: isStale ? 'fault' : 'quiet' }, text)),
     mayWatch ? button('Watch…', () => notify.askForDays(bucket), 'plain', `Watch ${bucket}`) : null)),

@@ -1,12 +1,12 @@
 // Uploads files and folders that the user chose or dropped, and asks before it replaces any.
 
-import { Failure, failureOf } from './wire.js';
+import { Failure } from './wire.js';
 import { bytes, count, duration, keyText, many } from './word.js';
 import { choose } from './dialog.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf, urlOf } from './object.js';
+import { send, untilWritable } from './transfer.js';
 import * as retention from './retention.js';
-import * as space from './space.js';
 
 /**
  * @typedef {import('./object.js').Place} Place
@@ -88,7 +88,8 @@ function enqueue(folder, find) {
     await Promise.race([earlier, new Promise((resolve) => { job.signal.onabort = resolve; })]);
     job.report('Preparing …');
     const found = await find(job.signal);
-    if (found.length === 0 && !job.signal.aborted) throw new Failure('There are no files to upload. Empty folders are not stored.');
+    if (found.length === 0 && !job.signal.aborted) throw new Failure('There are no files to upload. For an empty folder, choose New folder.');
+    await untilWritable(job.signal, job.report);
     const sources = job.signal.aborted ? [] : await approved(folder, found, job.signal);
     return sources.length === 0 ? 'Upload cancelled.' : sendAll(folder, sources, job);
   });
@@ -153,21 +154,21 @@ async function sendAll({ bucket, key }, sources, job) {
   const total = sources.reduce((sum, it) => sum + it.file.size, 0);
   /** @type {string[]} */
   const failures = [];
-  let [sent, stored] = [0, 0];
+  let [sent, stored, waiting] = [0, 0, ''];
   const samples = [{ ms: performance.now(), sent }];
   const timer = setInterval(() => {
     const ms = performance.now();
     samples.push({ ms, sent });
     while (samples.length > 2 && ms - samples[0].ms > RATE_WINDOW_MS) samples.shift();
-    const perMs = (sent - samples[0].sent) / (ms - samples[0].ms);
+    const perMs = Math.max(0, sent - samples[0].sent) / (ms - samples[0].ms);
     const left = sent >= total ? 'storing' : perMs > 0 ? `${duration((total - sent) / perMs + 999)} left` : 'waiting for the board';
     const files = sources.length > 1 ? `${count(stored)} of ${many(sources.length, 'file')}` : keyText(sources[0].path, 60);
-    job.report(`${files} · ${bytes(sent)} of ${bytes(total)} · ${bytes(perMs * 1000)}/s · ${left}`, sent / total || 0);
+    job.report(`${files} · ${bytes(sent)} of ${bytes(total)} · ${waiting || `${bytes(perMs * 1000)}/s · ${left}`}`, sent / total || 0);
   }, REPORT_MS);
   await each(sources, FILES_AT_ONCE, job.signal, async ({ path, file }) => {
     if (failures.length >= FAILURES_MAX) return;
     try {
-      await send(urlOf({ bucket, key: key + path }), file, job.signal, (more) => { sent += more; });
+      await send(urlOf({ bucket, key: key + path }), file, job.signal, (more) => { sent += more; }, (reason) => { waiting = reason; });
       stored += 1;
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
@@ -178,36 +179,4 @@ async function sendAll({ bucket, key }, sources, job) {
   const outcome = `${count(stored)} of ${many(sources.length, 'file')} uploaded.`;
   if (failures.length > 0) throw new Failure(`${outcome} ${failures.join(' ')}`);
   return `Upload cancelled: ${outcome}`;
-}
-
-/**
- * Stores one file. Unlike `fetch`, XMLHttpRequest reports the progress of a request's body.
- * @param {string} url
- * @param {File} file
- * @param {AbortSignal} signal
- * @param {(bytes: number) => void} onSent Receives the bytes sent since its last call.
- * @returns {Promise<void>}
- */
-function send(url, file, signal, onSent) {
-  return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest();
-    const abort = () => request.abort();
-    let reported = 0;
-    request.upload.onprogress = ({ loaded }) => {
-      onSent(loaded - reported);
-      reported = loaded;
-    };
-    request.onloadend = () => {
-      signal.removeEventListener('abort', abort);
-      if (request.status >= 200 && request.status < 300) resolve();
-      else if (request.response?.error) reject(failureOf(request.response.error));
-      // A browser may discard a refusal that arrives while it is still sending.
-      else if (file.size > space.roomBytes()) reject(new Failure(`Only ${bytes(space.roomBytes())} of room is left. Remove some files first.`));
-      else reject(new Failure('The transfer was interrupted. Check that the board is online and the file is readable, then try again.'));
-    };
-    signal.addEventListener('abort', abort);
-    request.open('PUT', url);
-    request.responseType = 'json';
-    request.send(file);
-  });
 }

@@ -1,7 +1,7 @@
 // Shows photos, videos, sound and text. A file is only ever the source of a media element or the
 // text of a `pre`, so no stored HTML or SVG can run.
 
-import { bytes, count, keyText, make, say } from './word.js';
+import { bytes, count, keyText, make, minute, say } from './word.js';
 import { byId, report } from './dom.js';
 import { urlOf } from './object.js';
 
@@ -33,7 +33,7 @@ export function view(rows, name) {
   /** @param {number} by */
   const step = (by) => {
     at = (at + by + files.length) % files.length;
-    say(byId('viewer-place'), `${count(at + 1)} of ${count(files.length)}`);
+    say(byId('viewer-place'), `${count(at + 1)} of ${count(files.length)} · ${bytes(files[at].size)} · ${minute(files[at].timeMs ?? 0)}`);
     show(files[at]);
   };
   byId('viewer-back').onclick = () => step(-1);

@@ -1,0 +1,94 @@
+// Sends one file, and sends it again after a gap in the network or the failure of a board.
+
+import { Failure, ask, failureOf } from './wire.js';
+import { bytes } from './word.js';
+import * as failover from './failover.js';
+import * as space from './space.js';
+
+/** A board that has lost its power closes no connection, so a transfer without progress ends after this time. */
+const SILENCE_MS_MAX = 60000;
+const PAUSE_MS = 3000;
+/** Attempts while a board answers. Their growing pauses outlast the minute that a failover can take. */
+const ATTEMPTS_MAX = 8;
+const TRANSIENT_STATUSES = [0, 401, 408, 429, 502, 503, 504];
+
+/** @type {(ms: number, signal: AbortSignal) => Promise<void>} */
+const pause = (ms, signal) => new Promise((resolve) => {
+  setTimeout(resolve, ms);
+  signal.addEventListener('abort', () => resolve(), { signal: AbortSignal.timeout(ms) });
+});
+
+/**
+ * Returns once a board accepts this browser's writes, or the user has cancelled.
+ * @param {AbortSignal} signal
+ * @param {(reason: string) => void} onWait
+ */
+export async function untilWritable(signal, onWait) {
+  while (!signal.aborted) {
+    const session = await ask('session').catch(() => null);
+    if (['write', 'admin'].includes(session?.may)) return;
+    const other = !location.hostname.endsWith('.local') && failover.address() !== location.host && failover.address();
+    onWait(session ? 'Log in again, and the upload continues.' : `The board does not answer. The upload continues when it does.${
+      other ? ` If it has died, upload the same files at https://${other}, and skip those that exist.` : ''}`);
+    await pause(PAUSE_MS, signal);
+  }
+}
+
+/**
+ * @param {string} url
+ * @param {File} file
+ * @param {AbortSignal} signal
+ * @param {(bytes: number) => void} onSent Receives the bytes sent since its last call. A new attempt takes them back.
+ * @param {(reason: string) => void} onWait
+ */
+export async function send(url, file, signal, onSent, onWait) {
+  for (let attempt = 1; !signal.aborted; attempt += 1) {
+    const { status, response } = await put(url, file, signal, onSent);
+    if (status >= 200 && status < 300) return;
+    if (signal.aborted) break;
+    const failure = response?.error ? failureOf(response.error) : new Failure('The transfer was interrupted. Try again.');
+    // A browser may discard a refusal that arrives while it is still sending.
+    if (status === 0 && file.size > space.roomBytes()) throw new Failure(`Only ${bytes(space.roomBytes())} of room is left. Remove some files first.`);
+    if (attempt === ATTEMPTS_MAX || !TRANSIENT_STATUSES.includes(status)) throw failure;
+    await file.slice(0, 1).arrayBuffer().catch(() => {
+      throw new Failure('The file has changed, or cannot be read. Choose it again.');
+    });
+    onWait('The transfer was interrupted, and continues in a moment.');
+    await pause(attempt * PAUSE_MS, signal);
+    await untilWritable(signal, onWait);
+    onWait('');
+  }
+  throw new Failure('Cancelled.');
+}
+
+/**
+ * Unlike `fetch`, XMLHttpRequest reports the progress of a request's body.
+ * @param {string} url
+ * @param {File} file
+ * @param {AbortSignal} signal
+ * @param {(bytes: number) => void} onSent
+ * @returns {Promise<XMLHttpRequest>}
+ */
+function put(url, file, signal, onSent) {
+  return new Promise((resolve) => {
+    const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    let [reported, timer] = [0, setTimeout(abort, SILENCE_MS_MAX)];
+    request.upload.onprogress = ({ loaded }) => {
+      clearTimeout(timer);
+      onSent(loaded - reported);
+      [reported, timer] = [loaded, setTimeout(abort, SILENCE_MS_MAX)];
+    };
+    request.onloadend = () => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', abort);
+      if (request.status < 200 || request.status >= 300) onSent(-reported);
+      resolve(request);
+    };
+    signal.addEventListener('abort', abort);
+    request.open('PUT', url);
+    request.setRequestHeader('x-amz-meta-mtime', String(file.lastModified / 1000));
+    request.responseType = 'json';
+    request.send(file);
+  });
+}

@@ -1,0 +1,167 @@
+//! From fresh boards to a restored file, with only what the page prints.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use roundel_test_support::browser::Browser;
+use roundel_test_support::namespace::exclusive;
+use serde_json::json;
+
+use crate::client::{claim, next_step, shell};
+use crate::layout::{AXE_VIOLATIONS, axe_source};
+use crate::remote::RemoteBoard;
+
+const FOLDER: &str = "-Zoë's \"$(touch hit)\" `touch hit` 50% \\n *!";
+
+/// The schedulers are replaced by programs that record their input, so that the test leaves no job
+/// on this machine. It then runs what they were given.
+const COMPUTER: &str = r#"
+    mkdir bin other && chown 65534 other && cp /bin/sleep bin/cron
+    printf '#!/bin/sh\necho "$@" >>~/calls; [ ! -e ~/no-systemd ]\n' >bin/systemctl
+    printf '#!/bin/sh\ncase $1 in -l) cat ~/jobs ;; *) cat >~/jobs ;; esac\n' >bin/crontab
+    ln -s /bin/true bin/loginctl; ln -s /bin/true bin/launchctl; chmod +x bin/systemctl bin/crontab
+    echo '@daily kept' >home/jobs"#;
+
+/// Runs a script as the computer's user, and returns its output.
+#[track_caller]
+fn run(root: &Path, script: &str) -> String {
+    let (is_done, printed) = shell(&format!(
+        "cd {root:?}; unset XDG_CONFIG_HOME; export HOME=$PWD/home PATH=$PWD/bin:$PATH
+         backup=$HOME/.config/roundel/backups/computer; (set -e; {script})"
+    ));
+    assert!(is_done, "{script}: {printed}");
+    printed
+}
+
+/// Submits the open form, and saves the block in the file `block`.
+fn save_block(browser: &Browser, root: &Path) {
+    browser.fill("#field-folder", FOLDER);
+    browser.click("#form-go");
+    browser.wait_for_text("#backup-state", "Waiting for the first backup");
+    let block = browser.run("return document.querySelector('.block code').textContent");
+    fs::write(root.join("block"), block.as_str().unwrap()).unwrap();
+}
+
+/// Asserts that a scheduled command makes one snapshot on a new day, without the user's variables.
+fn assert_backs_up_once_a_day(root: &Path, command: &str) {
+    run(
+        root,
+        &format!(
+            r#"count() {{ $backup/restic list snapshots --no-lock -q | wc -l; }}; before=$(count)
+        echo 2001-01-01 >$backup/last; job=$({command})
+        env -i HOME=$HOME sh -c "$job"; env -i HOME=$HOME sh -c "$job"
+        test $(count) = $((before + 1))"#
+        ),
+    );
+}
+
+fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Path) {
+    browser.click("[aria-label='Recovery sheet']");
+    browser.wait_for_text("#sheet[open]", "Password of the backup");
+    assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
+    browser.devtools("Emulation.setEmulatedMedia", json!({"media": "print"}));
+    browser.capture_page("start-sheet", None);
+    assert!(
+        !browser.text("body").contains("ROUNDEL"),
+        "only the sheet is printed"
+    );
+    browser.devtools("Emulation.setEmulatedMedia", json!({"media": ""}));
+    fs::write(root.join("sheet"), browser.text("#sheet pre")).unwrap();
+    fs::write(root.join("pulled"), browser.text("#sheet pre:last-child")).unwrap();
+    run(
+        root,
+        &format!(
+            r#"cp -a {disk:?} disk; grep -rqF {password} disk && exit 1
+        other() {{ (cd other; setpriv --reuid 65534 --regid 65534 --clear-groups env -i "$@"); }}
+        other cat $backup/password && exit 1; other cat $backup/restic && exit 1
+        echo {password} | other HOME=$PWD/other sh -e ../sheet
+        sed -i '/mount/d; s/^sudo //; s,/mnt,disk,' pulled
+        echo {password} | (USER=root; . ./pulled)"#
+        ),
+    );
+    for copy in ["other/restored", "restored"] {
+        let letter = format!("{0}/{copy}{0}/home/{FOLDER}/letter", root.display());
+        assert_eq!(fs::read_to_string(letter).unwrap(), "Dear");
+    }
+    browser.click("#sheet-close");
+}
+
+/// A new computer takes the backup over, with the block for macOS.
+fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
+    browser.go("files");
+    browser.click("#file-computer");
+    browser.fill("#field-bucket", "computer");
+    browser.click("#field-system [value=mac]");
+    save_block(browser, root);
+    run(
+        root,
+        &format!(
+            "rm -r $backup; echo wrong | script -qec 'sh block' /dev/null && exit 1
+         echo {password} | script -qec 'sh block' /dev/null"
+        ),
+    );
+    assert_backs_up_once_a_day(
+        root,
+        "python3 -c 'import plistlib, sys; \
+        print(plistlib.load(sys.stdin.buffer)[\"ProgramArguments\"][2])' \
+        <home/Library/LaunchAgents/roundel-backup-computer.plist",
+    );
+}
+
+#[test]
+fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
+    exclusive(|| {
+        let (boards, directory) = (
+            RemoteBoard::start_ring(&["attic", "cellar"]),
+            tempfile::tempdir().unwrap(),
+        );
+        let root = directory.path();
+        fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();
+        crate::file::write(root, &format!("home/{FOLDER}/letter"), "Dear");
+        run(root, COMPUTER);
+        let browser = Browser::start_checking_certificates();
+        browser.resize(800, 700);
+        claim(&browser);
+        next_step(&browser, "Use ");
+        browser.save_form();
+        browser.wait_for_text("#setup button.strong", "Notify me");
+        browser.click("#setup button.plain");
+        next_step(&browser, "Keep history");
+        browser.save_form();
+        browser.wait_for_text("#setup button.strong", "Back up this computer");
+        browser.capture_page("start-set-up", Some(620));
+        next_step(&browser, "Back up this computer");
+        save_block(&browser, root);
+        browser.run(&axe_source());
+        assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
+
+        let printed = run(root, "bash <block");
+        let password = printed.trim().lines().last().unwrap();
+        assert_eq!(password.len(), 29, "{printed}");
+        browser.wait_for_text("#backup-state", "The first backup has arrived");
+        browser.capture_viewport("start-backup");
+        run(
+            root,
+            "grep 'enable --now roundel-backup-computer.timer' home/calls; touch home/no-systemd",
+        );
+        assert_backs_up_once_a_day(
+            root,
+            "sed -n 's/%h/$HOME/; s/^ExecStart=//p' home/.config/systemd/user/*.service",
+        );
+        let again = run(
+            root,
+            "cron 100 >/dev/null 2>&1 & sh <block; sh <block; kill $!",
+        );
+        assert!(again.trim().ends_with(password), "{again}");
+        assert_eq!(run(root, "grep -c . home/jobs; find . -name hit"), "2\n");
+        assert_backs_up_once_a_day(root, "tail -1 home/jobs | cut -d' ' -f6-");
+
+        restore_from_sheet(&browser, root, password, &boards.data_dir);
+        browser.click("#notice-close");
+        browser.wait_for_text("#setup-done", "has arrived in computer");
+        browser.wait_for_text("#summary-buckets", "expected every 3 d");
+        continue_on_a_mac(&browser, root, password);
+        browser.assert_console_clean();
+    });
+}
