@@ -102,3 +102,24 @@ fn undo_neither_hides_a_warning_nor_causes_one() {
         roundel undo ring:box/old --remove-new --yes
         test "$(roundel history ring:box --now | grep -c warning:)" = 1"#);
 }
+
+#[test]
+fn terminal_shows_the_date_of_a_file_and_a_pipe_that_of_its_upload() {
+    run(
+        r#"touch -d '2019-05-06 07:08:09 UTC' photo; roundel cp photo ring:box/
+        roundel mv ring:box/photo ring:box/moved
+        typed '' 'ls ring:box' | grep '2019-05-06 07:08:09 UTC .* moved'
+        roundel ls ring:box/moved | grep -v ^2019
+        first=$(roundel call put_object '["box", "a", ""]' | jq .time_ms)
+        roundel mv ring:box/a ring:box/b
+        roundel call list_objects '["box", "b"]' | jq -e ".objects[0].modified_ms == $first""#,
+    );
+}
+
+#[test]
+fn bucket_that_begins_with_history_is_protected_at_once() {
+    run(
+        r"roundel history --default --keep 30d; roundel cp good/old/1 ring:new/
+        roundel history ring:new | grep 'complete since'",
+    );
+}

@@ -161,6 +161,27 @@ impl Object {
         let field = self.metadata.iter().find(|(known, _)| known == name);
         field.map(|(_, value)| value.as_str())
     }
+
+    /// Returns the date that people see, in milliseconds since 1970: the file's own if a client has
+    /// set one, or else that of its upload.
+    pub fn modified_ms(&self) -> u64 {
+        let nanos = self
+            .header(crate::mtime::FIELD)
+            .and_then(crate::mtime::parse);
+        nanos.map_or(self.time_ms, |it| (it.max(0) / 1_000_000) as u64)
+    }
+
+    /// Sets the time of a copy. [`Object::modified_ms`] stays the same, if the metadata has room.
+    pub fn set_copy_time(&mut self, time_ms: u64) {
+        if self.header(crate::mtime::FIELD).is_none() {
+            let date = crate::mtime::format(i128::from(self.time_ms) * 1_000_000);
+            self.metadata.push((crate::mtime::FIELD.to_owned(), date));
+            if metadata_bytes(&self.metadata) > super::METADATA_BYTES_MAX {
+                self.metadata.pop();
+            }
+        }
+        self.time_ms = time_ms;
+    }
 }
 
 /// A multipart upload in progress.

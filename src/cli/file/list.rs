@@ -22,8 +22,9 @@ const FOR_KEYS: &str = "`roundel ls` lists files, as in `roundel ls ring:BUCKET`
 /// Arguments of `roundel ls`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the time (UTC), the size and the key of each file. Folders end in a slash. In a pipe, the \
-columns are separated by tabs and sizes are in bytes. To list keys and values, use `roundel scan`.
+Prints the date (UTC), the size and the key of each file. Folders end in a slash. In a pipe, the \
+date is that of the upload, sizes are in bytes, and tabs separate the columns. To list keys and \
+values, use `roundel scan`.
 
 Examples:
   roundel ls
@@ -233,7 +234,8 @@ impl Printer<'_> {
             "time_ms": entry.time_ms,
         });
         let size = self.size(entry.size);
-        self.line(&object, Some(entry.time_ms), &size, &entry.key)
+        let own_date = entry.modified_ms.filter(|_| self.out.is_terminal);
+        self.line(&object, own_date.or(Some(entry.time_ms)), &size, &entry.key)
     }
 
     fn version(&mut self, row: &Value, is_removed: bool) -> Result<(), Failure> {

@@ -11,12 +11,14 @@ use crate::failure::Failure;
 use roundel_base::limit;
 
 /// A file in a listing.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Entry {
     pub(super) key: String,
     pub(super) size: u64,
     pub(super) etag: String,
     pub(super) time_ms: u64,
+    /// The file's own date, if that is not the time of its upload.
+    pub(super) modified_ms: Option<u64>,
 }
 
 impl Entry {
@@ -190,7 +192,7 @@ mod tests {
         ) {
             let mut files = Files::below(&Location::parse("ring:abc", "").unwrap());
             for key in &keys {
-                files.push(Entry { key: key.clone(), size: 0, etag: String::new(), time_ms: 0 });
+                files.push(Entry { key: key.clone(), ..Entry::default() });
             }
             let held = files.held.into_iter().map(|entry| (entry, false));
             let found: BTreeMap<_, _> =

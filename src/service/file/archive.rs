@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
+use roundel_base::limit;
 use roundel_base::object::{BucketName, ObjectName};
-use roundel_base::{limit, mtime};
 use roundel_proto::object::{ListRequest, ObjectError};
 
 use super::FileError;
@@ -133,11 +133,10 @@ impl<B: Backend> Archive<B> {
                 Ok(object) if key.is_empty() && object.size() == 0 => continue,
                 found => found.map_err(|_| BodyError::Broken)?,
             };
-            let own_date = object.header(mtime::FIELD).and_then(mtime::parse);
             let member = Member {
                 name: zip::safe_name(&key, object.size()),
                 size: object.size(),
-                time_ms: own_date.map_or(object.time_ms, |it| (it.max(0) / 1_000_000) as u64),
+                time_ms: object.modified_ms(),
                 offset: self.offset,
                 crc: 0,
             };

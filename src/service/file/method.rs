@@ -119,9 +119,14 @@ impl<B: Backend> Service<B> {
         if listing.entries.is_empty() && listing.folders.is_empty() && time.is_none() {
             objects.bucket(&bucket).await?;
         }
-        let rows = listing.entries.iter().map(
-            |it| json!({"key": it.key, "size": it.size, "etag": it.etag, "time_ms": it.time_ms}),
-        );
+        let rows = listing.entries.iter().map(|it| {
+            let mut row =
+                json!({"key": it.key, "size": it.size, "etag": it.etag, "time_ms": it.time_ms});
+            if it.modified_ms != it.time_ms {
+                row["modified_ms"] = it.modified_ms.into();
+            }
+            row
+        });
         let mut page = json!({"objects": rows.collect::<Value>(), "folders": listing.folders,
             "next": listing.next});
         if thinned > 0 {
@@ -248,7 +253,7 @@ impl<B: Backend> Service<B> {
             .await?;
         let mut source = objects.source_version(&from, version).await?;
         let time_ms = self.write_time_ms().await;
-        source.object.time_ms = time_ms;
+        source.object.set_copy_time(time_ms);
         if context.dry.is_some() {
             return Ok(describe(&to, &source.object));
         }

@@ -16,10 +16,10 @@ use crate::object::{Condition, ListRequest, ObjectError, Objects, Ring, check_me
 use roundel_base::call::{CallError, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::limit;
 use roundel_base::object::history::{Entry, Head, LOG, VersionId, entry_key};
 use roundel_base::object::{Hold, Metadata, ObjectName, Stored, key};
 use roundel_base::version::Version;
-use roundel_base::{limit, mtime};
 
 /// The most files that [`Objects::contents`] lists.
 pub const FILES_MAX: usize = 10_000;
@@ -169,15 +169,7 @@ impl<R: Ring> Objects<R> {
         else {
             return Ok(None);
         };
-        let mut dated = object.metadata.clone();
-        dated.push((
-            mtime::FIELD.to_owned(),
-            mtime::format(i128::from(object.time_ms) * 1_000_000),
-        ));
-        if object.header(mtime::FIELD).is_none() && check_metadata(&dated).is_ok() {
-            object.metadata = dated;
-        }
-        object.time_ms = time_ms;
+        object.set_copy_time(time_ms);
         let version = self
             .commit(&to, object, Some(hold), &Condition::None)
             .await?

@@ -9,7 +9,7 @@ use roundel_wire::conditional::{format_date, parse_date};
 
 use super::call::{DavCall, MISSING, Outcome, refused, unless_offline};
 use super::lock::Write;
-use super::property::{STORED, modified_ms};
+use super::property::STORED;
 use crate::Backend;
 use crate::file::{FileError, UploadPlan, Uploaded, has_condition, write_condition};
 use crate::http::file::{FILE_BYTES_MAX, Rejection, expected_md5};
@@ -32,7 +32,7 @@ impl<B: Backend> DavCall<B> {
                 None => refused(404, MISSING),
             };
         };
-        let shown_ms = modified_ms(&object);
+        let shown_ms = object.modified_ms();
         object.time_ms = self.compared_ms(&object);
         let answer = self
             .service
@@ -130,7 +130,9 @@ impl<B: Backend> DavCall<B> {
     pub(super) fn condition(&self, target: Option<&Resource>) -> Result<Condition, Rejection> {
         let current = target.map(|it| match it {
             Resource::File(file) => (file.etag(), self.compared_ms(file)),
-            Resource::Folder(marker) => ("/".into(), marker.as_ref().map_or(0, modified_ms)),
+            Resource::Folder(marker) => {
+                ("/".into(), marker.as_ref().map_or(0, Object::modified_ms))
+            }
         });
         Ok(write_condition(&self.request.headers, current)?)
     }
@@ -138,7 +140,7 @@ impl<B: Backend> DavCall<B> {
     /// Returns the time with which the request's dates are compared. A new file may have an old
     /// date, so that counts only if the client names exactly it.
     fn compared_ms(&self, file: &Object) -> u64 {
-        let shown_ms = modified_ms(file);
+        let shown_ms = file.modified_ms();
         let is_named =
             |name| self.request.header(name).and_then(parse_date) == Some(shown_ms / 1_000);
         match ["if-modified-since", "if-unmodified-since", "if-range"]

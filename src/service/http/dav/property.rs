@@ -1,6 +1,5 @@
 //! The properties of a resource: those that follow from its record, and those that clients store.
 
-use roundel_base::mtime;
 use roundel_base::object::{Object, Usage};
 use roundel_proto::object::folder::{Lock, Resource};
 use roundel_wire::conditional::format_date;
@@ -30,16 +29,6 @@ pub(super) const COMPUTED: [&str; 10] = [
     "quota-available-bytes",
     "quota-used-bytes",
 ];
-/// The last date that HTTP can write, in milliseconds since 1970.
-const DATE_MS_MAX: i128 = 253_402_300_799_000;
-
-/// Returns the date of a file: its own if a client has set one, or else that of its upload.
-pub(super) fn modified_ms(object: &Object) -> u64 {
-    let own = object.header(mtime::FIELD).and_then(mtime::parse);
-    own.map_or(object.time_ms, |it| {
-        (it / 1_000_000).clamp(0, DATE_MS_MAX) as u64
-    })
-}
 
 /// Everything that the responses of one PROPFIND share.
 pub(super) struct Query {
@@ -100,7 +89,7 @@ impl Query {
     /// Returns the content of a property of WebDAV's own, as XML.
     fn compute(&self, name: &str, place: &Place, resource: &Resource) -> Option<String> {
         let (object, usage) = (resource.object(), self.usage.as_ref());
-        let time_ms = object.map_or(self.folder_ms, modified_ms);
+        let time_ms = object.map_or(self.folder_ms, Object::modified_ms);
         let file = object.filter(|_| !resource.is_folder());
         Some(match name {
             "resourcetype" if resource.is_folder() => own("collection", ""),

@@ -140,7 +140,7 @@ impl<B: Backend> Service<B> {
             (Some(name), _) => {
                 let object = self.objects().get(&name).await?;
                 if !lists_children {
-                    document.push_file(&path, object.size(), super::didl::date_of(&object));
+                    document.push_file(&path, object.size(), object.modified_ms());
                 }
                 usize::from(!lists_children)
             }

@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use roundel_base::mtime;
 use roundel_base::object::{BucketName, Object, ObjectName};
 use roundel_base::time::WallTime;
 use roundel_proto::object::Listing;
@@ -92,18 +91,12 @@ pub(super) struct Entry {
     time_ms: u64,
 }
 
-/// Returns a file's own date in milliseconds since 1970, or else that of its upload.
-pub(super) fn date_of(object: &Object) -> u64 {
-    let nanos = object.header(mtime::FIELD).and_then(mtime::parse);
-    nanos.map_or(object.time_ms, |it| (it.max(0) / 1_000_000) as u64)
-}
-
 impl Entry {
     pub(super) fn file(key: &str, object: Object) -> Self {
         Entry {
             name: key.to_owned(),
             size: object.size(),
-            time_ms: date_of(&object),
+            time_ms: object.modified_ms(),
         }
     }
 
