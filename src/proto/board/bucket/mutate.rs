@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 
 use super::delegate::INTERNAL;
 use super::*;
-use roundel_base::merge::{Applied, BoardTag, MergeError, Mutation, NUMBER_MAX, Writer};
+use roundel_base::member::ClusterId;
+use roundel_base::merge::{Applied, BoardTag, MergeError, Merged, Mutation, NUMBER_MAX, Writer};
 use roundel_base::strong::is_strong;
 
 /// The most mutations that share one write.
@@ -28,6 +29,8 @@ const REMEMBERED_KEYS_MAX: usize = 65_536;
 /// A board with more lanes in a record queries the whole ring if the replicas do not suffice. So a
 /// key that is changed only right after each start does not grow.
 const UNSETTLED_LANES_MAX: usize = 4;
+/// A record with this many lanes, of about 50 bytes each, gets no further actor for a single start.
+const SEPARATE_LANES_MAX: usize = 64;
 /// The low bits of a change number. The bits above them hold the boot count, which can be a Unix
 /// time. A key that uses up the 2^30 or more numbers of one start continues in those of the next.
 /// After a restart, only a read that has the key's latest lane then avoids a repeated number.
@@ -125,6 +128,27 @@ fn is_complete(cx: &Context, read: &Read) -> bool {
             let boards = cx.storage_member_ids();
             !cx.is_rejoining() && boards.iter().all(|id| read.has_reply_from(id))
         }
+    }
+}
+
+/// Returns the tag under which this board makes a change.
+///
+/// What one board of two changes alone is only on its own disk. If it then ran from an older copy
+/// of that disk, it would fold its lanes over those changes. So they get an actor for this start.
+fn tag_for(cx: &Context, read: &Read, ring: ClusterId) -> BoardTag {
+    let is_alone = cx
+        .pair_boards()
+        .into_iter()
+        .flatten()
+        .any(|id| id != cx.me && !read.has_reply_from(&id));
+    let lanes = || {
+        read.newest()
+            .and_then(Merged::of)
+            .map_or(0, |it| it.lanes().count())
+    };
+    match is_alone && lanes() < SEPARATE_LANES_MAX {
+        true => BoardTag::new(&cx.me, ClusterId(cx.settings.life.0)),
+        false => BoardTag::new(&cx.me, ring),
     }
 }
 
@@ -246,7 +270,7 @@ impl Bucket {
             return self.fail(cx, id, 0, 0);
         }
         let writer = Writer {
-            board: BoardTag::new(&cx.me, roster.cluster().id),
+            board: tag_for(cx, read, roster.cluster().id),
             remembered: mutations.remembered.get(&hash_of(&key)).copied(),
             number_min: first_number(cx).max(mutations.above_evicted),
             is_complete: is_complete(cx, read),

@@ -218,3 +218,37 @@ fn run(seed: u64) {
 fn no_file_is_lost_when_old_disks_come_back() {
     run_seeds(60, &REGRESSIONS, run);
 }
+
+#[test]
+fn counts_that_one_board_of_two_took_alone_survive_a_start_from_its_older_clone() {
+    let mut world = formed_with(2, 0, None);
+    let count = |world: &mut World, by| {
+        world.run_for(SECOND * 60);
+        let (key, mutation) = (
+            Key::new("litres").unwrap(),
+            roundel_base::merge::Mutation::Count(by),
+        );
+        match world.request(
+            0,
+            Call::Mutate {
+                key,
+                mutation,
+                consistency: Consistency::Quorum,
+            },
+        ) {
+            Ok(Reply::Mutated { value, .. }) => value.unwrap().bytes().to_vec(),
+            other => panic!("{other:?}"),
+        }
+    };
+    count(&mut world, 1);
+    let clone = world.nodes[0].storage.clone();
+    world.kill(1);
+    count(&mut world, 20);
+    let original = swap_disk(&mut world, 0, clone);
+    (0..2).for_each(|it| world.start(it));
+    world.run_for(SECOND * 600);
+    assert_eq!(count(&mut world, 300), b"301");
+    swap_disk(&mut world, 0, original);
+    world.start(0);
+    assert_eq!(count(&mut world, 4_000), b"4321");
+}
