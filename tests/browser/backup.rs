@@ -1,4 +1,6 @@
 //! From fresh boards to a restored file, with only what the page prints.
+//!
+//! The screenshots `start-set-up` and `start-backup` are copied into this folder for the manual.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

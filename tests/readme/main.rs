@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 39] = [
+const PAGES: [(&str, &str); 40] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -45,6 +45,7 @@ const PAGES: [(&str, &str); 39] = [
     page!("guarantees"),
     page!("command-line"),
     page!("configuration"),
+    page!("getting-started"),
     page!("web-page"),
     page!("upnp"),
     page!("media-server"),
