@@ -131,9 +131,13 @@ impl Family {
     /// Runs commands with restic's environment on the laptop.
     #[track_caller]
     pub fn restic(&self, house: &House, script: &str) -> String {
+        self.try_restic(house, script).unwrap()
+    }
+
+    pub fn try_restic(&self, house: &House, script: &str) -> Result<String, String> {
         let board = self.board(house.working() as u64);
         let script = restic_environment(&self.key, board, "backup") + script;
-        shell(house.laptop(), &self.directory, &script).unwrap()
+        shell(house.laptop(), &self.directory, &script)
     }
 
     /// Replaces one of six papers, and backs them up.

@@ -37,11 +37,12 @@ use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::wait::poll;
 
 use self::family::Family;
-use self::mishap::{MISHAPS, Mishap};
+use self::mishap::MISHAPS;
 use crate::ROUNDEL;
 use crate::house::{GRACE_TIME, House, TIME_MAX};
 
 const PREVIOUS_RELEASE: &str = "9736fbc";
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Year<'a> {
@@ -108,11 +109,34 @@ impl Year<'_> {
         self.house.command("history ring:photos --keep 30d");
     }
 
+    /// Before the owner has acted, a backup succeeds, unless the ring reports that it cannot.
+    fn back_up_at_night(&self) {
+        const STOPPED: [&str; 2] = ["Backups have stopped", "refuses uploads"];
+        let outcome = poll(FAILOVER_TIME_MAX, POLL_INTERVAL, || {
+            let problems = self.house.status(self.house.working())["problems"].to_string();
+            match STOPPED.into_iter().find(|it| problems.contains(it)) {
+                Some(report) => Ok(report),
+                None => (self
+                    .family
+                    .try_restic(&self.house, "timeout 15 restic backup papers"))
+                .map(|_| "succeeded")
+                .map_err(|it| it + &problems),
+            }
+        });
+        say(&format!(
+            "the nightly backup: {}",
+            outcome.expect("it succeeds or is reported")
+        ));
+    }
+
     /// Does what the clock does in a month. No board is offline.
     fn pass_time(&mut self, month: usize) {
         self.family.back_up(&self.house, &mut self.rng);
         if month % 4 == 3 {
-            (self.family).restic(&self.house, "restic forget --keep-last 2 --prune");
+            (self.family).restic(
+                &self.house,
+                "restic unlock; restic forget --keep-last 2 --prune",
+            );
         }
         // A scrub that finds damage is complete only after the repair.
         let scrub = || self.house.try_command(0, "check --now");
@@ -126,7 +150,8 @@ impl Year<'_> {
         (self.house).command(&format!("notify add {url}{month} --name phone --after 4s"));
     }
 
-    /// Lets the relative's ring learn of a new board.
+    /// Lets the relative's ring learn of a new or returned board. It limits how often it stores
+    /// them, and a month of this test is shorter than that interval.
     fn restart_aunt(&mut self) {
         self.aunt.power_off(0, SIGTERM);
         self.aunt.power_on(0);
@@ -220,18 +245,14 @@ fn live(seed: u64, boards: usize, previous: &Path) {
         mishaps.shuffle(&mut year.rng);
         for (month, mishap) in (2..).zip(mishaps) {
             year.suffer(mishap);
+            year.back_up_at_night();
             // The owner also acts on old messages, and deletes what `status` shows as kept.
             for problem in year.read.sample(&mut year.rng, 2) {
                 owner::follow_again(&year.house, problem);
             }
             year.recover();
             year.house.command("check --accept");
-            if matches!(
-                mishap,
-                Mishap::DeadCard | Mishap::NewCard | Mishap::DyingDisk
-            ) {
-                year.restart_aunt();
-            }
+            year.restart_aunt();
             year.pass_time(month);
             year.assert_ring_is_complete("monthly");
             year.recover();
