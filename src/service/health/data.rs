@@ -90,6 +90,10 @@ pub(super) fn removed(name: &str, replicas: Option<usize>, is_awaited: bool) -> 
     )
 }
 
+pub(super) fn replaced(name: &str) -> String {
+    format!("{name} was removed, so a board is being filled in its place. Keep all boards on.")
+}
+
 pub(super) fn awaited(name: &str) -> String {
     format!(
         "The space of removed files is not freed while {name} may return. Plug it in again. If it \

@@ -241,10 +241,16 @@ impl<'a, B: Backend> Health<'a, B> {
 /// Says how many replicas a lost board has left, and which removed boards hold up freeing.
 fn add_removed_boards(report: &mut Report) {
     let (replicas, awaited) = (report.replicas(), report.room.awaited());
+    let mut members = report.overview.members.iter();
+    let has_joiner =
+        members.any(|it| it.alive && it.standing == roundel_base::member::Standing::Joining);
     for alert in &mut report.alerts {
         if let (AlertKind::BoardRemoved, Subject::Board(name)) = (alert.kind, &alert.subject) {
             let is_awaited = awaited.iter().any(|it| it.1 == *name);
             (alert.text, alert.source) = (data::removed(name, Some(replicas), is_awaited), None);
+            if has_joiner && !is_awaited {
+                alert.text = data::replaced(name);
+            }
         }
     }
     for (id, name) in awaited {
