@@ -58,6 +58,18 @@ fn assert_backs_up_once_a_day(root: &Path, command: &str) {
     );
 }
 
+/// A folder that is gone or empty causes no write, and one that has become a link is followed.
+fn assert_no_snapshot_lacks_the_folder(root: &Path) {
+    run(
+        root,
+        r#"folder=$(cat $backup/folders); list() { $backup/restic --no-lock list snapshots; }
+        before=$(list); mv "$folder" moved
+        $backup/run now && exit 1; mkdir "$folder"; $backup/run now && exit 1
+        test "$(list)" = "$before"; rmdir "$folder"; ln -s $PWD/moved "$folder"; ln -s /usr moved/
+        $backup/run now; $backup/restic ls latest | grep letter; grep moved/usr $backup/links"#,
+    );
+}
+
 fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Path) {
     browser.click("[aria-label='Recovery sheet']");
     browser.wait_for_text("#sheet[open]", "Password of the backup");
@@ -164,6 +176,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.wait_for_text("#setup-done", "has arrived in computer");
         browser.wait_for_text("#summary-buckets", "expected every 3 d");
         continue_on_a_mac(&browser, root, password);
+        assert_no_snapshot_lacks_the_folder(root);
         browser.assert_console_clean();
     });
 }

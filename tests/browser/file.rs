@@ -114,10 +114,15 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     assert_eq!(download(browser, MARKUP), "second");
 
     press(browser, "Rename trip/");
-    browser.fill("#field-key", "..");
+    for (path, refusal) in [("..", "cannot contain"), ("50% #1?/a", "is a file")] {
+        browser.fill("#field-key", path);
+        browser.click("#form-go");
+        browser.wait_for_text("#form-fault", refusal);
+    }
+    browser.fill("#field-key", "/tour ");
     browser.save_form();
     browser.wait_for_text("#file-done", "2 files moved");
-    press(browser, "Open ../");
+    press(browser, "Open tour/");
     wait_for_rows(browser, &["day 1/", "Ünï"]);
     press(browser, "Open day 1/");
     wait_for_rows(browser, &["a+b (1)"]);
@@ -129,26 +134,37 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
 
 fn interrupt_and_cancel_upload(browser: &Browser, local: &Path) {
     let throttle = |bytes_per_s: i32| {
-        let conditions = json!({"offline": bytes_per_s == 0, "latency": 0, "downloadThroughput": -1,
+        let conditions = json!({"offline": false, "latency": 0, "downloadThroughput": -1,
             "uploadThroughput": bytes_per_s});
         browser.devtools("Network.emulateNetworkConditions", conditions);
     };
     browser.devtools("Network.enable", json!({}));
     throttle(100_000);
+    browser.assert_console_clean();
+    browser.devtools("Network.setBlockedURLs", json!({"urls": ["*/slow"]}));
     choose(browser, &write(local, "slow", vec![0; 8_000_000]));
+    browser.wait_for_text("#file-jobs", "continues in a moment");
+    browser.devtools("Network.setBlockedURLs", json!({"urls": []}));
+    browser.console_errors();
     for text in ["of 8 MB", "kB/s", " left"] {
         browser.wait_for_text("#file-jobs", text);
     }
     browser.capture_viewport("files-upload");
-    browser.assert_console_clean();
-    throttle(0);
-    browser.wait_for_text("#file-jobs", "The upload continues when");
-    throttle(100_000);
-    browser.wait_for_text("#file-jobs", " left");
-    browser.console_errors();
     press(browser, "Cancel: Upload to photos");
     browser.wait_for_text("#file-done", "cancelled: 0 of 1 file");
     throttle(-1);
+}
+
+fn keep_file_that_appears_during_upload(browser: &Browser, board: &Board, local: &Path) {
+    browser.devtools("Network.setBlockedURLs", json!({"urls": ["*/late"]}));
+    choose(browser, &write(local, "late", "mine"));
+    browser.wait_for_text("#file-jobs", "continues in a moment");
+    put(board, "late");
+    browser.wait_for_text("#file-jobs", "Another file got this name");
+    board
+        .call("remove_object", json!(["photos", "late"]))
+        .unwrap();
+    browser.console_errors();
 }
 
 #[test]
@@ -164,10 +180,11 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         upload_and_replace(&browser, local.path());
         interrupt_and_cancel_upload(&browser, local.path());
 
-        for key in ["a//b", "a/", ".."] {
+        keep_file_that_appears_during_upload(&browser, board, local.path());
+        for key in ["a//b", "a/", "..", "../c"] {
             put(board, key);
         }
-        wait_for_rows(&browser, &["../", "a/", "..", MARKUP, "50% #1?"]);
+        wait_for_rows(&browser, &["../", "a/", "tour/", "..", MARKUP, "50% #1?"]);
         assert_eq!(download(&browser, ".."), "hi");
         press(&browser, "Rename ..");
         browser.fill("#field-key", "50% #1?");
@@ -175,7 +192,7 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         answer(&browser, "exists already", "#sure-go");
         press(&browser, &format!("Remove {MARKUP}"));
         answer(&browser, MARKUP, "#sure-go");
-        wait_for_rows(&browser, &["../", "a/", "50% #1?"]);
+        wait_for_rows(&browser, &["../", "a/", "tour/", "50% #1?"]);
         assert_eq!(download(&browser, "50% #1?"), "hi");
         press(&browser, "Open a/");
         wait_for_rows(&browser, &["/", "(no name)"]);
@@ -198,7 +215,7 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
 
         browser.open(&board.view("data/files"));
         press(&browser, "Remove photos");
-        answer(&browser, "56 files (1.5 MB)", "#sure-go");
+        answer(&browser, "57 files (1.5 MB)", "#sure-go");
         browser.wait_for_text("#file-empty", "No files are stored yet");
         assert_eq!(
             board.call("list_objects", json!({})).unwrap()["buckets"],

@@ -322,6 +322,8 @@ fn readme_screenshot_is_generated_and_committed_one_is_small() {
         ] {
             browser.wait_for_text("#view-overview", text);
         }
+        browser.wait_for_text("#setup button.strong", "Back up this computer");
+        browser.click("#setup button.plain");
         let is_set_up = "!document.querySelector('main').innerText.includes('Set up your ring')";
         browser.wait("the end of the set-up", is_set_up);
         browser.capture_page("readme", Some(584));

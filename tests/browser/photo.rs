@@ -72,7 +72,7 @@ fn first_screen_of_camera_photos_reads_only_previews_and_fits_a_phone() {
         browser.open(&format!("{PAGE}#/files/photos/2019/"));
         browser.wait("the first screen", IS_DRAWN);
         let time = began.elapsed();
-        browser.wait_for_text("#file-range", "1 to 120 of");
+        browser.wait_for_text("#file-range", "1 to 96 of");
         let bytes = received_bytes() - before;
         println!("the first screen of {count} photos: {time:.2?}, {bytes} bytes");
         assert!(bytes < 5_000_000);
@@ -107,7 +107,7 @@ fn picture_without_a_preview_is_read_whole_and_a_damaged_one_keeps_its_icon() {
         let (_board, browser) = open_bucket();
         store(
             &browser,
-            "'a.jpg', 0, 1e5, {damage: (it) => it.with(2, it[2].fill(255, 4)).with(4, '')}",
+            "'a.jpg', 0, 1e5, {damage: (it) => [it[0], it[1], it[2].fill(255, 4), it[5]]}",
         );
         store(&browser, "'b.jpg', 0, 30");
         store(
@@ -124,7 +124,7 @@ fn picture_without_a_preview_is_read_whole_and_a_damaged_one_keeps_its_icon() {
         browser.open(&format!("{PAGE}#/files/photos/"));
         browser.wait(
             "the thumbnails",
-            "document.querySelectorAll('.drawn').length === 9",
+            "document.querySelectorAll('.drawn').length >= 9",
         );
         assert_eq!(browser.run(&format!("return {UPRIGHT}")), 9);
         browser.capture_viewport("photos-damaged");

@@ -51,14 +51,44 @@ export function newFolder({ bucket, key }) {
     fields: [{ name: 'name', label: 'Name' }],
     async submit({ name }) {
       const folder = { bucket, key: key + withSlash(name) };
-      if ((await listFirst(folder, 1)).objects.length === 0) await call('_put_object', { ...folder, text: '' });
+      await checkParents(folder);
+      if (!await isFolder(folder)) await call('_put_object', { ...folder, text: '' });
       router.go(routeOf(folder));
     },
   });
 }
 
+/**
+ * Returns a typed path without outer spaces and empty parts. File managers and rclone would skip such a name.
+ * @param {string} path
+ */
+function cleaned(path) {
+  const parts = path.split('/').map((it) => it.trim()).filter(Boolean);
+  if (parts.includes('.') || parts.includes('..')) throw new Failure('A path cannot contain . or .. as a name. Write it from the top of the bucket, such as 2026/trip.');
+  return parts.join('/');
+}
+
 /** @param {string} path */
-const withSlash = (path) => (path.endsWith('/') ? path : `${path}/`);
+const withSlash = (path) => cleaned(path) && `${cleaned(path)}/`;
+
+/** @type {(place: Place) => Promise<boolean>} Of the keys with this prefix, the key itself is the first. */
+const isFile = async (place) => (await listFirst(place, 1)).objects[0]?.key === place.key;
+
+/** @type {(place: Place) => Promise<boolean>} */
+const isFolder = async ({ bucket, key }) => (await listFirst({ bucket, key: key.replace(/\/?$/, '/') }, 1)).objects.length > 0;
+
+/** @param {string} key The last part of a folder keeps its slash. */
+const lastPart = (key) => /[^/]*\/?$/.exec(key)?.[0] ?? '';
+
+/**
+ * Refuses a path that uses the name of a file for a folder, which no computer could copy.
+ * @param {Place} place
+ */
+async function checkParents({ bucket, key }) {
+  for (const { index } of key.matchAll(/\//g)) {
+    if (await isFile({ bucket, key: key.slice(0, index) })) throw new Failure(`${keyText(key.slice(0, index), 60)} is a file. Choose another name for the folder.`);
+  }
+}
 
 /**
  * @param {string} bucket
@@ -108,30 +138,34 @@ async function move(file, key) {
 /**
  * @param {Place} place
  * @param {(to: Place) => Promise<void>} rename Called only with a key that differs.
- * @param {(text: string) => string} [keyOf]
+ * @param {(text: string) => string | Promise<string>} keyOf
  */
-function askForName(place, rename, keyOf = String) {
+function askForName(place, rename, keyOf) {
   // A text field drops line breaks, which must not count as a change.
   const value = place.key.replace(/[\r\n]/g, '');
   edit({
     title: `Rename ${titleOf(place)}`,
     word: 'Rename',
     fields: [{ name: 'key', label: `Path in ${place.bucket}`, value, hint: 'Change the folders in the path to move it.' }],
-    submit: async ({ key }) => keyOf(key) === value || rename({ bucket: place.bucket, key: keyOf(key) }),
+    async submit({ key }) {
+      const to = key === value ? place : { bucket: place.bucket, key: await keyOf(key) };
+      if (to.key === place.key) return;
+      await checkParents(to);
+      await rename(to);
+    },
   });
 }
 
 /** @param {Place} file */
 export function renameFile(file) {
   askForName(file, async (to) => {
-    // Of the keys with this prefix, the key itself is the first.
-    const isTaken = (await listFirst(to, 1)).objects[0]?.key === to.key;
-    if (isTaken && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, retention.of(to.bucket)?.keep_s ? 'It stays among the versions of that name.' : 'Replacing it cannot be undone.'], 'Replace')) {
+    if (await isFolder(to)) throw new Failure('A folder with this name exists. Choose another name.');
+    if (await isFile(to) && !await choose('Replace 1 file?', [`${titleOf(to)} exists already.`, retention.of(to.bucket)?.keep_s ? 'It stays among the versions of that name.' : 'Replacing it cannot be undone.'], 'Replace')) {
       throw new Failure('A file with this name exists. Choose another name.');
     }
     await move(file, to.key);
     finish(`Renamed to ${titleOf(to)}.`);
-  });
+  }, async (text) => (/(^|\/)\s*$/.test(text) || await isFolder({ ...file, key: cleaned(text) }) ? withSlash(text) + lastPart(file.key) : cleaned(text)));
 }
 
 /** @param {Place} folder */
@@ -175,7 +209,7 @@ export async function removeFolder(folder) {
 export function removeAll(rows) {
   const title = `Remove ${many(rows.length, 'item')}`;
   const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
-  ask(`${title}?`, [rows.map((it) => keyText(it.name, 40)).join(', '), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
+  ask(`${title}?`, [rows.slice(0, 5).map((it) => keyText(it.name, 40)).join(', ') + (rows.length > 5 ? ` and ${rows.length - 5} more` : ''), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
     run(title, (job) => forEachFile(rows, job, 'removed', (file) => call('_remove_object', file)));
   });
 }
@@ -191,13 +225,15 @@ export function moveAll({ bucket, key: from }, rows) {
     word: 'Move',
     fields: [{ name: 'key', label: `Folder in ${bucket}`, value: from, isOptional: true, hint: 'It is created if needed. Empty means the top of the bucket.' }],
     async submit({ key }) {
-      const to = key && withSlash(key);
-      for (const { kind, name, place } of rows) {
+      const [to, names] = [withSlash(key), rows.map((it) => lastPart(it.place.key))];
+      if (new Set(names).size < names.length) throw new Failure('Some of them have the same name. Rename those first.');
+      await checkParents({ bucket, key: to });
+      for (const [at, { kind, place }] of rows.entries()) {
         if (kind === 'folder' && to.startsWith(place.key)) throw new Failure('A folder cannot be moved into itself. Choose another one.');
-        const found = (await listFirst({ bucket, key: to + name }, 1)).objects[0];
-        if (kind === 'folder' ? found : found?.key === to + name) throw new Failure(`${keyText(name, 60)} exists there already. Choose another folder.`);
+        const target = { bucket, key: to + names[at].replace(/\/$/, '') };
+        if (await isFile(target) || await isFolder(target)) throw new Failure(`${keyText(names[at], 60)} exists there already. Choose another folder.`);
       }
-      run(title, (job) => forEachFile(rows, job, 'moved', (file) => move(file, to + file.key.slice(from.length))));
+      run(title, (job) => forEachFile(rows, job, 'moved', (file, item) => move(file, to + lastPart(item.key) + file.key.slice(item.key.length))));
     },
   });
 }
@@ -207,7 +243,7 @@ export function moveAll({ bucket, key: from }, rows) {
  * @param {{place: Place, kind?: string}[]} items
  * @param {import('./job.js').Job} job
  * @param {string} participle What has happened to a file after `work`.
- * @param {(file: Place) => Promise<unknown>} work
+ * @param {(file: Place, item: Place) => Promise<unknown>} work
  */
 async function forEachFile(items, job, participle, work) {
   let done = 0;
@@ -216,7 +252,7 @@ async function forEachFile(items, job, participle, work) {
     for (const { place, kind } of items) {
       for await (const entries of kind === 'file' ? [[place]] : pagesOf(place, job.signal)) {
         await each(/** @type {{key: string}[]} */ (entries), CALLS_AT_ONCE, job.signal, async (entry) => {
-          await work({ bucket: place.bucket, key: entry.key });
+          await work({ bucket: place.bucket, key: entry.key }, place);
           if (!isMarker(entry)) done += 1;
           job.report(`${progress()} …`);
         });

@@ -34,10 +34,13 @@ const snapshotsOf = async (bucket) => (await listFirst({ bucket, key: 'snapshots
 const hasFiles = async (bucket) => (await listFirst({ bucket, key: '' }, 1)).objects.length > 0;
 
 /**
- * Returns whether a bucket has a snapshot of restic, or the files of another program.
  * @param {string} bucket
+ * @returns {Promise<'arrived' | 'awaited' | 'other'>} The state of its first snapshot. `other` means that it holds other files.
  */
-export const hasBackup = async (bucket) => await hasFiles(bucket) && (!await access.isRestic(bucket) || (await snapshotsOf(bucket)).length > 0);
+export async function stateOf(bucket) {
+  if (await access.isRestic(bucket)) return (await snapshotsOf(bucket)).length > 0 ? 'arrived' : 'awaited';
+  return await hasFiles(bucket) ? 'other' : 'awaited';
+}
 
 /** @type {(name: string, taken: string[]) => string} */
 function unusedName(name, taken) {
@@ -60,14 +63,14 @@ async function environment(bucket, scope) {
 
 /** @param {string} [proposed] The bucket of an earlier attempt. */
 export async function backUp(proposed) {
-  const [names] = await Promise.all([bucketNames(), retention.load()]);
+  const [names] = await Promise.all([bucketNames(), retention.load(), notify.load()]);
   edit({
     title: 'Back up this computer',
     word: 'Continue',
     fields: [{ name: 'system', label: 'It runs', options: SYSTEMS, value: /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
       { name: 'bucket', label: 'Name of the backup', spelling: 'bucket', value: proposed ?? unusedName('computer', names), hint: 'Give each computer its own. It is also the name of the bucket.' },
-      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your whole home folder.' },
-      notify.daysField(3), retention.keepField(true)],
+      { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
+      { ...notify.daysField(3), when: ({ bucket }) => !notify.expectationOf(bucket) }, retention.keepField(true)],
     async submit(values) {
       const { system, bucket, folder, days } = values;
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
@@ -75,7 +78,7 @@ export async function backUp(proposed) {
       const [exists, earlier] = await Promise.all([access.isRestic(bucket), snapshotsOf(bucket)]);
       if (!exists && await hasFiles(bucket)) throw new Failure(`The bucket ${bucket} holds other files. Choose another name.`);
       await retention.apply(values);
-      if (days) await notify.expect(bucket, days);
+      if (days && !notify.expectationOf(bucket)) await notify.expect(bucket, days);
       showBlock({ system, bucket, folder: folder.trim(), exists, variables: await environment(bucket, 'write') }, earlier);
     },
   });

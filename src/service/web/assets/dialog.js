@@ -147,6 +147,7 @@ export function edit({ title, fields, submit, word = 'Save', remove }) {
     report('form-fault', '');
     update();
   };
+  byId('form-fields').onchange = update;
   update();
   byId('form-remove').hidden = !remove;
   byId('form-remove').onclick = () => {

@@ -137,7 +137,7 @@ export function show(folder) {
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
   render(byId('file-notice'), [folder, past, warnings, owner.rules()], () => {
     if (isShown()) {
-      return [make('p', {}, isTrash ? 'This is the trash: the removed files, with the time of their removal.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
+      return [make('p', {}, isTrash ? 'This is the trash, with the times of removal. A moved file leaves its old name here.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
         past.isThinned && make('p', {}, undo.THINNED),
         button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
         isTrash && owner.rules() && button('Empty the trash…', () => undo.purge(bucket))];

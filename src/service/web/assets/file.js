@@ -27,7 +27,8 @@ import * as upload from './upload.js';
  * @typedef {import('./listing.js').Row} Row
  */
 
-const [PAGE_ROWS, PAGE_TILES] = [50, 120];
+/** A ZIP archive takes a selection of at most 100 names. */
+const [PAGE_ROWS, PAGE_TILES] = [50, 96];
 /** The folder is loaded again after this time, or later if loading it is slow. */
 const REFRESH_MS = 2000;
 const TYPING_MS = 250;
@@ -275,7 +276,7 @@ function crumbs() {
 
 function showRows() {
   const total = rows?.length ?? 0;
-  isGrid = wantsGrid ?? 2 * (rows?.filter(isPicture).length ?? 0) > total;
+  isGrid = wantsGrid ?? (!earlier.current().isTrash && 2 * (rows?.filter(isPicture).length ?? 0) > total);
   first -= first % pageRows();
   while (first > 0 && first >= total) first -= pageRows();
   const shown = shownRows();

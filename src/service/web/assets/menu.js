@@ -19,7 +19,10 @@ function close() {
   toggle?.setAttribute('aria-expanded', 'false');
 }
 
-addEventListener('click', ({ target }) => {
+addEventListener('click', (event) => {
+  const { target } = event;
+  // A tap on a photo that only dismisses the menu does not open that photo.
+  if (opened() && target instanceof HTMLCanvasElement) event.stopPropagation();
   const toggle = target instanceof Element && target.closest('.menu > [aria-expanded=false]');
   close();
   if (!toggle) return;

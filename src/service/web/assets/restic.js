@@ -2,23 +2,30 @@
 //
 // The computer generates the repository's password, so that neither the ring nor this page has it. The
 // schedule starts `run` several times a day, because a laptop is often asleep or away. It backs up once.
+// If a folder is missing or empty, it writes nothing. The ring then reports the backup as overdue, and no
+// snapshot without those files displaces the good ones.
 
 /**
  * @typedef {object} Plan
  * @property {string} system `linux`, `mac` or `windows`.
  * @property {string} bucket Its characters need no quoting.
  * @property {string} folder One line as the user typed it: an absolute path, or one below the home folder.
+ * If it is empty, an existing backup keeps its folders, and a new one gets the home folder.
  * @property {Record<string, string>} variables restic's environment.
  * @property {boolean} exists Whether the bucket has a repository already.
  */
 
 const FORGET = 'forget --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune';
 const NO_RESTIC = 'Install restic 0.13 or later, and paste this again.';
-const NO_FOLDER = 'That folder cannot be opened. Choose Back up this computer again, and correct it.';
-const ASK = 'This backup exists already. Type its password, from its recovery sheet';
+const NO_FOLDER = 'That folder is empty or cannot be opened. Choose Back up this computer again, and correct it.';
+const ASK = 'This backup exists already. Restore its files first, or press Ctrl-C and choose another name. To continue it, type its password';
+const NOT_CREATED = 'No backup was made, for the reason above. Each computer needs a block of its own from the page.';
+const MISSING = 'NO BACKUP was made, because this folder is missing, empty or unreadable:';
+const REMEDY = 'Bring it back, or delete its line in';
+const LINK = 'NOT in the backup, because it is a link. To include it, repeat these steps with this folder:';
 const WRITE_DOWN = 'Write this password on the recovery sheet. Without it, nobody can restore the backup:';
 const INCOMPLETE = 'The files named above cannot be read, and are not in the backup.';
-const DONE = 'The backup is done, and now runs every day.';
+const DONE = 'These folders are backed up, now and every day:';
 
 /** @param {string} text */
 const shQuoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
@@ -35,7 +42,7 @@ export const assignments = (system, variables) => Object.entries(variables)
 
 /** @param {Plan} plan */
 export function blockOf(plan) {
-  const folder = plan.folder.replace(/^~([/\\]+|$)/, '') || '.';
+  const folder = plan.folder.replace(/^(~|\$HOME)(?=[/\\]|$)/, '.');
   return `${(plan.system === 'windows' ? powerShell : posixShell)({ ...plan, folder }).join('\n')}\n`;
 }
 
@@ -46,35 +53,48 @@ function posixShell({ system, bucket, folder, variables, exists }) {
   return [" sh <<'ROUNDEL'", '{',
     'set -eu; umask 077; cd',
     `restic --insecure-tls version || { echo '${NO_RESTIC}'; exit 1; }`,
-    `folder=$(cd ${shQuoted(folder.replace(/^(?!\/)/, './'))} && pwd -P) || { echo '${NO_FOLDER}'; exit 1; }`,
+    `folder=$(cd ${shQuoted(folder.replace(/^(?!\/)/, './'))} && ls -A | grep -aq '' && pwd) || { echo '${NO_FOLDER}'; exit 1; }`,
     `program=$(command -v restic); mkdir -p ${directory}; cd ./${directory}`,
-    'printf \'%s\\n\' "$program" >program',
-    'grep -qsxF "$folder" folders || printf \'%s\\n\' "$folder" >>folders',
+    'printf \'%s\\n\' "${program%/*}" >path',
+    `${folder ? 'grep -qsxF "$folder" folders' : '[ -s folders ]'} || printf '%s\\n' "$folder" >>folders`,
     "cat >restic.new <<'END'", '#!/bin/sh',
     'unset RESTIC_PASSWORD_COMMAND RESTIC_REPOSITORY_FILE AWS_SESSION_TOKEN',
     ...assignments(system, variables),
     'export RESTIC_PASSWORD_FILE="${0%/*}/password"',
-    'exec "$(cat "${0%/*}/program")" --insecure-tls "$@"', 'END',
-    "cat >run.new <<'END'", '#!/bin/sh',
-    'set -eu; cd "${0%/*}"',
-    ...(system === 'linux' ? ['exec 9>lock; flock -n 9 || { echo A backup is running already.; exit 1; }'] : []),
-    'if [ $# = 0 ]; then grep -qsx "$(date +%F)" last && exit; exec >log 2>&1; fi',
-    './restic unlock',
-    `./restic backup --files-from-verbatim folders --exclude-caches --exclude .cache || { [ $? = 3 ] || exit 1; echo '${INCOMPLETE}'; }`,
-    'date +%F >last', `./restic --quiet ${FORGET}`, 'END',
+    'PATH=$(cat "${0%/*}/path"):$PATH:/usr/local/bin; exec restic --insecure-tls "$@"', 'END',
+    "cat >run.new <<'END'", ...dailyScript(system), 'END',
     'chmod +x restic.new run.new',
-    'if ./restic.new --no-lock cat config >/dev/null 2>&1; then :; else',
-    ...(exists ? [`  printf '${ASK}: '; head -n 1 </dev/tty >typed`,
+    'if ./restic.new --no-lock cat config >/dev/null 2>log; then :; else',
+    ...(exists ? ["  if [ -s password ]; then grep 'wrong password' log || { cat log; exit 1; }; fi",
+      `  printf '${ASK}: '; head -n 1 </dev/tty >typed`,
       '  ./restic.new --password-file typed --no-lock cat config >/dev/null',
       '  cat password >>earlier-passwords 2>/dev/null || :; mv typed password']
-      : ['  [ -s password ] || od -An -N12 -tx2 /dev/urandom | xargs | tr " " - >password', '  ./restic.new init']),
+      : ['  [ -s password ] || od -An -N12 -tx2 /dev/urandom | xargs | tr " " - >password', `  ./restic.new init || { echo '${NOT_CREATED}'; exit 1; }`]),
     'fi',
     'mv restic.new restic; mv run.new run',
     `remind() { echo; echo '${WRITE_DOWN}'; cat password; echo; }; remind`,
     ...(system === 'mac' ? launchAgent : linuxTimer)(job, `${directory}/run`),
-    `./run now; echo '${DONE}'; remind`,
+    `./run now; echo '${DONE}'; cat found links; remind`,
     '} </dev/null', 'ROUNDEL'];
 }
+
+/** @param {string} system */
+const dailyScript = (system) => ['#!/bin/sh',
+  'set -eu; cd "${0%/*}"',
+  ...(system === 'linux' ? ['exec 9>lock; flock -n 9 || { echo A backup is running already.; exit 1; }'] : []),
+  'if [ $# = 0 ]; then grep -qsx "$(date +%F)" last && exit; exec >log 2>&1; fi',
+  `stop() { printf '%s\\n' '${MISSING}' "$1" "$2" >&2; exit 1; }`,
+  'grep -a . folders | while IFS= read -r it; do',
+  `  (cd -P "$it" && ls -A | grep -aq '' && pwd) || stop "$it" "${REMEDY} $PWD/folders"`,
+  'done >found',
+  'while IFS= read -r it; do for sub in "$it"/*/; do',
+  ...(system === 'mac' ? ['  ls "$sub" 2>&1 >/dev/null | grep -q permitted && stop "$sub" "Give Full Disk Access to Terminal and /bin/sh."'] : []),
+  '  [ -L "${sub%/}" ] && real=$(cd -P "$sub" && pwd) || continue',
+  `  case $real in "$it"/*) ;; *) grep -qxF "$real" found || printf '%s %s\\n' '${LINK}' "$sub" ;; esac`,
+  'done; done <found >links',
+  './restic unlock',
+  `./restic backup --files-from-verbatim found --exclude-caches --exclude .cache || { [ $? = 3 ] || exit 1; echo '${INCOMPLETE}'; }`,
+  'date +%F >last', `./restic --quiet ${FORGET}`];
 
 /** @type {(job: string, script: string) => string[]} */
 const linuxTimer = (job, script) => [
@@ -100,22 +120,31 @@ const launchAgent = (job, script) => [
 
 /** @param {Plan} plan Works with Windows PowerShell 5.1. Only its user can read LOCALAPPDATA. */
 function powerShell({ system, bucket, folder, variables, exists }) {
-  return ['& { try {',
+  return ["& { $ErrorActionPreference = 'Continue'; try {",
     `if (-not (Get-Command restic -ErrorAction Ignore)) { throw '${NO_RESTIC}' }`,
     // Explorer's "Copy as path" adds quotes, which no name on Windows can have.
     `$folder = [IO.Path]::GetFullPath([IO.Path]::Combine($HOME, ${psQuoted(folder.replaceAll('"', ''))}))`,
-    `if (-not [IO.Directory]::Exists($folder)) { throw '${NO_FOLDER}' }`,
+    `if (-not [IO.Directory]::Exists($folder) -or -not [IO.Directory]::GetFileSystemEntries($folder)) { throw '${NO_FOLDER}' }`,
     `$dir = [IO.Directory]::CreateDirectory("$env:LOCALAPPDATA/roundel/backups/${bucket}").FullName`,
     'function Save($name, $text) { [IO.File]::WriteAllText("$dir/$name", "$text`n") }',
     'function Load($name) { if ([IO.File]::Exists("$dir/$name")) { [IO.File]::ReadAllLines("$dir/$name") } }',
-    'Save folders ((@(Load folders) + $folder | Select-Object -Unique) -join "`n")',
+    folder ? 'Save folders ((@(Load folders) + $folder | Select-Object -Unique) -join "`n")' : 'if (-not (Load folders)) { Save folders $folder }',
     "Save restic.new.ps1 @'", ...assignments(system, variables),
-    'restic --insecure-tls --password-file "$PSScriptRoot/password" @args', 'exit $LASTEXITCODE', "'@",
+    '$global:LASTEXITCODE = 1', 'restic --insecure-tls --password-file "$PSScriptRoot/password" @args',
+    `Remove-Item ${Object.keys(variables).map((it) => `env:${it}`)}`, 'exit $LASTEXITCODE', "'@",
     "Save run.ps1 @'",
     '$restic, $last, $today = "$PSScriptRoot/restic.ps1", "$PSScriptRoot/last", (Get-Date -Format yyyy-MM-dd)',
     'if (-not $args -and (Get-Content -LiteralPath $last -ErrorAction Ignore) -eq $today) { exit }',
+    'if (-not $args) { & $PSCommandPath now *>&1 | Out-File -LiteralPath "$PSScriptRoot/log"; exit $LASTEXITCODE }',
+    '$found = foreach ($it in [IO.File]::ReadAllLines("$PSScriptRoot/folders") -ne "") {',
+    '  $item = Get-Item -Force -LiteralPath $it -ErrorAction Ignore; $real = if ($item.LinkType) { @($item.Target)[0] } else { $it }',
+    '  if (-not $item -or -not (Get-ChildItem -Force -LiteralPath $real -ErrorAction Ignore)) {',
+    `    Write-Host '${MISSING}' $it "- ${REMEDY} $PSScriptRoot\\folders"; exit 1 }`,
+    `  Get-ChildItem -Directory -LiteralPath $real | Where-Object LinkType | ForEach-Object { Write-Host '${LINK}' $_.FullName }`,
+    '  $real }',
+    '[IO.File]::WriteAllLines("$PSScriptRoot/found", [string[]]$found)',
     '& $restic unlock',
-    '& $restic backup --files-from-verbatim "$PSScriptRoot/folders" --exclude-caches --exclude AppData/Local/Temp',
+    '& $restic backup --files-from-verbatim "$PSScriptRoot/found" --exclude-caches --exclude AppData/Local/Temp',
     `if ($LASTEXITCODE -eq 3) { '${INCOMPLETE}' } elseif ($LASTEXITCODE -ne 0) { exit 1 }`,
     '[IO.File]::WriteAllText($last, $today)', `& $restic --quiet ${FORGET}`, 'exit $LASTEXITCODE', "'@",
     'Set-ExecutionPolicy Bypass -Scope Process -Force',
@@ -123,18 +152,19 @@ function powerShell({ system, bucket, folder, variables, exists }) {
     'if ($LASTEXITCODE) {',
     ...(exists ? [`  Save typed (Read-Host '${ASK}')`,
       '  & "$dir/restic.new.ps1" --password-file "$dir/typed" --no-lock cat config >$null',
-      '  if (-not $LASTEXITCODE) { Save earlier-passwords "$(Load earlier-passwords) $(Load password)"; Save password (Load typed) }']
+      '  if (-not $LASTEXITCODE) { Save earlier-passwords "$(Load earlier-passwords) $(Load password)"; Save password (Load typed) }',
+      '  [IO.File]::Delete("$dir/typed")']
       : ['  $bytes = [byte[]]::new(12); [Security.Cryptography.RandomNumberGenerator]::Create().GetBytes($bytes)',
         "  if (-not (Load password)) { Save password ([BitConverter]::ToString($bytes).ToLower() -replace '(..)-(..)', '$1$2') }",
         '  & "$dir/restic.new.ps1" init']),
-    "  if ($LASTEXITCODE) { throw 'No backup was made, for the reason above.' }", '}',
+    `  if ($LASTEXITCODE) { throw '${NOT_CREATED}' }`, '}',
     '[IO.File]::Copy("$dir/restic.new.ps1", "$dir/restic.ps1", $true); [IO.File]::Delete("$dir/restic.new.ps1")',
     `'${WRITE_DOWN}'; Load password`,
     '$action = New-ScheduledTaskAction -Execute powershell.exe -Argument "-NoProfile -WindowStyle Hidden -ExecutionPolicy Bypass -File `"$dir\\run.ps1`""',
-    "$times = '12:00', '20:00' | ForEach-Object { New-ScheduledTaskTrigger -Daily -At $_ }",
+    "$times = '08:00', '12:00', '16:00', '19:00', '22:00' | ForEach-Object { New-ScheduledTaskTrigger -Daily -At $_ }",
     '$settings = New-ScheduledTaskSettingsSet -StartWhenAvailable -AllowStartIfOnBatteries -DontStopIfGoingOnBatteries',
     `Register-ScheduledTask -TaskName 'roundel-backup-${bucket}' -Action $action -Trigger $times -Settings $settings -Force -ErrorAction Stop >$null`,
     '& "$dir/run.ps1" now',
-    `if (-not $LASTEXITCODE) { '${DONE}' }; '${WRITE_DOWN}'; Load password`,
+    `if (-not $LASTEXITCODE) { '${DONE}'; Load found }; '${WRITE_DOWN}'; Load password`,
     '} catch { Write-Host -ForegroundColor Red $_ } }'];
 }

@@ -31,6 +31,7 @@ export function rowOf(row, { isTile, mayChange, onSelect, onView }) {
   const act = (label, action) => button(label, () => action(place), 'plain', `${label} ${text}`);
   const isPast = earlier.isShown();
   const actions = [
+    isTile && make('p', { class: 'quiet' }, text),
     (isFile || !isPast) && make('a', { href: isFile ? urlOf(place, true) : zipUrlOf(place, []), download: '', 'aria-label': `Download ${text}` }, 'Download'),
     isFile && owner.writes() && !isPast && act('Share link', change.share),
     isFile && retention.of(place.bucket) && act('Versions', earlier.showVersions),

@@ -16,12 +16,12 @@ import * as zone from './zone.js';
 /** Remembers in this browser that the optional steps were done or skipped. */
 const FINISHED = 'roundel-set-up';
 const POLL_MS = 3000;
-/** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean}} Known only to the owner. */
+/** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean, awaited?: string}} Known only to the owner. */
 let optional = null;
 /** @type {Set<number>} */
 const skipped = new Set();
 /** Returns the bucket that is watched, while no backup has arrived. */
-const awaited = () => (optional?.hasBackup === false ? notify.expectedBuckets()[0] : undefined);
+const awaited = () => (optional?.hasBackup === false ? optional.awaited : undefined);
 
 export function start() {
   setInterval(() => router.isShown('overview') && awaited() && load(), POLL_MS);
@@ -40,13 +40,14 @@ export async function load() {
   if (owner.rules() && !isFinished) {
     const [program] = await Promise.all([poll('get_program'), notify.load(), retention.load()]);
     const buckets = notify.expectedBuckets();
-    const filled = buckets[(await Promise.all(buckets.map((it) => computer.hasBackup(it).catch(() => false)))).indexOf(true)];
+    const states = await Promise.all(buckets.map((it) => computer.stateOf(it).catch(() => it === awaited() && 'awaited')));
+    const filled = buckets[states.indexOf('arrived')];
     if (filled && awaited()) {
       report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Files.`);
       forgetTotal(filled);
       summary.load();
     }
-    if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled) };
+    if (program && !isFinished) optional = { hasZone: Boolean(program.zone), hasTarget: Boolean(notify.targets()?.length), hasBackup: Boolean(filled), awaited: buckets[states.indexOf('awaited')] };
   }
   show();
 }

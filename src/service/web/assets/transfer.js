@@ -1,7 +1,8 @@
 // Sends one file, and sends it again after a gap in the network or the failure of a board.
 
-import { Failure, ask, failureOf } from './wire.js';
+import { Failure, ask, call, failureOf } from './wire.js';
 import { bytes } from './word.js';
+import { urlOf } from './object.js';
 import * as failover from './failover.js';
 import * as space from './space.js';
 
@@ -28,22 +29,28 @@ export async function untilWritable(signal, onWait) {
     const session = await ask('session').catch(() => null);
     if (['write', 'admin'].includes(session?.may)) return;
     const other = !location.hostname.endsWith('.local') && failover.address() !== location.host && failover.address();
-    onWait(session ? 'Log in again, and the upload continues.' : `The board does not answer. The upload continues when it does.${
+    onWait(session ? 'Log in again, and the upload continues.' : `The board does not answer. The upload continues when it does, after a restart once you log in.${
       other ? ` If it has died, upload the same files at https://${other}, and skip those that exist.` : ''}`);
     await pause(PAUSE_MS, signal);
   }
 }
 
 /**
- * @param {string} url
+ * @param {{bucket: string, key: string, mayReplace?: boolean}} target
  * @param {File} file
  * @param {AbortSignal} signal
  * @param {(bytes: number) => void} onSent Receives the bytes sent since its last call. A new attempt takes them back.
  * @param {(reason: string) => void} onWait
  */
-export async function send(url, file, signal, onSent, onWait) {
+export async function send({ bucket, key, mayReplace }, file, signal, onSent, onWait) {
   for (let attempt = 1; !signal.aborted; attempt += 1) {
-    const { status, response } = await put(url, file, signal, onSent);
+    // A conditional write would need the strong keys, which one board of two may lack.
+    const page = mayReplace ? null : await call('_list_objects', { bucket, prefix: key, delimiter: '', limit: 1, degraded: true }).catch(() => null);
+    const found = page?.objects.find((/** @type {any} */ it) => it.key === key);
+    if (found && attempt > 1 && found.size === file.size && found.modified_ms === file.lastModified) return onSent(file.size);
+    if (found) throw new Failure('Another file got this name meanwhile. Upload yours again to replace it.');
+    if (signal.aborted) break;
+    const { status, response } = await put(urlOf({ bucket, key }), file, signal, onSent);
     if (status >= 200 && status < 300) return;
     if (signal.aborted) break;
     const failure = response?.error ? failureOf(response.error) : new Failure('The transfer was interrupted. Try again.');

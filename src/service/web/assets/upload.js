@@ -4,14 +4,14 @@ import { Failure } from './wire.js';
 import { bytes, count, duration, keyText, many } from './word.js';
 import { choose } from './dialog.js';
 import { each, run } from './job.js';
-import { pagesOf, titleOf, urlOf } from './object.js';
+import { pagesOf, titleOf } from './object.js';
 import { send, untilWritable } from './transfer.js';
 import * as retention from './retention.js';
 
 /**
  * @typedef {import('./object.js').Place} Place
  * @typedef {import('./job.js').Job} Job
- * @typedef {{path: string, file: File}} Source A local file, and its path below the target folder.
+ * @typedef {{path: string, file: File, mayReplace?: boolean}} Source A local file, and its path below the target folder.
  */
 
 /** A browser opens six connections to a board, and the rest of the page needs some of them. */
@@ -112,7 +112,7 @@ async function approved(folder, sources, signal) {
     // With one of two boards offline, files can be written but not listed.
     if (!(error instanceof Failure) || error.code !== -32003) throw error;
     const texts = ['The folder cannot be listed now, so files with the same names would be replaced.', error.message];
-    return await choose('Upload anyway?', texts, 'Upload') ? sources : [];
+    return await choose('Upload anyway?', texts, 'Upload') ? sources.map((it) => ({ ...it, mayReplace: true })) : [];
   }
   if (signal.aborted) return [];
   if (taken.size === 0) return sources;
@@ -122,7 +122,7 @@ async function approved(folder, sources, signal) {
   const answer = await choose(`Replace ${many(taken.size, 'file')}?`,
     [`${titleOf(folder)} already has ${names}${more}.`, retention.of(folder.bucket)?.keep_s ? 'Each stays among the versions of its name.' : 'Replacing a file cannot be undone.'],
     'Replace', others.length > 0 ? 'Skip existing' : undefined);
-  return answer === 'Replace' ? sources : answer ? others : [];
+  return answer === 'Replace' ? sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) })) : answer ? others : [];
 }
 
 /**
@@ -165,10 +165,10 @@ async function sendAll({ bucket, key }, sources, job) {
     const files = sources.length > 1 ? `${count(stored)} of ${many(sources.length, 'file')}` : keyText(sources[0].path, 60);
     job.report(`${files} · ${bytes(sent)} of ${bytes(total)} · ${waiting || `${bytes(perMs * 1000)}/s · ${left}`}`, sent / total || 0);
   }, REPORT_MS);
-  await each(sources, FILES_AT_ONCE, job.signal, async ({ path, file }) => {
+  await each(sources, FILES_AT_ONCE, job.signal, async ({ path, file, mayReplace }) => {
     if (failures.length >= FAILURES_MAX) return;
     try {
-      await send(urlOf({ bucket, key: key + path }), file, job.signal, (more) => { sent += more; }, (reason) => { waiting = reason; });
+      await send({ bucket, key: key + path, mayReplace }, file, job.signal, (more) => { sent += more; }, (reason) => { waiting = reason; });
       stored += 1;
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
