@@ -80,7 +80,7 @@ def image_entry(release: Release, model: str) -> dict[str, object]:
     extracted = extracted_digest(image)
     return {
         "name": f"roundel {release.version} for {title(model)}",
-        "description": "A replicated store of keys and files. See README.txt on the SD card after writing.",
+        "description": "A replicated store of keys and files. See README.txt on the SD card.",
         "icon": f"{release.base_url}/roundel.svg",
         "url": f"{release.base_url}/{image.name}",
         "release_date": release.date,

@@ -90,7 +90,7 @@ pub(super) fn removed(name: &str, replicas: Option<usize>, is_awaited: bool) -> 
     )
 }
 
-pub(super) fn replaced(name: &str) -> String {
+pub(super) fn being_replaced(name: &str) -> String {
     format!("{name} was removed, so a board is being filled in its place. Keep all boards on.")
 }
 

@@ -249,7 +249,7 @@ fn add_removed_boards(report: &mut Report) {
             let is_awaited = awaited.iter().any(|it| it.1 == *name);
             (alert.text, alert.source) = (data::removed(name, Some(replicas), is_awaited), None);
             if has_joiner && !is_awaited {
-                alert.text = data::replaced(name);
+                alert.text = data::being_replaced(name);
             }
         }
     }
