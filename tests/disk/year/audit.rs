@@ -181,6 +181,9 @@ impl Year<'_> {
                     .command(&format!("nodes --forget {}", board["id"])),
             );
         }
+        // This starts a cycle in place of the daily one, which finds what nobody has reported.
+        self.house.command("cp laptop/photo ring:backup/garbage");
+        self.house.command("rm ring:backup/garbage");
         let used = bytes("photos") + bytes("backup");
         let freed = poll(TIME_MAX, Duration::from_secs(2), || {
             self.house.boards().try_for_each(|at| {
