@@ -29,7 +29,7 @@ async function landscape(seed, orientation, width) {
     pen.fillStyle = `hsl(${220 - ridge * (10 + seed * 13 % 40)} 30% ${50 - ridge * 10}%)`;
     pen.fill();
   }
-  return canvas.convertToBlob({ type: 'image/jpeg' });
+  return canvas.convertToBlob({ type: 'image/jpeg', quality: 0.85 });
 }
 
 function exif(orientation, preview, isLittle) {

@@ -24,7 +24,7 @@ const skipped = new Set();
 const awaited = () => (optional?.hasBackup === false ? optional.awaited : undefined);
 
 export function start() {
-  setInterval(() => router.isShown('overview') && awaited() && load(), POLL_MS);
+  setInterval(() => router.isShown('overview') && optional?.hasBackup === false && notify.expectedBuckets().length > 0 && load(), POLL_MS);
 }
 
 /** Whether the optional steps were done or skipped. */
@@ -42,7 +42,7 @@ export async function load() {
     const buckets = notify.expectedBuckets();
     const states = await Promise.all(buckets.map((it) => computer.stateOf(it).catch(() => it === awaited() && 'awaited')));
     const filled = buckets[states.indexOf('arrived')];
-    if (filled && awaited()) {
+    if (filled && optional?.hasBackup === false) {
       report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Files.`);
       forgetTotal(filled);
       summary.load();
