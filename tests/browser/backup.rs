@@ -66,7 +66,9 @@ fn assert_no_snapshot_lacks_the_folder(root: &Path) {
         before=$(list); mv "$folder" moved
         $backup/run now && exit 1; mkdir "$folder"; $backup/run now && exit 1
         test "$(list)" = "$before"; rmdir "$folder"; ln -s $PWD/moved "$folder"; ln -s /usr moved/
-        $backup/run now; $backup/restic ls latest | grep letter; grep moved/usr $backup/links"#,
+        mkdir moved/sub; $backup/run now; grep moved/usr $backup/links
+        mv moved/sub sub; touch sub/photo; ln -s $PWD/sub moved/; $backup/run now
+        test $($backup/restic ls latest | grep -cE '/(letter|photo)$') = 2"#,
     );
 }
 
@@ -144,6 +146,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         next_step(&browser, "Keep history");
         browser.save_form();
         browser.wait_for_text("#setup button.strong", "Back up this computer");
+        browser.wait_for_text("#verdict", "Healthy");
         browser.capture_page("start-set-up", Some(620));
         next_step(&browser, "Back up this computer");
         save_block(&browser, root);

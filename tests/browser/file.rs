@@ -132,7 +132,7 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     browser.click("#file-crumbs li:nth-child(2) a");
 }
 
-fn interrupt_and_cancel_upload(browser: &Browser, local: &Path) {
+fn interrupt_and_cancel_upload(browser: &Browser, board: &Board, local: &Path) {
     let throttle = |bytes_per_s: i32| {
         let conditions = json!({"offline": false, "latency": 0, "downloadThroughput": -1,
             "uploadThroughput": bytes_per_s});
@@ -152,19 +152,14 @@ fn interrupt_and_cancel_upload(browser: &Browser, local: &Path) {
     browser.capture_viewport("files-upload");
     press(browser, "Cancel: Upload to photos");
     browser.wait_for_text("#file-done", "cancelled: 0 of 1 file");
-    throttle(-1);
-}
-
-fn keep_file_that_appears_during_upload(browser: &Browser, board: &Board, local: &Path) {
-    browser.devtools("Network.setBlockedURLs", json!({"urls": ["*/late"]}));
-    choose(browser, &write(local, "late", "mine"));
-    browser.wait_for_text("#file-jobs", "continues in a moment");
-    put(board, "late");
+    choose(browser, &local.join("slow"));
+    browser.wait_for_text("#file-jobs", " left");
+    put(board, "slow");
     browser.wait_for_text("#file-jobs", "Another file got this name");
     board
-        .call("remove_object", json!(["photos", "late"]))
+        .call("remove_object", json!(["photos", "slow"]))
         .unwrap();
-    browser.console_errors();
+    throttle(-1);
 }
 
 #[test]
@@ -178,9 +173,8 @@ fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
         browser.click("a[href='#/files']");
         create_bucket(&browser, "Photos");
         upload_and_replace(&browser, local.path());
-        interrupt_and_cancel_upload(&browser, local.path());
+        interrupt_and_cancel_upload(&browser, board, local.path());
 
-        keep_file_that_appears_during_upload(&browser, board, local.path());
         for key in ["a//b", "a/", "..", "../c"] {
             put(board, key);
         }

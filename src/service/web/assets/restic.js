@@ -16,6 +16,7 @@
  */
 
 const FORGET = 'forget --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune';
+const HAS_FILE = '[ "$(find . -type f ! -name .DS_Store ! -name desktop.ini -exec test -r {} \\; -print -quit)" ]';
 const NO_RESTIC = 'Install restic 0.13 or later, and paste this again.';
 const NO_FOLDER = 'That folder is empty or cannot be opened. Choose Back up this computer again, and correct it.';
 const ASK = 'This backup exists already. Restore its files first, or press Ctrl-C and choose another name. To continue it, type its password';
@@ -53,7 +54,7 @@ function posixShell({ system, bucket, folder, variables, exists }) {
   return [" sh <<'ROUNDEL'", '{',
     'set -eu; umask 077; cd',
     `restic --insecure-tls version || { echo '${NO_RESTIC}'; exit 1; }`,
-    `folder=$(cd ${shQuoted(folder.replace(/^(?!\/)/, './'))} && ls -A | grep -aq '' && pwd) || { echo '${NO_FOLDER}'; exit 1; }`,
+    `folder=$(cd ${shQuoted(folder.replace(/^(?!\/)/, './'))} && ${HAS_FILE} && pwd) || { echo '${NO_FOLDER}'; exit 1; }`,
     `program=$(command -v restic); mkdir -p ${directory}; cd ./${directory}`,
     'printf \'%s\\n\' "${program%/*}" >path',
     `${folder ? 'grep -qsxF "$folder" folders' : '[ -s folders ]'} || printf '%s\\n' "$folder" >>folders`,
@@ -85,13 +86,16 @@ const dailyScript = (system) => ['#!/bin/sh',
   'if [ $# = 0 ]; then grep -qsx "$(date +%F)" last && exit; exec >log 2>&1; fi',
   `stop() { printf '%s\\n' '${MISSING}' "$1" "$2" >&2; exit 1; }`,
   'grep -a . folders | while IFS= read -r it; do',
-  `  (cd -P "$it" && ls -A | grep -aq '' && pwd) || stop "$it" "${REMEDY} $PWD/folders"`,
-  'done >found',
+  `  (cd -P "$it" && ${HAS_FILE} && pwd) || stop "$it" "${REMEDY} $PWD/folders"`,
+  'done >roots; cp roots found',
   'while IFS= read -r it; do for sub in "$it"/*/; do',
   ...(system === 'mac' ? ['  ls "$sub" 2>&1 >/dev/null | grep -q permitted && stop "$sub" "Give Full Disk Access to Terminal and /bin/sh."'] : []),
-  '  [ -L "${sub%/}" ] && real=$(cd -P "$sub" && pwd) || continue',
+  // A subfolder that has moved to another disk stays in the backup. Other links may lead anywhere.
+  '  [ -L "${sub%/}" ] || { grep -qsxF "$sub" seen || printf \'%s\\n\' "$sub" >>seen; continue; }',
+  '  real=$(cd -P "$sub" && pwd) || continue',
+  '  if grep -qsxF "$sub" seen; then printf \'%s\\n\' "$real" >>found; fi',
   `  case $real in "$it"/*) ;; *) grep -qxF "$real" found || printf '%s %s\\n' '${LINK}' "$sub" ;; esac`,
-  'done; done <found >links',
+  'done; done <roots >links; cat links',
   './restic unlock',
   `./restic backup --files-from-verbatim found --exclude-caches --exclude .cache || { [ $? = 3 ] || exit 1; echo '${INCOMPLETE}'; }`,
   'date +%F >last', `./restic --quiet ${FORGET}`];
@@ -136,12 +140,15 @@ function powerShell({ system, bucket, folder, variables, exists }) {
     '$restic, $last, $today = "$PSScriptRoot/restic.ps1", "$PSScriptRoot/last", (Get-Date -Format yyyy-MM-dd)',
     'if (-not $args -and (Get-Content -LiteralPath $last -ErrorAction Ignore) -eq $today) { exit }',
     'if (-not $args) { & $PSCommandPath now *>&1 | Out-File -LiteralPath "$PSScriptRoot/log"; exit $LASTEXITCODE }',
-    '$found = foreach ($it in [IO.File]::ReadAllLines("$PSScriptRoot/folders") -ne "") {',
-    '  $item = Get-Item -Force -LiteralPath $it -ErrorAction Ignore; $real = if ($item.LinkType) { @($item.Target)[0] } else { $it }',
-    '  if (-not $item -or -not (Get-ChildItem -Force -LiteralPath $real -ErrorAction Ignore)) {',
-    `    Write-Host '${MISSING}' $it "- ${REMEDY} $PSScriptRoot\\folders"; exit 1 }`,
-    `  Get-ChildItem -Directory -LiteralPath $real | Where-Object LinkType | ForEach-Object { Write-Host '${LINK}' $_.FullName }`,
-    '  $real }',
+    'function Resolve($path) { foreach ($hop in 1..40) { $item = Get-Item -Force -LiteralPath $path -ErrorAction Ignore',
+    '  if ($item.LinkType) { $path = [IO.Path]::GetFullPath([IO.Path]::Combine($path, "..", @($item.Target)[0])) } }; $path }',
+    '$found = @(foreach ($it in [IO.File]::ReadAllLines("$PSScriptRoot/folders") -ne "") { $real = Resolve $it',
+    '  if (-not [IO.Directory]::Exists($real) -or -not (Get-ChildItem -File -Recurse -LiteralPath $real -ErrorAction Ignore | Select-Object -First 1)) {',
+    `    Write-Host '${MISSING}' $it "- ${REMEDY} $PSScriptRoot\\folders"; exit 1 }; $real })`,
+    '$seen = @(Get-Content -Encoding UTF8 -LiteralPath "$PSScriptRoot/seen" -ErrorAction Ignore)',
+    'foreach ($sub in @(Get-ChildItem -Directory -LiteralPath $found)) { $it = $sub.FullName',
+    '  if (-not $sub.LinkType) { if ($it -notin $seen) { [IO.File]::AppendAllText("$PSScriptRoot/seen", "$it`n") } }',
+    `  elseif ($it -in $seen) { $found += Resolve $it } elseif ((Resolve $it) -notin $found) { Write-Host '${LINK}' $it } }`,
     '[IO.File]::WriteAllLines("$PSScriptRoot/found", [string[]]$found)',
     '& $restic unlock',
     '& $restic backup --files-from-verbatim "$PSScriptRoot/found" --exclude-caches --exclude AppData/Local/Temp',

@@ -9,6 +9,8 @@ import * as space from './space.js';
 /** A board that has lost its power closes no connection, so a transfer without progress ends after this time. */
 const SILENCE_MS_MAX = 60000;
 const PAUSE_MS = 3000;
+/** Of two writes to a name that are closer together than this, the later one wins unasked. */
+const NAME_CHECK_MS = 1000;
 /** Attempts while a board answers. Their growing pauses outlast the minute that a failover can take. */
 const ATTEMPTS_MAX = 8;
 const TRANSIENT_STATUSES = [0, 401, 408, 429, 502, 503, 504];
@@ -43,15 +45,20 @@ export async function untilWritable(signal, onWait) {
  * @param {(reason: string) => void} onWait
  */
 export async function send({ bucket, key, mayReplace }, file, signal, onSent, onWait) {
-  for (let attempt = 1; !signal.aborted; attempt += 1) {
-    // A conditional write would need the strong keys, which one board of two may lack.
+  const [taken, url] = [new AbortController(), urlOf({ bucket, key })];
+  // A conditional write would need the strong keys, which one board of two may lack.
+  const checkName = async () => {
     const page = mayReplace ? null : await call('_list_objects', { bucket, prefix: key, delimiter: '', limit: 1, degraded: true }).catch(() => null);
     const found = page?.objects.find((/** @type {any} */ it) => it.key === key);
-    if (found && attempt > 1 && found.size === file.size && found.modified_ms === file.lastModified) return onSent(file.size);
-    if (found) throw new Failure('Another file got this name meanwhile. Upload yours again to replace it.');
-    if (signal.aborted) break;
-    const { status, response } = await put(urlOf({ bucket, key }), file, signal, onSent);
+    // With this size and date, it is the result of an own attempt.
+    if (found && (found.size !== file.size || found.modified_ms !== Math.max(0, file.lastModified))) taken.abort();
+  };
+  for (let attempt = 1; !signal.aborted; attempt += 1) {
+    await checkName();
+    const timer = setInterval(checkName, NAME_CHECK_MS);
+    const { status, response } = await put(url, file, [signal, taken.signal], onSent).finally(() => clearInterval(timer));
     if (status >= 200 && status < 300) return;
+    if (taken.signal.aborted) throw new Failure('Another file got this name meanwhile. Upload yours again to replace it.');
     if (signal.aborted) break;
     const failure = response?.error ? failureOf(response.error) : new Failure('The transfer was interrupted. Try again.');
     // A browser may discard a refusal that arrives while it is still sending.
@@ -72,13 +79,17 @@ export async function send({ bucket, key, mayReplace }, file, signal, onSent, on
  * Unlike `fetch`, XMLHttpRequest reports the progress of a request's body.
  * @param {string} url
  * @param {File} file
- * @param {AbortSignal} signal
+ * @param {AbortSignal[]} signals
  * @param {(bytes: number) => void} onSent
  * @returns {Promise<XMLHttpRequest>}
  */
-function put(url, file, signal, onSent) {
+function put(url, file, signals, onSent) {
   return new Promise((resolve) => {
     const request = new XMLHttpRequest();
+    if (signals.some((it) => it.aborted)) {
+      resolve(request);
+      return;
+    }
     const abort = () => request.abort();
     let [reported, timer] = [0, setTimeout(abort, SILENCE_MS_MAX)];
     request.upload.onprogress = ({ loaded }) => {
@@ -88,11 +99,11 @@ function put(url, file, signal, onSent) {
     };
     request.onloadend = () => {
       clearTimeout(timer);
-      signal.removeEventListener('abort', abort);
+      for (const it of signals) it.removeEventListener('abort', abort);
       if (request.status < 200 || request.status >= 300) onSent(-reported);
       resolve(request);
     };
-    signal.addEventListener('abort', abort);
+    for (const it of signals) it.addEventListener('abort', abort);
     request.open('PUT', url);
     request.setRequestHeader('x-amz-meta-mtime', String(file.lastModified / 1000));
     request.responseType = 'json';
