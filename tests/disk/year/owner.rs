@@ -67,6 +67,8 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.enlarge_disk(at);
             house.machines[at].defect = None;
         }
+        // The board has got a new disk since, and with it a new id.
+        None if says("If it has died") => run_quoted(house, problem, "nodes --forget"),
         _ if says("nodes --carry-on") => run_quoted(house, problem, "nodes --carry-on"),
         _ if says("has taken the place of") || says("may return") => {
             run_quoted(house, problem, "nodes --forget")
