@@ -3,6 +3,11 @@
 //! The search goes back from the middle of the losses. Each earlier loss or move is a reason to go
 //! on. Each write of a file that was lost too is a reason to stop, since an undo to before it would
 //! miss that file. The search never passes a new snapshot of restic, or an index that is lost.
+//!
+//! The owner's last overwrites can look like the beginning of a slow attack. The time is then too
+//! early, which is the safer error: an undo puts those versions into the trash, and says so.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -90,13 +95,8 @@ impl Losses {
                 end
             }
         });
-        // Once the malware's own files are removed or overwritten, a loss no longer marks an
-        // original.
         let early_ms = causes[causes.len() / 4].ended_ms.max(from_ms + 1);
-        let is_tidied = lost
-            .iter()
-            .any(|it| it.born_ms >= early_ms && it.ended_ms > last_ms);
-        lost.retain(|it| it.ended_ms <= if is_tidied { last_ms } else { end_ms });
+        keep_originals(&mut lost, early_ms..last_ms, end_ms);
         let (time_ms, main_ms) = go_back(&self.steps(&lost, from_ms, middle_ms), middle_ms, count);
         let mut burst = Burst {
             time_ms,
@@ -123,9 +123,20 @@ impl Losses {
         // An index that is still there may be the work of the prune that is to be undone.
         let snapshots =
             snapshots.filter(|it| it.role > Some(Restic::Index) || it.ended_ms < u64::MAX);
-        let ends = std::collections::BTreeSet::from_iter(snapshots.clone().map(|it| it.ended_ms));
+        let ends = BTreeSet::from_iter(snapshots.clone().map(|it| it.ended_ms));
+        // A sample may omit the overwritten one. restic itself overwrites no file.
+        let sampled = self.0.ended.lives.iter().chain(self.0.minutes.values());
+        let sampled =
+            sampled.filter(|it| self.0.ended.level > 0 && !it.is_removal && it.role.is_some());
+        let overwrites = BTreeSet::from_iter(sampled.map(|it| it.ended_ms));
         snapshots
             .map(|it| it.born_ms)
+            .filter(|it| {
+                overwrites
+                    .range(it.saturating_sub(PAUSE_MS)..=*it)
+                    .next()
+                    .is_none()
+            })
             .filter(|it| !ends.contains(it))
             .collect()
     }
@@ -133,9 +144,19 @@ impl Losses {
     /// Returns the changes and the writes of lost files within a range, from the latest.
     fn steps(&self, lost: &[&Life], after_ms: u64, until_ms: u64) -> Vec<Step> {
         let omitted = self.0.minutes.values().filter(|_| self.0.ended.level > 0);
+        let mut last_ends = BTreeMap::new();
+        for it in self.0.ended.lives.iter().chain(&self.0.recent.lives) {
+            let last_ms = last_ends.entry((it.content, it.path.leaf)).or_insert(0);
+            *last_ms = it.ended_ms.max(*last_ms);
+        }
+        // A file that has lived on under its name in another folder was sorted by the owner.
+        let is_sorted = |it: &Life| {
+            let last_ms = last_ends.get(&(it.content, it.path.leaf));
+            it.is_removal && last_ms.is_some_and(|last| *last > it.ended_ms + PAUSE_MS)
+        };
         let changes = self.0.ended.lives.iter().chain(omitted).map(|it| Step {
             time_ms: it.ended_ms,
-            gain: it.weight() as i64,
+            gain: it.weight() as i64 * if is_sorted(it) { -3 } else { 1 },
             reach_ms: reach_ms(it),
         });
         let writes = lost.iter().map(|it| Step {
@@ -154,6 +175,30 @@ impl Losses {
         steps.sort_unstable_by_key(|it| std::cmp::Reverse(it.time_ms));
         steps
     }
+}
+
+/// Keeps the losses up to `end_ms` that are not of the malware's own files. Most originals were
+/// lost during `main`.
+fn keep_originals(lost: &mut Vec<&Life>, main: std::ops::Range<u64>, end_ms: u64) {
+    let keys = BTreeSet::from_iter(lost.iter().map(|it| it.path.whole));
+    let stems = BTreeSet::from_iter(lost.iter().map(|it| it.path.stem));
+    let tidied = lost
+        .iter()
+        .filter(|it| it.born_ms >= main.start && it.ended_ms > main.end);
+    let is_tidied = tidied.clone().next().is_some();
+    let is_only_removed = tidied.clone().all(|it| it.is_removal);
+    lost.retain(|it| {
+        // Such as NAME.locked beside NAME.
+        let is_derived = it.born_ms == it.written_ms && keys.contains(&it.path.stem);
+        let is_replaced = stems.contains(&it.path.whole) || (is_only_removed && !it.is_removal);
+        !is_derived
+            && it.ended_ms
+                <= if is_tidied && !is_replaced {
+                    main.end
+                } else {
+                    end_ms
+                }
+    });
 }
 
 /// An event, and the files that an undo gains by going back to before it.

@@ -54,6 +54,28 @@ pub(super) struct Life {
     pub(super) lost_ms: Option<u64>,
     #[serde(skip)]
     pub(super) is_old: bool,
+    /// Only `burst` uses these, and it gets no stored lives.
+    #[serde(skip)]
+    pub(super) path: PathHashes,
+}
+
+/// Short hashes of the parts of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct PathHashes {
+    pub(super) whole: u32,
+    /// Without the last extension.
+    pub(super) stem: u32,
+    /// Without the folders.
+    pub(super) leaf: u32,
+}
+
+impl PathHashes {
+    fn of(key: &str) -> Self {
+        let stem = key.rsplit_once('.').map_or("", |it| it.0);
+        let leaf = key.rsplit_once('/').map_or(key, |it| it.1);
+        let [whole, stem, leaf] = [key, stem, leaf].map(|it| hash(0, it.as_bytes()) as u32);
+        PathHashes { whole, stem, leaf }
+    }
 }
 
 impl Life {
@@ -123,6 +145,7 @@ impl Sample {
         }
         let mut life = Life::new(file, end);
         if keep(&mut life, self.level) && self.lives.len() < lives_max {
+            life.path = PathHashes::of(file.key);
             self.lives.push(life);
         }
     }

@@ -38,7 +38,7 @@ const FIRST_UPLOAD_MS: u64 = 12 * HOUR_MS;
 /// The number and the ages of the dumps that a daily or weekly job replaces.
 const DUMPS_MAX: i128 = 6;
 const DUMP_AGES_MS: std::ops::Range<u64> = 12 * HOUR_MS..8 * 24 * HOUR_MS;
-/// The size of a sample, at 56 bytes for each life.
+/// The size of a sample, at 80 bytes for each life.
 const LIVES_MAX: usize = 32_768;
 /// The hashes of current files, at 8 bytes each. A move to any further file counts as a loss.
 const HASHES_MAX: usize = 524_288;
