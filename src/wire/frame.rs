@@ -178,8 +178,36 @@ const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_IBM_3740);
 pub(crate) fn checksum<'a>(header: &[u8], payload: impl IntoIterator<Item = &'a [u8]>) -> u16 {
     let mut digest = CRC.digest();
     digest.update(header);
-    payload.into_iter().for_each(|part| digest.update(part));
+    for part in payload {
+        match part.as_chunks::<PERIOD_BYTES>() {
+            (periods @ [_, _, ..], rest) => {
+                digest.update(&folded(periods));
+                digest.update(rest);
+            }
+            _ => digest.update(part),
+        }
+    }
     digest.finalize()
+}
+
+/// The polynomial divides x^32767 + 1. Bytes that are this far apart therefore have the same effect
+/// on the checksum, and can be combined by XOR first. That needs none of the instructions for CRCs
+/// of any polynomial, which a Pi 4 lacks.
+const PERIOD_BYTES: usize = 32_767;
+
+#[inline(never)]
+fn folded(periods: &[[u8; PERIOD_BYTES]]) -> [u8; PERIOD_BYTES] {
+    let mut sum = [0; PERIOD_BYTES];
+    for period in periods {
+        let ((words, rest), (their_words, their_rest)) = (sum.as_chunks_mut(), period.as_chunks());
+        for (word, theirs) in words.iter_mut().zip(their_words) {
+            *word = (u128::from_ne_bytes(*word) ^ u128::from_ne_bytes(*theirs)).to_ne_bytes();
+        }
+        rest.iter_mut()
+            .zip(their_rest)
+            .for_each(|(byte, theirs)| *byte ^= theirs);
+    }
+    sum
 }
 
 #[cfg(test)]
@@ -190,6 +218,24 @@ mod tests {
     #[test]
     fn checksum_has_the_catalogued_check_value() {
         assert_eq!(checksum(b"1234", [&b"56789"[..]]), 0x29b1);
+    }
+
+    #[test]
+    fn checksum_of_a_long_payload_equals_the_plain_crc() {
+        let bytes = Vec::from_iter((0..600_000_u64).map(|it| (it * it % 65_521) as u8));
+        for length in [
+            2 * PERIOD_BYTES - 1,
+            2 * PERIOD_BYTES,
+            3 * PERIOD_BYTES + 1,
+            524_288,
+        ] {
+            let parts = [&bytes[6..6 + length], &bytes[6 + length..]];
+            assert_eq!(
+                checksum(&bytes[..6], parts),
+                CRC.checksum(&bytes),
+                "{length}"
+            );
+        }
     }
 
     #[test]
