@@ -89,6 +89,8 @@ pub const ROWS: &[Row] = &[
     file::history::ATTACK_ROW,
     file::history::PASS_ROW,
     file::drive::ROW,
+    file::previous::ROW,
+    file::slow::PHOTOS_ROW,
     grpc::MANY_CLIENTS,
     grpc::EVENT,
     grpc::WATCHES,

@@ -39,7 +39,7 @@ pub const ROW: Row = Row {
 };
 
 /// Makes a request. Returns its seconds, and the response.
-fn curl(url: &str, options: &[&str]) -> Result<(f64, String), Fault> {
+pub(super) fn curl(url: &str, options: &[&str]) -> Result<(f64, String), Fault> {
     let (mut command, start) = (Command::new(find_program("curl", "curl")?), Instant::now());
     let output = command
         .args(["-fsS", "--noproxy", "*", url])

@@ -5,6 +5,7 @@ pub mod disk;
 pub mod drive;
 pub mod history;
 pub mod memory;
+pub mod previous;
 pub mod slow;
 pub mod small;
 pub mod terabyte;

@@ -1,7 +1,9 @@
 //! Rows 56 to 59: files on slow storage. An upload, a backup, the refill of a replaced board, and
-//! small puts beside an upload. Each node has a disk of its own, whose requests are counted.
+//! small puts beside an upload. Row 69: a folder of photos. Each node has a disk of its own, whose
+//! requests are counted.
 
 use std::fs;
+use std::io::Write;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,8 @@ use super::transfer::{CPU, RATE, SOURCE_FILE_MB, back_up, write_source};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::file::{
-    Cluster, Disk, GARAGE, MB, POLL, REPLICAS, REPLICATION_TIME_MAX, ROUNDEL, require_room,
+    BUCKET, Cluster, Disk, GARAGE, MB, POLL, REPLICAS, REPLICATION_TIME_MAX, ROUNDEL, fill,
+    require_room,
 };
 use crate::goal::Goal;
 use crate::lan::catch_panic;
@@ -27,6 +30,9 @@ const UPLOAD: u32 = 56;
 const BACKUP: u32 = 57;
 const REFILL: u32 = 58;
 const BESIDE: u32 = 59;
+const PHOTOS: u32 = 69;
+const PHOTO_MB: u64 = 3;
+const ONE_FILE: &str = "one large file";
 const COMMITS: (&str, &str) = ("ext4 commits per GiB", "");
 const FLUSHES: (&str, &str) = ("flushes per GiB", "");
 const WRITES: (&str, &str) = ("write requests per GiB", "");
@@ -74,6 +80,13 @@ pub const BESIDE_ROW: Row = Row {
         Goal::at_most(BESIDE, OBJECT_P99.0, 4.0, ALONE).when_quiet(),
         Goal::at_most(BESIDE, KEY_P99.0, 4.0, ALONE).when_quiet(),
     ],
+};
+
+pub const PHOTOS_ROW: Row = Row {
+    numbers: &[PHOTOS],
+    name: "files: a folder of photos by WebDAV, with history, on slow storage",
+    run: |context| repeat(context, &[ROUNDEL, ONE_FILE], copy_photos),
+    goals: &[Goal::at_least(PHOTOS, RATE.0, 0.8, ONE_FILE).when_quiet()],
 };
 
 /// One repetition of one system.
@@ -152,6 +165,35 @@ fn upload(turn: &mut Turn<'_>) -> Result<(), Fault> {
     let cpu_s_per_gb = cpu_s * 1e3 / mb as f64;
     turn.figures.add(UPLOAD, turn.system, CPU, cpu_s_per_gb);
     Ok(())
+}
+
+/// Sends `--backup-mb` as one file after another, as a file manager does.
+fn copy_photos(turn: &mut Turn<'_>) -> Result<(), Fault> {
+    let (context, photos) = (
+        turn.context,
+        turn.context.files.backup_mb.div_ceil(PHOTO_MB),
+    );
+    let (count, mb) = (
+        if turn.system == ROUNDEL { photos } else { 1 },
+        photos * PHOTO_MB,
+    );
+    let (cluster, source) = (
+        Cluster::start_on(context, ROUNDEL, turn.disks)?,
+        context.temp_dir("photo-")?,
+    );
+    let history = json!({"bucket": BUCKET, "keep_s": 86_400});
+    call_method(cluster.addresses[0], "set_history", &history)?;
+    let path = source.path().join("photo").display().to_string();
+    let mut file = fs::File::create(&path)?;
+    fill("photo", mb / count * MB, |piece| Ok(file.write_all(piece)?))?;
+    file.sync_all()?;
+    let urls = format!(
+        "http://{}/dav/{BUCKET}/[1-{count}].jpg",
+        cluster.addresses[0]
+    );
+    turn.measure(PHOTOS, mb, || {
+        Ok(super::drive::curl(&urls, &["--fail-early", "-T", &path])?.0)
+    })
 }
 
 fn run_restic(context: &Context) -> Result<Vec<Figure>, Fault> {
