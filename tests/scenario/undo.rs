@@ -33,7 +33,7 @@ fn state(world: &mut World, time: Option<Stamp>) -> (State, u64) {
         listing
             .entries
             .into_iter()
-            .map(|it| (it.key, it.size))
+            .map(|(_, it)| (it.key, it.size))
             .collect(),
         thinned,
     )

@@ -61,8 +61,6 @@ pub struct Entry {
     pub etag: String,
     /// The time of the last modification, in milliseconds since 1970.
     pub time_ms: u64,
-    /// See [`Object::modified_ms`].
-    pub modified_ms: u64,
     /// The checksum that the client asked for.
     pub checksum: Option<Checksum>,
     /// Bytes of the names and values of the metadata.
@@ -76,7 +74,6 @@ impl Entry {
             size: object.size(),
             etag: object.etag(),
             time_ms: object.time_ms,
-            modified_ms: object.modified_ms(),
             metadata_bytes: metadata_bytes(&object.metadata),
             checksum: object.checksum,
         }

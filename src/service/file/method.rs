@@ -119,11 +119,11 @@ impl<B: Backend> Service<B> {
         if listing.entries.is_empty() && listing.folders.is_empty() && time.is_none() {
             objects.bucket(&bucket).await?;
         }
-        let rows = listing.entries.iter().map(|it| {
+        let rows = listing.entries.iter().map(|(modified_ms, it)| {
             let mut row =
                 json!({"key": it.key, "size": it.size, "etag": it.etag, "time_ms": it.time_ms});
-            if it.modified_ms != it.time_ms {
-                row["modified_ms"] = it.modified_ms.into();
+            if *modified_ms != it.time_ms {
+                row["modified_ms"] = (*modified_ms).into();
             }
             row
         });

@@ -48,6 +48,8 @@ pub struct Listed {
     pub id: VersionId,
     /// The object, or `None` for a marker.
     pub file: Option<Entry>,
+    /// Its [`Object::modified_ms`].
+    pub modified_ms: Option<u64>,
     /// The entry has its own S3 version.
     pub is_numbered: bool,
     /// An undo wrote it.
@@ -67,6 +69,7 @@ impl Listed {
             is_numbered: row.entry.is_numbered,
             is_undo: row.entry.is_undo,
             is_current: name.is_current(&row),
+            modified_ms: row.entry.object.as_ref().map(Object::modified_ms),
             file: row.entry.object.map(|object| Entry::new(key, object)),
             removed_ms: None,
         }
@@ -225,11 +228,21 @@ impl<R: Ring> Objects<R> {
         request: &ListRequest,
         time: Option<Stamp>,
     ) -> Result<Listing<Entry>, ObjectError> {
-        Ok(self.list_thinned(bucket, request, time).await?.0)
+        let Listing {
+            entries,
+            folders,
+            next,
+        } = self.list_thinned(bucket, request, time).await?.0;
+        Ok(Listing {
+            entries: entries.into_iter().map(|it| it.1).collect(),
+            folders,
+            next,
+        })
     }
 
     /// Like [`Objects::list_at`]. Also returns the number of files whose version at that time may
     /// have been thinned, so that the listing has an earlier one.
+    /// Each entry follows its [`Object::modified_ms`].
     ///
     /// # Errors
     /// As [`Objects::list`].
@@ -238,9 +251,10 @@ impl<R: Ring> Objects<R> {
         bucket: &BucketName,
         request: &ListRequest,
         time: Option<Stamp>,
-    ) -> Result<(Listing<Entry>, u64), ObjectError> {
+    ) -> Result<(Listing<(u64, Entry)>, u64), ObjectError> {
         let Some(time) = time else {
-            return Ok((self.list(bucket, request).await?, 0));
+            let dated = |key: &str, it: Object| (it.modified_ms(), Entry::new(key, it));
+            return Ok((self.list_with(bucket, request, dated).await?, 0));
         };
         let page = Box::pin(self.history_page(bucket, request, View::AsOf(time))).await?;
         let Listing {
@@ -248,7 +262,10 @@ impl<R: Ring> Objects<R> {
             folders,
             next,
         } = page.listing;
-        let entries = entries.into_iter().filter_map(|it| it.file).collect();
+        let entries = entries
+            .into_iter()
+            .filter_map(|it| it.modified_ms.zip(it.file))
+            .collect();
         Ok((
             Listing {
                 entries,
