@@ -40,7 +40,6 @@ mod share;
 pub mod site;
 pub mod store;
 pub mod stream;
-mod thread_cache;
 pub mod tls;
 pub mod udp;
 pub mod update;
