@@ -39,7 +39,7 @@ pub struct ClusterKey {
 pub struct EarlierKey {
     /// The key.
     pub key: ClusterKey,
-    /// It expires this long before the previous key.
+    /// The time from this key's expiry to that of the previous key.
     pub lead: std::time::Duration,
 }
 

@@ -1,7 +1,7 @@
 //! The record of notifications. Every board has a copy, so that any can take over as the sender.
 //!
-//! It is a file outside the store, because notifications must work without a quorum, a disk or a
-//! clock. The price is a duplicate from each side of a network split.
+//! The record is a file outside the store, because notifications must work without a quorum, a
+//! disk or a clock. During a network split, both sides may therefore send the same notification.
 
 use std::collections::BTreeMap;
 

@@ -133,8 +133,9 @@ fn is_complete(cx: &Context, read: &Read) -> bool {
 
 /// Returns the tag under which this board makes a change.
 ///
-/// What one board of two changes alone is only on its own disk. If it then ran from an older copy
-/// of that disk, it would fold its lanes over those changes. So they get an actor for this start.
+/// While one board of two is offline, the other's changes have a single replica. If that board
+/// later started from an older copy of its disk, folding its lanes would discard those changes.
+/// They therefore get a separate actor, which no later start uses.
 fn tag_for(cx: &Context, read: &Read, ring: ClusterId) -> BoardTag {
     let is_alone = cx
         .pair_boards()

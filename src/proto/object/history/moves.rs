@@ -1,6 +1,6 @@
 //! Guesses which removed files were only renamed.
 //!
-//! It compares their content, because S3 clients rename a file by a copy and a removal.
+//! Files are matched by content, because S3 clients rename a file by a copy and a removal.
 
 use std::cmp::Reverse;
 

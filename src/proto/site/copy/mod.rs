@@ -19,8 +19,8 @@
 //! Two boards may run passes at once while a link moves. Each write to a copy is therefore
 //! conditional: the name must be free, or have the version that this pass has kept.
 //!
-//! That costs two strong writes, but one lock for the whole pass could not stop the late write of a
-//! board that has lost the lock.
+//! A conditional write costs two strong writes. One lock for the whole pass would be cheaper, but
+//! could not stop the late write of a board that has lost the lock.
 
 mod compare;
 mod download;
