@@ -139,7 +139,8 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
     nodes.insert(1, Node::start(&lab, 1));
     let ready = &nodes[1].ready;
     assert!(ready.contains(" access=provisional key="), "{ready}");
-    assert!(ready.ends_with(" members=3"), "{ready}");
+    // A fingerprint follows if pairing has finished by then.
+    assert!(ready.split(' ').any(|it| it == "members=3"), "{ready}");
     ring::wait_for_ring(&nodes, FORM_TIMEOUT);
     wait::until("there are other digits", FORM_TIMEOUT, || {
         let shown = state(&nodes[0])["fingerprint"].clone();
