@@ -16,6 +16,7 @@ use std::thread;
 use nix::sys::signal::Signal;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
+use roundel::runtime::store::extract::listed_tables;
 use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait::{is_long, until, until_true};
 use serde_json::json;
@@ -140,7 +141,23 @@ fn template(boards: usize, is_behind: bool) -> Home {
     // The file `committed` follows within two seconds, and nothing shows when it has.
     thread::sleep(DEADLINE / 20);
     home.kill_all();
+    home.data.iter().for_each(|it| remove_replaced_tables(it));
     home
+}
+
+/// Removes the tables that a compaction has replaced, as the next start would. They must neither
+/// take the damage nor count as an intact copy.
+fn remove_replaced_tables(data: &Path) {
+    for keyspace in fs::read_dir(data.join("store/db/keyspaces")).unwrap() {
+        let keyspace = keyspace.unwrap().path();
+        let listed = listed_tables(&keyspace).expect("an intact list");
+        for table in files_below(&keyspace.join("tables")) {
+            if listed.iter().all(|(path, _)| *path != table) {
+                println!("replaced: {}", table.display());
+                fs::remove_file(table).unwrap();
+            }
+        }
+    }
 }
 
 /// Reads a file up to its trailing hole. An unreadable one is empty.

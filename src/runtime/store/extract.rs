@@ -61,6 +61,9 @@ pub struct Extraction {
     stores: Vec<PathBuf>,
 }
 
+#[doc(hidden)]
+pub use super::manifest::listed_tables;
+
 /// Returns whether a directory holds any part of a store.
 pub fn is_store(path: &Path) -> bool {
     let parts = [

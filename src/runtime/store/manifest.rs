@@ -105,7 +105,7 @@ pub(super) fn keyspaces(database: &Path) -> io::Result<BTreeSet<PathBuf>> {
 }
 
 /// Returns the tables of a keyspace with the checksums of their files, unless the list is damaged.
-pub(super) fn listed_tables(keyspace: &Path) -> Option<Vec<(PathBuf, u128)>> {
+pub fn listed_tables(keyspace: &Path) -> Option<Vec<(PathBuf, u128)>> {
     let current = fs::read(keyspace.join("current")).ok()?;
     let (version, rest) = current.split_first_chunk()?;
     let list = fs::read(keyspace.join(format!("v{}", u64::from_le_bytes(*version)))).ok()?;
