@@ -73,18 +73,28 @@ where
     O: Operation,
     O::Error: std::error::Error,
 {
+    measure_load_for(context.time, context, clients, processes).await
+}
+
+/// Like [`measure_load`], for this long.
+pub async fn measure_load_for<O: Operation<Error: std::error::Error>>(
+    time: Duration,
+    context: &Context,
+    clients: Vec<O>,
+    processes: &[Process],
+) -> Result<(Vec<O>, Measurement), Fault> {
     let stop = Stop::default();
     let load = |time| Load {
         pace: Pace::Closed,
         time,
         count_max: u64::MAX,
     };
-    let warm_up = WARM_UP_MAX.min(context.time / 4);
+    let warm_up = WARM_UP_MAX.min(time / 4);
     let (clients, warm) = load::run(clients, load(warm_up), &stop).await;
     check_success(warm)?;
     let before = usage_of_all(processes)?;
     let syncs_before = context.delayed_syncs.load(Ordering::Relaxed);
-    let (clients, measured) = load::run(clients, load(context.time), &stop).await;
+    let (clients, measured) = load::run(clients, load(time), &stop).await;
     let syncs = context.delayed_syncs.load(Ordering::Relaxed) - syncs_before;
     let after = usage_of_all(processes)?;
     Ok((
