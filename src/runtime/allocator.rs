@@ -13,7 +13,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ptr;
 
-use dlmalloc::GlobalDlmalloc;
+use crate::thread_cache::Cached;
 
 /// Larger allocations bypass zig's free lists: each is a mapping of its own.
 const SMALL_BYTES_MAX: usize = 32 * 1_024;
@@ -58,7 +58,7 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as the caller promises.
         match is_small(layout.size()) {
-            true => unsafe { GlobalDlmalloc.alloc(layout) },
+            true => unsafe { Cached.alloc(layout) },
             false => unsafe { System.alloc(layout) },
         }
     }
@@ -66,7 +66,7 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as the caller promises.
         match is_small(layout.size()) {
-            true => unsafe { GlobalDlmalloc.alloc_zeroed(layout) },
+            true => unsafe { Cached.alloc_zeroed(layout) },
             false => unsafe { System.alloc_zeroed(layout) },
         }
     }
@@ -74,7 +74,7 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
         // SAFETY: the memory was allocated with this layout.
         match is_small(layout.size()) {
-            true => unsafe { GlobalDlmalloc.dealloc(memory, layout) },
+            true => unsafe { Cached.dealloc(memory, layout) },
             false => unsafe { System.dealloc(memory, layout) },
         }
     }
@@ -82,7 +82,6 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: as the caller promises.
         match [layout.size(), size].map(is_small) {
-            [true, true] => unsafe { GlobalDlmalloc.realloc(memory, layout, size) },
             [false, false] => unsafe { System.realloc(memory, layout, size) },
             _ => unsafe { relocate(self, memory, layout, size) },
         }

@@ -40,6 +40,7 @@ mod share;
 pub mod site;
 pub mod store;
 pub mod stream;
+mod thread_cache;
 pub mod tls;
 pub mod udp;
 pub mod update;

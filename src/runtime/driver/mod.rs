@@ -297,6 +297,7 @@ impl Driver {
 
     /// Runs until every handle is dropped, then closes the store.
     pub async fn run(mut self) {
+        crate::thread_cache::renew();
         let mut packet = vec![0; limit::DATAGRAM_RECEIVE_BYTES_MAX];
         loop {
             let due = self.board.poll_timeout();
@@ -379,6 +380,7 @@ impl Driver {
             if now.time.since(self.pool_trimmed) >= POOL_TRIM_INTERVAL {
                 self.pool_trimmed = now.time;
                 block_pool::POOL.trim();
+                crate::thread_cache::renew();
             }
         }
         self.advance_failover(now.time);

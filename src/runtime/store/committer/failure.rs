@@ -35,6 +35,7 @@ impl Committer {
         self.next_watch = Some(now + WATCH_INTERVAL);
         if now >= self.next_trim {
             self.next_trim = now + TRIM_INTERVAL;
+            crate::thread_cache::renew();
             crate::allocator::give_back_pages();
         }
         self.resume_if_space();
