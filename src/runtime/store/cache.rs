@@ -1,5 +1,5 @@
 //! A cache of small records. A hit answers a load without a hand-over to the reader thread, and
-//! saves the committer its read before a write.
+//! saves the committer its read before a write, and the hash of the version that it replaces.
 //!
 //! Entries lie one after another in a single buffer, so they need no allocation of their own. When
 //! the buffer is full, the cache starts empty again, and the keys in use return with their next
@@ -20,6 +20,8 @@ use roundel_base::item::Key;
 const BYTES_MAX: usize = 2 * 1_024 * 1_024;
 /// Bytes of one entry, which is a key and its encoded record.
 const ENTRY_BYTES_MAX: usize = 1_024;
+/// Bytes after each entry: its digest in the hash tree, or 0 if only the reader has seen it.
+const DIGEST_BYTES: usize = size_of::<u128>();
 
 /// Identifies the contents of the database between two commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,6 +43,10 @@ impl Entry {
     fn record(self) -> Range<usize> {
         self.key().end..self.key().end + usize::from(self.record_bytes)
     }
+
+    fn digest(self) -> Range<usize> {
+        self.record().end..self.record().end + DIGEST_BYTES
+    }
 }
 
 /// Encoded records of clients' keys. Own keys, which belong to files, are never cached.
@@ -55,9 +61,20 @@ pub(super) struct Cache {
 impl Cache {
     /// Returns the encoded record of a key, if it is cached.
     pub fn get(&self, key: &Key) -> Option<&[u8]> {
+        Some(self.get_with_digest(key)?.0)
+    }
+
+    /// Like [`Cache::get`], with the record's digest if that is known.
+    pub fn get_with_digest(&self, key: &Key) -> Option<(&[u8], Option<u128>)> {
         let entry = *self.entries.get(&hash(key)?)?;
         let is_same_key = self.buffer[entry.key()] == *key.as_str().as_bytes();
-        is_same_key.then(|| &self.buffer[entry.record()])
+        let digest = u128::from_ne_bytes(*self.buffer[entry.digest()].first_chunk()?);
+        is_same_key.then(|| {
+            (
+                &self.buffer[entry.record()],
+                (digest != 0).then_some(digest),
+            )
+        })
     }
 
     /// Returns the generation to pass to [`Cache::fill`] after a read of the database.
@@ -68,14 +85,14 @@ impl Cache {
     /// Adds a record that was read from the database in `generation`, unless that has ended.
     pub fn fill(&mut self, generation: Generation, key: &Key, record: &[u8]) {
         if generation == self.generation {
-            self.set(key, Some(record));
+            self.set(key, Some(record), 0);
         }
     }
 
     /// Applies a durable write. `None` deletes the key.
-    pub fn update(&mut self, key: &Key, record: Option<&[u8]>) {
+    pub fn update(&mut self, key: &Key, record: Option<&[u8]>, digest: u128) {
         self.generation.0 += 1;
-        self.set(key, record);
+        self.set(key, record, digest);
     }
 
     /// Forgets all records, because the database was closed or replaced.
@@ -86,7 +103,7 @@ impl Cache {
         };
     }
 
-    fn set(&mut self, key: &Key, record: Option<&[u8]>) {
+    fn set(&mut self, key: &Key, record: Option<&[u8]>, digest: u128) {
         let (Some(hash), key) = (hash(key), key.as_str().as_bytes()) else {
             return;
         };
@@ -98,9 +115,10 @@ impl Cache {
             && entry.record().len() == record.len()
             && self.buffer[entry.key()] == *key
         {
+            self.buffer[entry.digest()].copy_from_slice(&digest.to_ne_bytes());
             return self.buffer[entry.record()].copy_from_slice(record);
         }
-        if self.buffer.len() + key.len() + record.len() > BYTES_MAX {
+        if self.buffer.len() + key.len() + record.len() + DIGEST_BYTES > BYTES_MAX {
             self.entries.clear();
             self.buffer.clear();
         }
@@ -114,6 +132,7 @@ impl Cache {
         self.entries.insert(hash, entry);
         self.buffer.extend_from_slice(key);
         self.buffer.extend_from_slice(record);
+        self.buffer.extend_from_slice(&digest.to_ne_bytes());
     }
 }
 
@@ -137,7 +156,7 @@ mod tests {
     fn read_that_a_commit_overtook_is_not_cached() {
         let mut cache = Cache::default();
         let before = cache.generation();
-        cache.update(&key(1), None);
+        cache.update(&key(1), None, 0);
         cache.fill(before, &key(1), b"deleted meanwhile");
         assert_eq!(cache.get(&key(1)), None);
         let before = cache.generation();
@@ -145,7 +164,10 @@ mod tests {
         cache.fill(before, &key(1), b"of another database");
         assert_eq!(cache.get(&key(1)), None);
         cache.fill(cache.generation(), &key(1), b"current");
-        assert_eq!(cache.get(&key(1)), Some(&b"current"[..]));
+        assert_eq!(
+            cache.get_with_digest(&key(1)),
+            Some((&b"current"[..], None))
+        );
     }
 
     #[test]
@@ -153,7 +175,7 @@ mod tests {
         let mut cache = Cache::default();
         let record = [7; 900];
         for number in 0..3 * BYTES_MAX / record.len() {
-            cache.update(&key(number), Some(&record));
+            cache.update(&key(number), Some(&record), 1);
             assert_eq!(cache.get(&key(number)), Some(&record[..]));
             assert!(cache.buffer.capacity() <= BYTES_MAX);
         }
@@ -171,12 +193,13 @@ mod tests {
             ),
         ) {
             let (mut cache, mut model) = (Cache::default(), BTreeMap::new());
-            for (number, record) in writes {
+            for (digest, (number, record)) in (1..).zip(writes) {
                 let record = record.map(|(byte, length)| vec![byte; length]);
-                cache.update(&key(number), record.as_deref());
-                model.insert(number, record.filter(|it| it.len() <= 1_019));
-                for (number, record) in &model {
-                    prop_assert_eq!(cache.get(&key(*number)), record.as_deref());
+                cache.update(&key(number), record.as_deref(), digest);
+                model.insert(number, (record.filter(|it| it.len() <= 1_019), digest));
+                for (number, (record, digest)) in &model {
+                    let expected = record.as_deref().map(|it| (it, Some(*digest)));
+                    prop_assert_eq!(cache.get_with_digest(&key(*number)), expected);
                 }
             }
         }

@@ -100,6 +100,8 @@ impl KeyState {
 /// The state of one key before and after a group.
 struct Slot {
     before: KeyState,
+    /// The digest of `before`, if the cache had it.
+    digest: Option<u128>,
     after: KeyState,
     /// The record to write. If `None` and `changed` is set, the key is deleted. Before a change,
     /// the stored record if that is merged.
@@ -111,6 +113,7 @@ impl Slot {
     fn new(state: KeyState) -> Self {
         Slot {
             before: state,
+            digest: None,
             after: state,
             bytes: None,
             changed: false,
@@ -118,10 +121,11 @@ impl Slot {
     }
 
     /// Creates the slot of a stored record.
-    fn of(record: &[u8]) -> Result<Self, FormatError> {
+    fn of((record, digest): (&[u8], Option<u128>)) -> Result<Self, FormatError> {
         let head = format::decode_head(record)?;
         Ok(Slot {
             bytes: merge::kind_of(&head.version).map(|_| record.to_vec()),
+            digest,
             ..Slot::new(KeyState::Record(head))
         })
     }
@@ -137,8 +141,8 @@ pub(super) struct GroupChange {
     pub counts: Counts,
     /// The high-water timestamp to persist with the group.
     pub high_water: Option<Stamp>,
-    /// The changed keys with their encoded records; `None` for a deleted key.
-    pub records: Vec<(Key, Option<Slice>)>,
+    /// The changed keys with their encoded records (`None` for a deleted key) and their digests.
+    pub records: Vec<(Key, Option<Slice>, u128)>,
     /// The changed sums of the hash tree, with their new digests.
     pub sums: Vec<(Sum, u128)>,
     /// Whether other boards hold replicas, if a batch set this.
@@ -241,10 +245,12 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
-        let cached = lock(&self.shared.cache).get(key).map(Slot::of);
+        let cached = lock(&self.shared.cache).get_with_digest(key).map(Slot::of);
         let found = match cached {
             Some(slot) => Ok(Some(slot)),
-            None => (self.db.items.get(key.to_bytes())).map(|it| it.as_deref().map(Slot::of)),
+            None => {
+                (self.db.items.get(key.to_bytes())).map(|it| it.map(|it| Slot::of((&it, None))))
+            }
         };
         let slot = match found {
             Ok(None) => Slot::new(KeyState::Nothing),
@@ -414,10 +420,9 @@ impl<'a> Group<'a> {
             self.change.counts.add(slot.before.counts(&key), -1);
             self.change.bytes += key.as_str().len() as u64;
             self.change.tree_lost |= slot.before == KeyState::Unreadable;
-            let difference = slot
-                .after
-                .digest(&key)
-                .wrapping_sub(slot.before.digest(&key));
+            let digest = slot.after.digest(&key);
+            let replaced = slot.digest.unwrap_or_else(|| slot.before.digest(&key));
+            let difference = digest.wrapping_sub(replaced);
             sums.extend(Sum::of(&key).map(|sum| (sum, difference)));
             let record = slot.bytes.map(Slice::from);
             match &record {
@@ -427,7 +432,7 @@ impl<'a> Group<'a> {
                 }
                 None => batch.remove(&db.items, &*key.to_bytes()),
             }
-            self.change.records.push((key, record));
+            self.change.records.push((key, record, digest));
         }
         for (name, value) in std::mem::take(&mut self.metas) {
             match value {

@@ -296,8 +296,8 @@ impl Committer {
         }
         self.high_water = change.high_water;
         let mut cache = lock(&self.shared.cache);
-        for (key, record) in &change.records {
-            cache.update(key, record.as_deref());
+        for (key, record, digest) in &change.records {
+            cache.update(key, record.as_deref(), *digest);
         }
         drop(cache);
         if !change.tree_lost {
