@@ -228,7 +228,7 @@ impl BlockWriter {
     /// Makes the files of several batches durable, and passes the batches to the committer.
     fn commit_group(&mut self, group: Vec<(StoreId, Batch, Result<Vec<Unsynced>, StoreError>)>) {
         let files = group.iter().flat_map(|it| it.2.iter().flatten());
-        let published = publish(&Vec::from_iter(files)).map_err(refusal);
+        let published = publish(&Vec::from_iter(files), &mut self.directories).map_err(refusal);
         for (id, mut batch, files) in group {
             match files.and(published.clone()) {
                 Ok(()) => {
@@ -261,8 +261,7 @@ impl BlockWriter {
                 self.begin_sweep();
             }
             if !self.directories.contains(directory) {
-                large::create_directory(directory).map_err(refusal)?;
-                self.directories.insert(directory.to_owned());
+                large::create_unsynced_directory(directory).map_err(refusal)?;
             }
             let temporary = path.with_extension(format!("{index}.{}", large::TEMPORARY));
             let file = large::write(&temporary, item, value).map_err(|error| {
@@ -335,8 +334,16 @@ fn wait_after(batch: &Batch, count: usize) -> Duration {
 }
 
 /// Syncs files and gives them their names, durably. After an error none counts as stored.
-fn publish(files: &[&Unsynced]) -> io::Result<()> {
-    let directories = BTreeSet::from_iter(files.iter().filter_map(|it| it.path.parent()));
+/// The names of their directories become `durable` too.
+fn publish(files: &[&Unsynced], durable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+    let mut directories = BTreeSet::from_iter(files.iter().filter_map(|it| it.path.parent()));
+    let new = Vec::from_iter(
+        directories
+            .iter()
+            .copied()
+            .filter(|it| !durable.contains(*it)),
+    );
+    directories.extend(new.iter().filter_map(|it| it.parent()));
     let steps = || {
         // Once all data is written, the first sync commits the metadata of every file.
         files
@@ -354,7 +361,9 @@ fn publish(files: &[&Unsynced]) -> io::Result<()> {
         files
             .iter()
             .for_each(|it| drop(fs::remove_file(&it.temporary)))
-    })
+    })?;
+    durable.extend(new.into_iter().map(Path::to_owned));
+    Ok(())
 }
 
 /// Runs the syncs at the same time, so that the kernel merges their flushes of the disk's cache.

@@ -17,7 +17,7 @@
 //! (`sweep`).
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
@@ -91,8 +91,10 @@ pub(super) fn write(path: &Path, item: &Item, value: &[u8]) -> io::Result<File> 
     head.extend(version.node.as_bytes());
     head.extend(checksum(&item.key, &head, value));
     let mut file = File::create(path)?;
-    file.write_all(&head)?;
-    file.write_all(value)?;
+    // After a short first write, the kernel would cache the file in many small pieces.
+    let written = file.write_vectored(&[&head, value].map(IoSlice::new))?;
+    file.write_all(&head[written.min(HEAD_BYTES)..])?;
+    file.write_all(&value[written.saturating_sub(HEAD_BYTES)..])?;
     write_back(&file, false)?;
     Ok(file)
 }
@@ -168,9 +170,15 @@ pub(super) fn read_unverified(store: &Path, block: &Key) -> Bytes {
 
 /// Creates a directory if it is missing, and makes its name durable. Its parent must exist.
 pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+    create_unsynced_directory(path)?;
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+/// The same, for a caller that syncs the parent itself.
+pub(super) fn create_unsynced_directory(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(path.parent().unwrap_or(path))?.sync_all(),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created,
     }
 }
 
