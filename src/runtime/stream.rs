@@ -221,10 +221,11 @@ async fn read(
             return;
         }
         let trusted = *trust.borrow();
-        buffer.reserve(if trusted {
-            room.max(frame::missing(&buffer))
-        } else {
-            UNTRUSTED_READ_BYTES
+        buffer.reserve(match frame::missing(&buffer) {
+            _ if !trusted => UNTRUSTED_READ_BYTES,
+            // Room beyond the end of a large frame would move all of it to another buffer.
+            missing if buffer.len() > BUSY_READ_BYTES_MAX => missing,
+            missing => room.max(missing),
         });
         match socket.read_buf(&mut buffer).await {
             Ok(0) | Err(_) => return,
@@ -267,8 +268,10 @@ async fn write(
                 }
             }
             Ok(second) => {
-                let mut gathered = BytesMut::from(&first[..]);
+                let queued_bytes = backlog.bytes.load(Ordering::Relaxed);
+                let mut gathered = Vec::with_capacity(queued_bytes.min(WRITE_BYTES));
                 length += second.len();
+                gathered.extend_from_slice(&first);
                 gathered.extend_from_slice(&second);
                 while gathered.len() < WRITE_BYTES
                     && let Ok(more) = queued.try_recv()

@@ -142,26 +142,31 @@ impl Board {
     /// in the order in which they leave. Returns `None` if the link is closed or the receiver could
     /// not verify the frame.
     pub fn seal(&mut self, transmit: &Transmit) -> Option<Bytes> {
-        let bytes = &transmit.bytes;
-        match transmit.to {
+        self.seal_owned(transmit.to, transmit.bytes.clone())
+    }
+
+    /// Like [`Board::seal`], without copying the block of a file.
+    #[doc(hidden)]
+    pub fn seal_owned(&mut self, to: Route, bytes: Bytes) -> Option<Bytes> {
+        match to {
             Route::Link(id) => {
                 let Some(link) = self.links.links.get_mut(&id) else {
                     // The link is closing. The last handshake frame still tells the peer why.
-                    return UNTAGGED.contains(&bytes[1]).then(|| bytes.clone());
+                    return UNTAGGED.contains(&bytes[1]).then_some(bytes);
                 };
                 let keys = link
                     .session
                     .as_mut()
                     .and_then(|session| session.keys.as_mut());
                 match keys.filter(|_| !UNTAGGED.contains(&bytes[1])) {
-                    Some(keys) => Some(keys.seal(bytes)),
-                    None => Some(bytes.clone()),
+                    Some(keys) => Some(keys.seal_owned(bytes)),
+                    None => Some(bytes),
                 }
             }
             Route::Datagram(_, id) => {
                 let to = self.party(&id)?;
                 let key = &self.keys.keyring().current;
-                Some(self.datagrams.seal(to, key, bytes))
+                Some(self.datagrams.seal(to, key, &bytes))
             }
         }
     }

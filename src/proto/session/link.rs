@@ -97,15 +97,20 @@ impl LinkKeys {
 
     /// Protects the next outgoing frame, which must be the output of [`Frame::encode`].
     pub fn seal(&mut self, frame: &[u8]) -> Bytes {
+        self.seal_owned(Bytes::copy_from_slice(frame))
+    }
+
+    /// The same in the frame's own buffer, if that is not shared and the allocator can extend it.
+    pub(crate) fn seal_owned(&mut self, frame: Bytes) -> Bytes {
         match &mut self.protection {
-            Protection::Tagged(tagged) => tagged.seal(frame),
+            Protection::Tagged(tagged) => tagged.seal(&frame),
             Protection::Encrypted(ciphers) => {
-                let mut bytes = Vec::with_capacity(frame.len() + TAG_BYTES);
-                bytes.extend_from_slice(frame);
-                let payload = &mut bytes[frame::HEADER_BYTES..];
-                let tag = ciphers.send.encrypt(&frame[..2], payload);
+                let mut bytes = Vec::from(frame);
+                bytes.reserve_exact(TAG_BYTES);
+                let (header, payload) = bytes.split_at_mut(frame::HEADER_BYTES);
+                let tag = ciphers.send.encrypt(&header[..2], payload);
                 bytes.extend_from_slice(&tag);
-                frame::finish(frame[1], bytes)
+                frame::finish(bytes[1], bytes)
             }
         }
     }

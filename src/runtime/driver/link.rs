@@ -61,7 +61,10 @@ impl Driver {
                 self.block_written.notify_one();
             }
             Route::Link(id) => {
-                let sealed = self.board.seal(&transmit).zip(self.writers.get(&id));
+                let sealed = self
+                    .board
+                    .seal_owned(transmit.to, transmit.bytes)
+                    .zip(self.writers.get(&id));
                 if sealed.is_some_and(|(bytes, writer)| !writer.send(bytes)) {
                     self.drop_stream(id);
                 }
@@ -78,8 +81,7 @@ impl Driver {
     pub(super) fn send_blocks(&mut self) {
         let mut failed = Vec::new();
         for (id, writer) in &mut self.writers {
-            let (to, after) = (Route::Link(*id), None);
-            if !writer.send_block(|bytes| self.board.seal(&Transmit { to, bytes, after })) {
+            if !writer.send_block(|bytes| self.board.seal_owned(Route::Link(*id), bytes)) {
                 failed.push(*id);
             }
         }

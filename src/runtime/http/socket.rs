@@ -22,6 +22,8 @@ pub(super) const UPLOAD_READ_BYTES_MAX: usize = 64 * 1_024;
 pub(super) const DRAIN_BYTES_MAX: u64 = 1_024 * 1_024;
 /// Bytes that are read at once otherwise. hyper doubles its buffer whenever a read fills it.
 const READ_BYTES_MAX: u64 = limit::HEAD_BYTES_MAX as u64 - 1;
+/// A response up to this size is copied into one buffer, because `send` costs less than `writev`.
+const JOINED_BYTES_MAX: usize = 1_024;
 /// A paused download is disconnected after this time.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 /// The client of an open-ended response is probed after this much silence.
@@ -206,6 +208,11 @@ impl AsyncWrite for Socket<'_> {
         let first = slices.first().map_or(&[][..], |it| it);
         if self.mode.is_for_player.load(Ordering::Relaxed) {
             return self.poll_write(context, first);
+        }
+        if let [head, body] = slices
+            && head.len() + body.len() <= JOINED_BYTES_MAX
+        {
+            return self.poll_write(context, &[&head[..], body].concat());
         }
         self.check_output(first)?;
         self.for_writing().poll_write_vectored(context, slices)

@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{PlacementDigest, REPLICA_WRITE, SyncRequest};
+use super::{PlacementDigest, REPLICA_WRITE, ReplicaWrite, SyncRequest};
 use crate::frame::HEADER_BYTES;
 use roundel_base::cell::Cell;
-use roundel_base::item::Key;
+use roundel_base::item::{Item, Key, Record, Value};
+use roundel_base::object::BLOCK_BYTES;
 use roundel_base::object::key::is_block;
 use roundel_base::range::KeyRange;
 
@@ -76,11 +77,37 @@ pub enum FreeingStep {
     Free(u8, Bytes),
 }
 
+/// The fields of a [`ReplicaWrite`] up to its item's key.
+type Start = (u64, PlacementDigest, [bool; 3], Key);
+
+/// Decodes the write of a full block, whose value then shares the payload's buffer. Returns `None`
+/// for any other payload.
+pub(super) fn decode_block_write(payload: &Bytes) -> Option<ReplicaWrite> {
+    /// The encoding of `Some(Value::Binary(_))` before the bytes.
+    const SOME_BINARY: [u8; 2] = [1, 1];
+    let payload = Some(payload).filter(|it| it.len() > BLOCK_BYTES)?;
+    let Ok(((start, version, SOME_BINARY, bytes), [])) = postcard::take_from_bytes(payload) else {
+        return None;
+    };
+    let (operation, agreement, [hint, taken, patient], key): Start = start;
+    let value = Some(Value::Binary(payload.slice_ref(bytes)));
+    let item = Item {
+        key,
+        record: Record { version, value },
+    };
+    (bytes.len() == BLOCK_BYTES && is_block(&item.key)).then_some(ReplicaWrite {
+        operation,
+        agreement,
+        hint,
+        taken,
+        patient,
+        item,
+    })
+}
+
 /// Returns whether an encoded frame is the write of a block. Blocks never change, so other frames
 /// may overtake it.
 pub fn is_block_write(frame: &[u8]) -> bool {
-    // The fields of a `ReplicaWrite` up to its item's key.
-    type Start = (u64, PlacementDigest, [bool; 3], Key);
     let payload = frame
         .get(HEADER_BYTES..)
         .filter(|_| frame[1] == REPLICA_WRITE);

@@ -309,7 +309,10 @@ impl Message {
                 let (call, body) = read(payload, kind)?;
                 Message::RingReply { call, body }
             }
-            REPLICA_WRITE => Message::ReplicaWrite(read(payload, kind)?),
+            REPLICA_WRITE => Message::ReplicaWrite(
+                block::decode_block_write(&frame.payload)
+                    .map_or_else(|| read(payload, kind), Ok)?,
+            ),
             WRITE_ACK => {
                 let (operation, result) = read(payload, kind)?;
                 Message::WriteAck { operation, result }

@@ -255,6 +255,41 @@ fn only_the_write_of_a_block_may_be_overtaken() {
 }
 
 #[test]
+fn full_block_is_decoded_like_any_write_but_without_a_copy() {
+    use roundel_base::item::{Item, Record, Value};
+    use roundel_base::object::{BLOCK_BYTES, Extent, key};
+    let (stamp, node) = (Default::default(), Id::of(b"board"));
+    let version = roundel_base::version::Version { stamp, node };
+    let bytes = Bytes::from(vec![7; BLOCK_BYTES]);
+    let values = [
+        Value::Binary(bytes.clone()),
+        Value::Binary(bytes.slice(1..)),
+        Value::Json(bytes),
+    ];
+    for (case, flag) in (0..3).flat_map(|case| [0, 1, 2].map(|flag| (case, flag))) {
+        let (key, value) = (key::block(Extent([1; 16]), 2), Some(values[case].clone()));
+        let write = ReplicaWrite {
+            operation: 300,
+            agreement: PlacementDigest(9),
+            hint: flag == 0,
+            taken: flag == 1,
+            patient: flag == 2,
+            item: Item {
+                key,
+                record: Record { version, value },
+            },
+        };
+        let message = Message::ReplicaWrite(write);
+        let mut frame = Frame::from_datagram(&message.encode()).unwrap();
+        let decoded = Message::from_frame(&frame).unwrap();
+        assert!(decoded == message);
+        assert_eq!(frame.payload.is_unique(), case != 0);
+        frame.payload = [&frame.payload[..], &[0]].concat().into();
+        assert!(Message::from_frame(&frame).is_err());
+    }
+}
+
+#[test]
 fn huge_length_is_refused_without_allocating() {
     // A varint of 2^32 - 1 where a count is expected.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x0f];
