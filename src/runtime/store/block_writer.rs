@@ -25,7 +25,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use roundel_base::integrity::{DiskEvent, Probe};
 use roundel_base::item::Key;
 use roundel_base::limit;
-use roundel_base::object::BLOCK_BYTES;
+use roundel_base::object::{BLOCK_BYTES, key};
 use roundel_base::store::{Batch, Change, StoreError, StoreId};
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
@@ -43,6 +43,9 @@ const GROUP_BATCHES_MAX: usize = 16;
 /// A group waits this long for each further block of a transfer. A block takes 9 ms to reach two
 /// replicas through a gigabit port.
 const BLOCK_WAIT_MAX: Duration = Duration::from_millis(15);
+/// The blocks of an extent that stay in the page cache after their write: enough for a photo. A
+/// larger upload reuses a few pages, instead of displacing the program and the database.
+const CACHED_BLOCKS: u32 = 16;
 /// Stack size of a thread that makes one system call.
 const SYNC_STACK_BYTES: usize = 64 * 1_024;
 
@@ -72,9 +75,7 @@ impl Job {
     pub(super) fn after(id: StoreId, batch: &Batch) -> impl Iterator<Item = Job> {
         batch.changes.iter().filter_map(move |change| {
             let (block, was_pending) = match change {
-                Change::Drop { key, .. } if roundel_base::object::key::is_block(key) => {
-                    (key, false)
-                }
+                Change::Drop { key, .. } if key::is_block(key) => (key, false),
                 change => (&large::merged_by(change)?.0.key, true),
             };
             Some(Job::Committed {
@@ -146,6 +147,7 @@ struct Unsynced {
     file: File,
     temporary: PathBuf,
     path: PathBuf,
+    stays_cached: bool,
 }
 
 impl BlockWriter {
@@ -273,6 +275,8 @@ impl BlockWriter {
                 file,
                 temporary,
                 path,
+                stays_cached: key::extent_of(&item.key)
+                    .is_some_and(|it| item.key < key::block(it, CACHED_BLOCKS)),
             });
         }
         Ok(files)
@@ -362,6 +366,9 @@ fn publish(files: &[&Unsynced], durable: &mut BTreeSet<PathBuf>) -> io::Result<(
             .iter()
             .for_each(|it| drop(fs::remove_file(&it.temporary)))
     })?;
+    for file in files.iter().filter(|it| !it.stays_cached) {
+        super::entry::evict(&file.path);
+    }
     durable.extend(new.into_iter().map(Path::to_owned));
     Ok(())
 }
