@@ -48,7 +48,7 @@ if ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-w
         fail "the compiler is missing; run as root: apt-get install rustc-web cargo-web rust-web-src"
     apt-get update -q >&2
     DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-        rustc-web cargo-web rust-web-src >&2
+        rustc-web cargo-web rust-web-src xz-utils >&2
 fi
 # What compiles and links is a part of what comes out: other versions make another binary.
 tools="cargo-zigbuild==0.24.1 ziglang==0.17.1 libclang==18.1.1"
@@ -112,6 +112,22 @@ elif [ -n "$tests" ]; then
         --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
 else
+    export RUSTC_WRAPPER="$PWD/image/pgo/rustc.sh"
+    if [ -n "${PROFILER_RUNTIME:-}" ]; then
+        # For image/pgo/record.sh.
+        export CARGO_TARGET_DIR="$PWD/target/cross/instrumented" CARGO_PROFILE_BOARD_LTO=off
+        RUSTFLAGS="$RUSTFLAGS -C profile-generate -Z no-profiler-runtime"
+    else
+        # Cargo compiles everything again when this path changes.
+        profile=$PWD/target/cross/pgo-$(cat image/pgo/*.xz image/pgo/rustc.sh | sha256sum | cut -c -16)
+        if ! [ -d "$profile" ]; then
+            unpacked=$(mktemp -d "$profile.XXXXXX")
+            xz -dc image/pgo/profile.xz >"$unpacked/profile"
+            xz -dc image/pgo/hot.xz >"$unpacked/hot"
+            mv "$unpacked" "$profile"
+        fi
+        export HOT_FUNCTIONS="$profile/hot" RUSTFLAGS="$RUSTFLAGS -C profile-use=$profile/profile"
+    fi
     cargo zigbuild --locked --bin roundel --target "$triple" --profile board >&2
-    echo "target/cross/$triple/board/roundel"
+    echo "${CARGO_TARGET_DIR#"$PWD/"}/$triple/board/roundel"
 fi

@@ -1,0 +1,92 @@
+#!/usr/bin/env bash
+# Records the profile for the static binaries: builds an instrumented one, loads a ring of three in a
+# network namespace, and replaces profile.xz and hot.xz. Needs root, and Debian on amd64.
+set -euo pipefail
+
+script=$(realpath "$0")
+cd "$(dirname "$script")/../.."
+
+# repeat COUNT CLIENTS PATH [OPTION...]: sends requests to each board, for 500 names in turn.
+repeat() {
+    local count=$1 clients=$2 path=$3 port jobs=()
+    shift 3
+    for port in 38400 38401 38402; do
+        seq "$count" | awk -v url="http://127.0.0.1:$port$path" '{ print "url = " url $1 % 500 }' |
+            curl --fail --no-progress-meter --parallel --parallel-max "$clients" --config - "$@" >/dev/null &
+        jobs+=($!)
+    done
+    for port in "${jobs[@]}"; do wait "$port"; done
+}
+
+load() {
+    local operation
+    for operation in put get; do
+        printf '127.0.0.1:%s\n' 3840{0,1,2} | xargs -P 3 -n 1 "$binary" bench --clients 20 \
+            --keys 3000 --rate 700 --seconds 30 --operation $operation --node
+    done
+    repeat 2000 16 /kv/strong/ --request PUT --data 1234567890
+    repeat 2000 16 /kv/strong/
+    "$binary" call set_bucket '["box"]' --node 127.0.0.1
+    head -c 1000 /dev/urandom >small
+    head -c 3000000 /dev/urandom >large
+    repeat 1000 4 /files/box/small --request PUT --data-binary @small
+    repeat 1000 4 /files/box/small
+    repeat 20 1 /files/box/large --request PUT --data-binary @large
+    repeat 20 1 /files/box/large
+}
+
+if [[ ${1:-} == --in-namespace ]]; then
+    binary=$2 boards=()
+    cd "$3"
+    ip link set lo up
+    export LLVM_PROFILE_FILE=/dev/null
+    "$binary" key new cluster.key
+    echo 'on_terminate = "stop"' >roundel.toml
+    trap 'kill "${boards[@]}"; wait' EXIT
+    for board in 0 1 2; do
+        LLVM_PROFILE_FILE=$PWD/$board/board.profraw "$binary" run --interface lo --data $board \
+            --port 3840$board --key-file cluster.key --config roundel.toml &
+        boards+=($!)
+    done
+    sleep 8
+    load
+    exit
+fi
+
+image/cross.sh --tools
+llvm=$(/usr/bin/rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+apt-get install -q -y --no-install-recommends curl gcc xz-utils "llvm-$llvm" "libclang-rt-$llvm-dev"
+work=$PWD/target/cross/instrumented/ring
+rm -rf "$work" && mkdir -p "$work"
+# Debian's build of the profiler's runtime calls two functions that only glibc has.
+cc -r -o "$work/runtime.o" -u __llvm_profile_runtime -u __llvm_profile_instrument_target \
+    "$(dpkg -L "libclang-rt-$llvm-dev" | grep -F rt.profile-x86_64.a)" -x c - <<'C'
+#include <stdarg.h>
+#include <stdio.h>
+#define FORWARD(call) { va_list rest; va_start(rest, format); int n = call; va_end(rest); return n; }
+int __fprintf_chk(FILE *to, int flag, const char *format, ...) FORWARD(vfprintf(to, format, rest))
+int __snprintf_chk(char *to, size_t most, int flag, size_t size, const char *format, ...)
+    FORWARD(vsnprintf(to, most, format, rest))
+C
+binary=$PWD/$(PROFILER_RUNTIME=$work/runtime.o image/cross.sh x86_64)
+unshare --net "$script" --in-namespace "$binary" "$work"
+
+# functions COUNT: prints the record of each function with a block that ran this often: its name,
+# hash, number of counters, and the counters. sha2 is left out, because a Pi 4 runs other code in it.
+functions() {
+    "llvm-profdata-$llvm" merge --text "$work"/*/board.profraw | grep -v '^[#:]' |
+        awk -v RS= -v ORS='\n\n' -F '\n' -v least="$1" '
+            $1 !~ /^sha2\.|_4sha2$|^_RN[a-zA-Z]*Cs[0-9a-zA-Z]*_4sha2/ {
+                for (at = 4; at < 4 + $3; at++) if ($at >= least) { print; next }
+            }
+        '
+}
+
+{ echo :ir && functions 5000; } >"$work/profile.txt"
+"llvm-profdata-$llvm" merge "$work/profile.txt" --output "$work/profile"
+xz -9e <"$work/profile" >image/pgo/profile.xz
+# Without `minsize` a function is compiled as at level "s", and without `optsize` too as at level 2.
+{
+    functions 5000 | awk -v RS= '{ print $1 ":minsize" }'
+    functions 40000 | awk -v RS= '{ print $1 ":optsize" }'
+} | sed 's/.*;//' | LC_ALL=C sort -u | xz -9e >image/pgo/hot.xz
