@@ -200,6 +200,8 @@ const NO_ROOM: &str = "there is no room for ";
 pub const CARRIER_NAT: &str = "your provider shares one IPv4 address among its customers";
 /// Begins the reason that passes the warning of a copy's history to its source.
 const CHANGED: &str = "much has changed since ";
+/// The reason of a copy that does not follow a source which may be out of date.
+const OUTDATED: &str = "edits and removals wait for the other board of the source";
 
 #[doc(hidden)]
 impl CopyProblem {
@@ -229,9 +231,16 @@ impl CopyProblem {
         }
     }
 
+    /// Returns the problem of a copy that differs from a source which may be out of date.
+    pub fn outdated_source() -> Self {
+        CopyProblem::Local(OUTDATED.to_owned())
+    }
+
     /// Returns whether the problem may pass by itself soon.
     pub fn is_passing(&self) -> bool {
-        matches!(self, CopyProblem::Remote(_) | CopyProblem::Local(_)) && self.large_key().is_none()
+        matches!(self, CopyProblem::Remote(_) | CopyProblem::Local(_))
+            && self.large_key().is_none()
+            && *self != Self::outdated_source()
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Server {
     pub board: Board,
     pub share: Share,
     pub lie: Option<Lie>,
+    /// It says that its lists may be out of date.
+    pub is_stale: bool,
 }
 
 /// A connection between the ring that pulls (end 0) and the server (end 1).
@@ -143,7 +145,15 @@ impl Line {
             let Event::Request(number, request) = event else {
                 continue;
             };
-            let (Server { board, share, lie }, clock) = (server.clone(), clock.clone());
+            let (
+                Server {
+                    board,
+                    share,
+                    lie,
+                    is_stale,
+                },
+                clock,
+            ) = (server.clone(), clock.clone());
             let lie = lie.filter(|lie| *lie == Lie::EndlessList || rng.random_ratio(1, 3));
             let respond = async move {
                 let (objects, share) = (&Objects::new(board), &share);
@@ -151,6 +161,9 @@ impl Line {
                 let honest = Collection { objects, share }
                     .respond(&request, now_ms)
                     .await?;
+                if is_stale && matches!(request, Request::Compare { .. }) {
+                    return Ok(Comparison::mark_stale(&honest, false));
+                }
                 Ok(lie.map_or(honest.clone(), |lie| falsify(lie, &request, honest)))
             };
             let other = self.serving.replace((number, Box::pin(respond)));

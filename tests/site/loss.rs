@@ -73,6 +73,36 @@ fn acceptance_does_not_cover_a_later_attack() {
 }
 
 #[test]
+fn outdated_source_only_adds_and_neither_begins_nor_ends_a_hold() {
+    for (edits, was_held) in [(1, false), (19, false), (19, true)] {
+        let mut world = copied(20);
+        world.wait(DAY);
+        (0..edits).for_each(|it| world.source.put(&format!("{it:02}.jpg"), &[1_000]));
+        world.source.remove("19.jpg");
+        if was_held {
+            world.pass();
+        }
+        let whole_at = world.keepers[0].status().whole_at;
+        world.server.is_stale = true;
+        world.source.put("new", &[1_000]);
+        assert_eq!(world.pass(), Outcome::Failed);
+        let status = world.keepers[0].status();
+        assert_eq!((status.whole_at, status.lacking), (whole_at, edits + 1));
+        assert_eq!(status.problem, Some(CopyProblem::outdated_source()));
+        assert_eq!(
+            ["home.copy", "home.copy.old"].map(|it| count(&world, it)),
+            [21, 0]
+        );
+        world.server.is_stale = false;
+        world.pass();
+        assert_eq!(
+            problem(&world),
+            (edits > 1).then_some(CopyProblem::Held(20))
+        );
+    }
+}
+
+#[test]
 fn gradual_overwriting_is_held() {
     let overwrite = |world: &mut World, name: &str| world.source.put(name, &[1_000]);
     assert_held(10, 4, HOUR, overwrite);

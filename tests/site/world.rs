@@ -146,6 +146,7 @@ impl World {
                 board,
                 share,
                 lie: None,
+                is_stale: false,
             },
             clock,
             line: None,

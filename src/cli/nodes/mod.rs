@@ -97,8 +97,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             )?;
             out.flush()?;
             note(
-                "keep its disk until `roundel status` shows no problems: some files may be \
-                 only there",
+                "keep its disk until `roundel status` shows no problems and you have checked \
+                 your newest files. What it stored alone is only there, and for a while in an \
+                 off-site copy (`roundel site restore --old`)",
             );
         }
         return Ok(());

@@ -102,7 +102,11 @@ impl<R: Ring> Collection<'_, R> {
             limit: HEADS_MAX,
         };
         let (items, next) = match self.objects.ring().call(Call::ScanItems(request)).await? {
-            Reply::Page { degraded: true, .. } => return Err(ObjectError::ListIncomplete),
+            Reply::Page { degraded: true, .. } => {
+                let reason = "too few boards answered to list every key; reconnect the offline \
+                              boards, or remove them with `roundel nodes --forget`";
+                return Err(CallError::unavailable(reason).into());
+            }
             Reply::Page { items, next, .. } => (items, next),
             _ => return Err(unexpected_reply()),
         };

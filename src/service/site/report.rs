@@ -377,6 +377,10 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
         CopyProblem::NotShared => {
             format!("Site {site} does not share this. Ask its owner to run `roundel site share`.")
         }
+        _ if *problem == CopyProblem::outdated_source() => format!(
+            "Site {site} continues with one board, which may be out of date. New files arrive, \
+             but edits and removals wait until its other board is back or removed."
+        ),
         CopyProblem::Remote(reason) => format!("Site {site} could not answer: {reason}."),
         CopyProblem::Local(reason) => format!("This ring could not store the copy: {reason}."),
         other => common_problem(other, is_detailed),
@@ -415,6 +419,11 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
         CopyProblem::NotShared => {
             "This ring no longer shares it. Share it again with `roundel site share`.".to_owned()
         }
+        _ if *problem == CopyProblem::outdated_source() => format!(
+            "Edits and removals wait until the other board is back or removed, because the copy \
+             may have newer files than this one. Before you remove it, fetch the copy with \
+             `roundel site restore {site} SHARE --to NEW_BUCKET`."
+        ),
         CopyProblem::Remote(reason) => format!("This ring could not answer: {reason}."),
         CopyProblem::Local(reason) => format!("Site {site} could not store the copy: {reason}."),
         other => common_problem(other, is_detailed),

@@ -9,7 +9,8 @@ use nix::sys::signal::Signal::SIGKILL;
 use crate::house::{Defect, House, shell};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 11] = [
+const INFORMATION: [&str; 12] = [
+    "Edits and removals wait until",
     "is being filled in its place",
     "Do not erase that board",
     "Do not erase its disk",

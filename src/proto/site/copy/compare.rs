@@ -4,11 +4,12 @@
 //! is the same, or lists its objects in it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem;
 
 use super::hold::{Census, cost};
 use super::{Pass, Stop};
 use crate::object::Ring;
-use crate::object::detector::name::Restic;
+use crate::object::detector::name::{Restic, is_temporary};
 use crate::site::collection::{Collection, bounds};
 use roundel_base::site::{CopyProblem, KEYS_MAX, OBJECTS_MAX, Share};
 use roundel_wire::site::{Comparison, Head, Origin, Request};
@@ -61,8 +62,10 @@ pub(super) struct Difference {
     pub(super) census: Option<Census>,
     /// A removed object belonged to a restic repository.
     pub(super) is_pruned: bool,
-    /// The source may be out of date, so its list cannot end a hold.
+    /// The source may be out of date, so its list neither begins nor ends a hold.
     pub(super) is_stale: bool,
+    /// The number of removals and replacements that wait for that reason.
+    pub(super) withheld: u64,
     /// A pack or index of restic was written during the comparison, and is left for the next.
     pub(super) is_repacking: bool,
     /// The number of objects that the source has listed.
@@ -83,6 +86,9 @@ impl Difference {
     /// Adds an object that the source no longer has.
     fn add_removed(&mut self, mine: Head) {
         let role = Restic::of(&mine.key);
+        if self.is_stale && is_temporary(&mine.key) {
+            return;
+        }
         self.removed.add(&mine);
         self.is_pruned |= role.is_some();
         self.count(Some(&mine), None);
@@ -94,6 +100,10 @@ impl Difference {
     }
 
     fn add_lacking(&mut self, head: Head, mine: Option<&Head>) {
+        if self.is_stale && mine.is_some() {
+            self.withheld += 1;
+            return;
+        }
         self.lacking.add(&head);
         if let Some(mine) = mine {
             self.replaced.add(mine);
@@ -104,6 +114,16 @@ impl Difference {
         if self.wanted.len() > BATCH_MAX {
             self.wanted.pop_last();
         }
+    }
+
+    /// Leaves only the objects that are new, as for a restore.
+    fn withhold(&mut self) {
+        let (removed, replaced) = (mem::take(&mut self.removed), mem::take(&mut self.replaced));
+        self.withheld += removed.objects + replaced.objects;
+        self.lacking.objects -= replaced.objects;
+        self.wanted.retain(|_, it| it.replaces.is_none());
+        self.removals.clear();
+        self.touched.clear();
     }
 
     /// Compares the source's objects with the first of `mine`, which it removes.
@@ -169,6 +189,9 @@ impl<R: Ring> Pass<'_, R> {
             .await?;
             after = until;
             if after.is_none() {
+                if difference.is_stale {
+                    difference.withhold();
+                }
                 return Ok(difference);
             }
         }
@@ -197,9 +220,8 @@ impl<R: Ring> Pass<'_, R> {
             };
             let response = self.host.request(request).await?;
             let comparison = Comparison::decode(&response).ok_or(CopyProblem::InvalidList)?;
-            // A source that may be out of date removes and replaces nothing, as in a restore.
-            let is_stale = Comparison::is_stale(&response);
-            let is_copy = self.plan.rules.is_some() && !is_stale;
+            difference.is_stale |= Comparison::is_stale(&response);
+            let is_copy = self.plan.rules.is_some();
             let theirs = comparison.heads.unwrap_or_else(|| mine.clone().into());
             let is_within = |head: &Head| {
                 after.as_ref().is_none_or(|after| head.key > *after)
@@ -210,8 +232,6 @@ impl<R: Ring> Pass<'_, R> {
             }
             after = theirs.last().map(|head| head.key.clone());
             difference.merge(theirs, &mut mine, comparison.now_ms, is_copy);
-            difference.touched.retain(|_| !is_stale);
-            difference.is_stale |= is_stale;
             if difference.listed > listed_max {
                 return Err(CopyProblem::TooMany.into());
             }

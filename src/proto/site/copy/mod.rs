@@ -225,7 +225,8 @@ pub async fn run<R: Ring>(
         }
         Err(Stop::Closed) => Outcome::Failed,
         Err(Stop::Problem(problem)) => {
-            let is_passing = problem.is_passing();
+            // Nothing announces the return of the source's other board.
+            let is_passing = problem.is_passing() || problem == CopyProblem::outdated_source();
             pass.status.problem = Some(problem);
             if is_passing {
                 Outcome::Failed
@@ -255,13 +256,16 @@ impl<R: Ring> Pass<'_, R> {
             problem: None,
             ..self.status.clone()
         };
-        if is_accepted {
+        if is_accepted && !difference.is_stale {
             self.accept(&difference).await?;
         }
         let held = self.check_hold(&mut difference).await?;
-        let old_cost = self.expire_old(held.is_some()).await?;
-        let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(held.is_some())).await?);
-        self.status.problem = held.map(CopyProblem::Held);
+        let keeps_all = held.is_some() || difference.withheld > 0;
+        let old_cost = self.expire_old(keeps_all).await?;
+        let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(keeps_all)).await?);
+        self.status.problem = held
+            .map(CopyProblem::Held)
+            .or_else(|| keeps_all.then(CopyProblem::outdated_source));
         self.host.report(&self.status);
         if held.is_some() {
             difference.wanted.retain(|_, it| it.replaces.is_none());
@@ -273,7 +277,7 @@ impl<R: Ring> Pass<'_, R> {
             // The owner's decision comes before any other remedy.
             (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
             // Removed objects must begin to age, or there would never be room again.
-            (Err(Stop::Problem(problem)), None) if lacks_room(&problem) => {
+            (Err(Stop::Problem(problem)), None) if lacks_room(&problem) && !keeps_all => {
                 if !self.remove_all(&difference).await? {
                     return Ok(Outcome::More);
                 }
@@ -290,6 +294,10 @@ impl<R: Ring> Pass<'_, R> {
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
             (_, Some(count)) => Err(CopyProblem::Held(count).into()),
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
+            (Ok(_), None) if keeps_all => {
+                self.status.lacking = difference.withheld;
+                Err(CopyProblem::outdated_source().into())
+            }
             (Ok(_), None) => self.finish(difference, used).await,
         }
     }
@@ -379,13 +387,16 @@ impl<R: Ring> Pass<'_, R> {
 
     /// Returns the number of objects that the pass would remove or replace, if the copy is held.
     async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
+        if difference.is_stale {
+            return Ok(None);
+        }
         let (mut is_held, count) = (
             false,
             difference.removed.objects + difference.replaced.objects,
         );
         if let Some((past, census)) = self.past.as_mut().zip(difference.census.take()) {
             let before = past.clone();
-            is_held = past.judge(census, self.was_held) || (self.was_held && difference.is_stale);
+            is_held = past.judge(census, self.was_held);
             past.reported = count * u64::from(is_held);
             self.unstored += usize::from(*past != before);
         }
