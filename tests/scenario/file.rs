@@ -165,6 +165,26 @@ fn waits_for(world: &mut World, at: usize) -> Vec<roundel_base::id::Id> {
 }
 
 #[test]
+fn space_is_freed_beside_a_diskless_board_once_the_lost_one_is_removed() {
+    for count in [3, 4] {
+        let mut world = World::new(count);
+        (world.tombstone_age, world.nodes[2].diskless) = (DELAY, true);
+        world.start_all();
+        world.converge(&all(count), SECOND * 6);
+        put(&mut world, 2, "kept", (1, BLOCK_BYTES)).unwrap();
+        put(&mut world, 0, "removed", (2, BLOCK_BYTES)).unwrap();
+        delete(&mut world, 0, "removed");
+        world.kill(1);
+        world.run_for(CYCLES);
+        assert_eq!(blocks(&world)[0], 2);
+        let id = world.nodes[1].id;
+        world.request(0, Call::Forget { id }).unwrap();
+        world.run_for(CYCLES * 2);
+        assert_eq!((blocks(&world)[0], get(&mut world, 2, "kept")), (1, Ok(1)));
+    }
+}
+
+#[test]
 fn ranges_across_blocks_are_exact_and_clients_see_no_own_key() {
     let mut world = formed(3);
     let size = 2 * BLOCK_BYTES + 5;

@@ -84,6 +84,10 @@ impl Context {
     /// quorum, so with fewer unsynced boards than that, this board has synced with at least one
     /// that has it.
     pub(in crate::board) fn is_behind(&self) -> bool {
+        // A diskless board holds no replicas. It requests none, and so would never catch up.
+        if self.is_diskless() {
+            return false;
+        }
         let unsynced = &self.unsynced;
         (self.is_catching_up && self.unsynced_partners() >= self.unsynced_limit())
             || (self.was_split && unsynced.iter().any(|id| self.is_online(id)))
