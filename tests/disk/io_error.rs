@@ -168,6 +168,25 @@ fn repeated_sync_failure_makes_store_read_only_and_is_reported() {
 }
 
 #[test]
+fn status_finds_a_read_only_file_system_without_a_put() {
+    isolated(|| {
+        let card = Card::new(512);
+        let board = launch(&card.path().join("data")).start(READY_TIME_MAX);
+        let status = || run_cli(&board, &["status"]).1;
+        assert!(!status().contains("Read-only file system"));
+        card.turn_read_only();
+        until("the disk is reported", DEADLINE, || {
+            let status = status();
+            status
+                .contains("Read-only file system")
+                .then_some(())
+                .ok_or(status)
+        });
+        kill_board(board);
+    });
+}
+
+#[test]
 fn read_only_file_system_stops_puts_and_is_reported() {
     isolated(|| {
         let card = Card::new(512);

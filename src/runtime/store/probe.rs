@@ -49,12 +49,25 @@ impl Prober {
 
     /// Runs a probe. After a failure, only one with a write can pass.
     pub fn run(&self, level: Probe) -> Result<(), String> {
-        let result = self.test(level).map_err(|error| error.to_string());
+        let result = match self.test(level) {
+            Ok(()) if level == Probe::Read => self.test_writable(),
+            result => result,
+        };
+        let result = result.map_err(|error| error.to_string());
         let mut fault = lock(&self.fault);
         if result.is_err() || level == Probe::Write {
             *fault = result.err();
         }
         fault.clone().map_or(Ok(()), Err)
+    }
+
+    /// Finds a file system that has turned read-only, without a write. Its flags may not say so.
+    fn test_writable(&self) -> io::Result<()> {
+        let open = |path: &Path| File::options().write(true).open(path.join("format"));
+        match self.directory.get().map(|(path, _)| open(path)) {
+            Some(Err(error)) if error.kind() == ErrorKind::ReadOnlyFilesystem => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Runs a probe without regard to earlier ones.
