@@ -93,7 +93,7 @@ impl FileState {
         }
         if !self.damaged_buckets.is_empty() {
             let text = format!(
-                "damaged files in {}; upload them again",
+                "damaged files in {}; if you have the originals, remove and upload them again",
                 escaped(&self.damaged_buckets.join(", "))
             );
             lines.push((Severity::Problem, text));
@@ -147,7 +147,9 @@ impl FileState {
             counts if counts.is_empty() => format!("a replica is missing for {lacking}"),
             counts => format!("a replica is missing for {lacking}: {counts}"),
         };
-        if let Some(name) = self.limited_by.as_deref().filter(|_| self.room_bytes == 0) {
+        // Otherwise the replica may be that of an offline board.
+        let is_for_room = self.room_bytes == 0 && self.freeing_waits_for.is_empty();
+        if let Some(name) = self.limited_by.as_deref().filter(|_| is_for_room) {
             text += &format!("; the disk of {} is too small", escaped(name));
         }
         text

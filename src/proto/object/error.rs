@@ -60,7 +60,7 @@ pub enum ObjectError {
     /// Every board answered, and none has a valid replica of a block.
     #[error(
         "a part of this file is damaged or missing on every board, or the file was deleted while \
-         it was read; upload it again"
+         it was read; if you have the original, remove the file and upload it again"
     )]
     BlockLost,
     /// A record cannot be decoded.

@@ -48,7 +48,8 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
         ),
         Finding::FilesDamaged(count) => format!(
             "Parts of {} are damaged on every board. List them with `roundel check`. An earlier \
-             disk may have them. Upload them again, or dismiss this with `roundel check \
+             disk may have them. If you have the originals, remove the files and upload them \
+             again: programs skip a file that looks unchanged. Dismiss this with `roundel check \
              --dismiss files`.",
             counted(*count, "file")
         ),

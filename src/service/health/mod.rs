@@ -241,6 +241,11 @@ impl<'a, B: Backend> Health<'a, B> {
 /// Says how many replicas a lost board has left, and which removed boards hold up freeing.
 fn add_removed_boards(report: &mut Report) {
     let (replicas, awaited) = (report.replicas(), report.room.awaited());
+    let replicas = if report.room.has_single_replicas() {
+        1
+    } else {
+        replicas
+    };
     let mut members = report.overview.members.iter();
     let has_joiner =
         members.any(|it| it.alive && it.standing == roundel_base::member::Standing::Joining);

@@ -54,6 +54,12 @@ impl Room {
         usage.is_raised.then_some(usage.room_bytes)
     }
 
+    /// Returns whether some files have one replica, in a ring that should have more.
+    pub(super) fn has_single_replicas(&self) -> bool {
+        let bytes = self.files.as_ref().map(|it| &it.bytes_by_replicas[..]);
+        self.lacks_replicas && matches!(bytes, Some([single, _, ..]) if *single > 0)
+    }
+
     /// Returns the boards without which no space is freed.
     pub(super) fn awaited(&self) -> &[(Id, String)] {
         self.files
@@ -64,6 +70,11 @@ impl Room {
     pub(super) fn alert(&self, history_advice: Option<&str>) -> Option<Alert> {
         let files = self.files.as_ref().filter(|_| self.is_low)?;
         let (kind, key, fact) = match self.is_full {
+            true if left_bytes(files) >= STORED_BYTES_MIN / 9 => (
+                AlertKind::RingFull,
+                FULL_KEY,
+                "The ring is nearly full, and has refused an upload",
+            ),
             true => (
                 AlertKind::RingFull,
                 FULL_KEY,
@@ -71,11 +82,14 @@ impl Room {
             ),
             false => (AlertKind::RoomLow, LOW_KEY, "The ring is nearly full"),
         };
+        let disks = match (files.accepts_two, files.usage.limited_by.as_deref()?) {
+            (true, _) => "each board that has all files".to_owned(),
+            (false, name) => format!("{name}, and in any other board that is as full"),
+        };
         let mut text = format!(
             "{fact}. Only {} MB are left for files. Remove files or old backups, or use a larger \
-             disk in {}.",
+             disk in {disks}.",
             left_bytes(files) / 1_000_000,
-            files.usage.limited_by.as_deref()?
         );
         text.extend(history_advice.map(|it| format!(" {it}.")));
         text += " Room comes back about 20 minutes later.";
@@ -92,6 +106,24 @@ fn left_bytes(files: &FileReplicas) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn alert_follows_the_room_and_does_not_blame_an_accepted_small_disk() {
+        let (mut room, mut files) = (Room::default(), FileReplicas::default());
+        (files.usage.is_raised, files.usage.limited_by) = (true, Some("attic".into()));
+        (files.usage.bytes, room.is_full) = (1 << 40, true);
+        for (accepts_two, writable_bytes) in [(false, 0), (true, 0), (true, 1 << 30)] {
+            (files.accepts_two, files.usage.writable_bytes) = (accepts_two, writable_bytes);
+            room.update(files.clone(), true);
+            let text = room.alert(None).unwrap().text;
+            assert_eq!(text.contains("attic"), !accepts_two, "{text}");
+            assert_eq!(text.contains("refuses"), writable_bytes == 0, "{text}");
+        }
+        (files.usage.under_replicated_bytes, files.bytes_by_replicas) = (9, vec![9, 1]);
+        assert!(!room.has_single_replicas());
+        room.update(files, true);
+        assert!(room.has_single_replicas());
+    }
 
     #[test]
     fn room_is_low_under_a_tenth_until_all_boards_show_over_an_eighth() {

@@ -92,7 +92,7 @@ function build() {
     return make('div', { class: 'fact' }, icon(shape, tone), make('p', {}, make('b', {}, named(board.name)), `: ${describe(board)}`));
   });
   parts.push(...boards.flatMap((it) => it.kept ? [make('p', { class: 'quiet' }, `${it.kept.split('. `')[0]}.`)] : []),
-    ...list('check-files', 'These files are damaged on every board. Upload them again:', files),
+    ...list('check-files', 'These files are damaged on every board. If you have the originals, remove and upload them again:', files),
     ...list('check-offline', 'These files are only on a board that is offline:', offline));
   if (!owner.rules()) return parts;
   const controls = [control('Check now', 'scrub', 'Every board reads all its data, and repairs what is damaged. The ring is slower meanwhile.')];
