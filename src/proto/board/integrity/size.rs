@@ -1,7 +1,8 @@
 //! Notices that the ring has fewer replicas than it had, because it has lost a board.
 //!
 //! Every member decides that from its roster, whoever has removed the board. It lasts until as many
-//! boards are members again, a board leaves in an orderly way, or the owner dismisses it.
+//! boards are members again, or the owner dismisses it. An orderly leave is no loss, but does not
+//! end an earlier one, because a board may leave just to restart.
 
 use super::{Integrity, replica_count};
 use crate::board::context::{Context, Phase};
@@ -18,10 +19,16 @@ fn replicas(cx: &Context, is_chosen: impl Fn(&Id) -> bool) -> usize {
 impl Integrity {
     /// Records the size of a ring that has grown.
     pub(super) fn note_ring_size(&mut self, cx: &Context) {
-        if cx.phase != Phase::Joined {
+        if cx.phase != Phase::Joined || !cx.is_member(&cx.me) {
             return;
         }
         let (all, ledger) = (replicas(cx, |_| true), &mut self.ledger);
+        if ledger.expected_replicas == 0 {
+            // After its leave, this board may be in another ring.
+            ledger
+                .removed
+                .take_if(|(id, _)| cx.roster_entry(id).is_none());
+        }
         let expected = match ledger.expected_replicas {
             0 if ledger.removed.is_some() => replica_count(cx),
             0 if all < 2 => 0,
@@ -40,9 +47,14 @@ impl Integrity {
         let is_smaller = replicas(cx, |_| true) < self.ledger.expected_replicas;
         match entry.standing {
             Standing::Left if entry.id == cx.me => {
-                (self.ledger.expected_replicas, self.ledger.removed) = (0, None);
+                let expected = std::mem::take(&mut self.ledger.expected_replicas);
+                self.ledger
+                    .removed
+                    .take_if(|_| (1..replica_count(cx)).contains(&expected));
             }
-            Standing::Left if has_stored => self.accept_ring_size(cx),
+            Standing::Left if has_stored && self.ledger.removed.is_none() => {
+                self.accept_ring_size(cx)
+            }
             Standing::Forgotten if is_smaller && cx.is_member(&cx.me) => {
                 self.ledger.removed = Some((entry.id, cx.name_of(&entry.id)));
             }

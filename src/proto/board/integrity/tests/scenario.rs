@@ -390,11 +390,22 @@ fn automatic_removal_is_reported_until_a_board_takes_its_place() {
     let mut world = filled(3);
     world.kill(2);
     world.run_for(GRACE_TIME * 2);
-    for at in [0, 1] {
-        assert!(matches!(
-            findings(&mut world, at)[..],
-            [Finding::BoardRemoved(_)]
-        ));
+    for restarted in [None, Some(0), Some(1)] {
+        if let Some(at) = restarted {
+            let leave = Call::Leave(LeaveMode::Orderly);
+            world.request_within(at, leave, SECOND * 20).unwrap();
+            world.run_for(SECOND * 5);
+            world.kill(at);
+            world.start(at);
+            world.run_for(SECOND * 30);
+        }
+        for at in [0, 1] {
+            let found = findings(&mut world, at);
+            assert!(
+                matches!(found[..], [Finding::BoardRemoved(_)]),
+                "{restarted:?} {at}: {found:?}"
+            );
+        }
     }
     world.start(2);
     world.run_for(SECOND * 20);
