@@ -99,7 +99,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             note(
                 "keep its disk until `roundel status` shows no problems and you have checked \
                  your newest files. What it stored alone is only there, and for a while in an \
-                 off-site copy (`roundel site restore --old`)",
+                 off-site copy: run `roundel site restore SITE SHARE --to NEW_BUCKET`, and again \
+                 with --old",
             );
         }
         return Ok(());

@@ -188,6 +188,9 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
             "the copy is incomplete, and may have been then. {}",
             kept.problem.unwrap_or_default()
         ))),
+        Some(kept) if kept.problem.is_some() => {
+            note("the copy may lack recent changes; `roundel site list` says why")
+        }
         _ if args.as_of.is_some() => {
             note("files that were above the copy's size limit then are not included")
         }

@@ -51,9 +51,10 @@ pub enum ObjectError {
     ListIncomplete,
     /// Too few boards have room. Holds the name of the board with the least.
     #[error(
-        "the ring has no room for this file: {0} is full (files leave at least {mib} MiB of each \
-         disk free); remove files, or use a larger disk. After damage, `roundel check --accept` \
-         frees the space that was kept for a recovery",
+        "the ring has no room for this file: {0} is full, and perhaps others (files leave at least \
+         {mib} MiB of each disk free); remove files and wait 20 minutes, or see `roundel status` \
+         for the disks to replace by larger ones. After damage, `roundel check --accept` frees the \
+         space that was kept for a recovery",
         mib = (limit::FREE_BYTES_PUT_MIN + limit::FREE_BYTES_BLOCK_EXTRA) >> 20
     )]
     Full(String),

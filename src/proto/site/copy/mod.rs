@@ -294,10 +294,7 @@ impl<R: Ring> Pass<'_, R> {
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
             (_, Some(count)) => Err(CopyProblem::Held(count).into()),
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
-            (Ok(_), None) if keeps_all => {
-                self.status.lacking = difference.withheld;
-                Err(CopyProblem::outdated_source().into())
-            }
+            (Ok(_), None) if keeps_all => Err(CopyProblem::outdated_source().into()),
             (Ok(_), None) => self.finish(difference, used).await,
         }
     }

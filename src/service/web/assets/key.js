@@ -168,7 +168,7 @@ export function forget(board) {
     'Make sure that it is powered off. Its replicas are restored once there are enough boards. If you plug it in '
       + 'again, it joins as a new board.',
     'Keep its disk until this page shows no problems and you have checked your newest files. What it stored alone is '
-      + 'only there, and for a while among the old files of an off-site copy.',
+      + 'only there, and for a while in an off-site copy or its old files.',
   ], 'Remove', async () => {
     await call('remove_node', { node: board.hash });
     removed.add(board.hash);
