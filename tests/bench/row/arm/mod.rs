@@ -52,10 +52,10 @@ pub const ROW: Row = Row {
     name: "instructions of three aarch64 boards under QEMU, 64 clients",
     run: |context| catch_panic(|| run(context)),
     goals: &[
-        Goal::within(PUT, PUT_COST.0, 235_000.0).for_system(PI_4),
-        Goal::within(PUT, PUT_COST.0, 210_000.0).for_system(PI_5),
-        Goal::within(GET, GET_COST.0, 115_000.0).for_system(PI_4),
-        Goal::within(GET, GET_COST.0, 110_000.0).for_system(PI_5),
+        Goal::within(PUT, PUT_COST.0, 150_000.0).for_system(PI_4),
+        Goal::within(PUT, PUT_COST.0, 125_000.0).for_system(PI_5),
+        Goal::within(GET, GET_COST.0, 70_000.0).for_system(PI_4),
+        Goal::within(GET, GET_COST.0, 65_000.0).for_system(PI_5),
     ],
 };
 
