@@ -148,7 +148,14 @@ fn counter_loses_no_increment_and_lock_stays_exclusive_under_kills() {
     });
     let cycles = if wait::is_long() { CYCLES_LONG } else { CYCLES };
     for cycle in 0..cycles {
+        // A kill can leave a lease without a holder, and each election restarts its time. So the
+        // next kill waits until the lock has been taken again.
+        let holders = || fs::read_to_string(&turns).map_or(0, |it| it.matches(" 0\n").count());
+        let before = holders();
         thread::sleep(Duration::from_millis(700));
+        wait::until_true("the lock is taken again", 2 * RESUME_TIMEOUT, || {
+            holders() > before
+        });
         let board = cycle * 2 % 3;
         nodes[board].kill();
         thread::sleep(Duration::from_millis(1_300));
@@ -163,7 +170,7 @@ fn counter_loses_no_increment_and_lock_stays_exclusive_under_kills() {
     for holder in holders {
         holder.join().expect("it takes turns");
     }
-    assert_mutual_exclusion(&turns, cycles / 2);
+    assert_mutual_exclusion(&turns, cycles);
     let got = nodes[1]
         .call("get", json!({"key": "strong/count"}))
         .expect("it is there");
