@@ -36,7 +36,7 @@ pub struct Server {
     pub board: Board,
     pub share: Share,
     pub lie: Option<Lie>,
-    /// It says that its lists may be out of date.
+    /// The server marks its listings as possibly out of date.
     pub is_stale: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Row 68: the processor time of puts, gets and uploads, compared with an earlier build.
 //!
 //! The speed of a shared machine changes within seconds, by more than the difference to be found.
-//! So both rings run at the same time, and take short turns under load.
+//! This row therefore starts a ring of each build, and alternates short loads between them.
 
 use std::thread;
 use std::time::Duration;
