@@ -10,10 +10,10 @@ mod etcd;
 mod file;
 mod limited;
 mod site;
+mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use self::file::Files;
+use self::transport::{Head, Route, Transport, send, send_with, status_and_body};
 use crate::ROUNDEL;
 use crate::keys::give_key;
 
@@ -136,121 +137,6 @@ const UNAUTHORIZED: i64 = -32002;
 /// Counter that gives each session a unique id.
 static SESSIONS: AtomicU64 = AtomicU64::new(0);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Transport {
-    Tcp,
-    Tls,
-    Udp,
-}
-
-/// A route to a board: its column in the tables, its transport and its address.
-struct Route {
-    column: &'static str,
-    transport: Transport,
-    to: SocketAddr,
-}
-
-/// A request without its body.
-#[derive(Clone)]
-struct Head {
-    method: &'static str,
-    target: String,
-    host: String,
-    content_type: &'static str,
-    fields: Vec<(&'static str, String)>,
-}
-
-impl Head {
-    fn text(&self, length: usize) -> String {
-        let Head {
-            method,
-            target,
-            host,
-            content_type,
-            fields,
-        } = self;
-        let fields = fields
-            .iter()
-            .map(|(name, value)| format!("{name}: {value}\r\n"));
-        format!(
-            "{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Type: {content_type}\r\n\
-             Connection: close\r\nContent-Length: {length}\r\n{}\r\n",
-            fields.collect::<String>()
-        )
-    }
-}
-
-/// Sends a request from a namespace and returns the whole response, header and body.
-fn send(from: &Agent, route: &Route, head: &Head, body: &str) -> String {
-    let (transport, to, head, body) = (route.transport, route.to, head.clone(), body.to_owned());
-    from.run(move || match transport {
-        Transport::Tcp => {
-            let mut stream = TcpStream::connect(to).expect("the board listens");
-            let time = Some(Duration::from_secs(20));
-            stream.set_read_timeout(time).expect("a time is set");
-            let text = head.text(body.len()) + &body;
-            stream
-                .write_all(text.as_bytes())
-                .expect("it takes a request");
-            let mut answer = Vec::new();
-            stream.read_to_end(&mut answer).expect("it answers");
-            String::from_utf8_lossy(&answer).into_owned()
-        }
-        Transport::Tls => {
-            let mut curl = std::process::Command::new("curl");
-            curl.args([
-                "-sik",
-                "--max-time",
-                "20",
-                "-X",
-                head.method,
-                "--data-binary",
-                &body,
-            ]);
-            curl.args(["-H", &format!("Content-Type: {}", head.content_type)]);
-            curl.args(["-H", &format!("Host: {}", head.host)]);
-            for (name, value) in &head.fields {
-                curl.args(["-H", &format!("{name}: {value}")]);
-            }
-            let output = curl.arg(format!("https://{to}{}", head.target)).output();
-            let output = output.expect("curl runs; ./tests/run installs it");
-            String::from_utf8_lossy(&output.stdout).into_owned()
-        }
-        Transport::Udp => {
-            let any: SocketAddr = match to {
-                SocketAddr::V4(_) => "0.0.0.0:0".parse().expect("an address"),
-                SocketAddr::V6(_) => "[::]:0".parse().expect("an address"),
-            };
-            let socket = UdpSocket::bind(any).expect("a socket");
-            let time = Some(Duration::from_millis(400));
-            socket.set_read_timeout(time).expect("a time is set");
-            // Pad the request: a board sends an unauthenticated client no more bytes than it
-            // received.
-            let mut head = head;
-            head.fields.push(("X-Room", "x".repeat(700)));
-            let text = head.text(body.len()) + &body;
-            let mut answer = vec![0; 65_536];
-            for _ in 0..20 {
-                socket.send_to(text.as_bytes(), to).expect("it is sent");
-                if let Ok(length) = socket.recv(&mut answer) {
-                    return String::from_utf8_lossy(&answer[..length]).into_owned();
-                }
-                // Responses are rate limited, so retry.
-            }
-            panic!("{to} answers no datagram to {}", head.target)
-        }
-    })
-}
-
-fn status_and_body(answer: &str) -> (u16, &str) {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
-    let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
-    (
-        status.unwrap_or_else(|| panic!("no answer: {answer:?}")),
-        body,
-    )
-}
-
 /// One kind of caller on one route.
 struct Caller<'a> {
     name: &'a str,
@@ -341,7 +227,11 @@ impl<'a> Caller<'a> {
     ) -> (u16, String) {
         let mut head = self.head(method, target);
         head.fields.extend(fields);
-        if let Some(session) = &mut self.session {
+        let signed = || {
+            let mut head = head.clone();
+            let Some(session) = &mut self.session else {
+                return head;
+            };
             let sent = Sent {
                 carriage: match self.route.transport {
                     Transport::Udp => Carriage::Httpu,
@@ -354,8 +244,9 @@ impl<'a> Caller<'a> {
             };
             let authorization = session.sign(&sent, body.as_bytes()).to_string();
             head.fields.push(("Authorization", authorization));
-        }
-        let answer = send(self.from, self.route, &head, body);
+            head
+        };
+        let answer = send_with(self.from, self.route, signed, body);
         let (status, body) = status_and_body(&answer);
         (status, body.to_owned())
     }
