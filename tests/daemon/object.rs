@@ -83,6 +83,34 @@ fn assert_refused(board: &Daemon, cases: &[(&str, Value, i64, &str)]) {
 }
 
 #[test]
+fn undo_revives_no_share_link_and_outdates_downloads() {
+    keyed(|board| {
+        let next_second = || std::thread::sleep(std::time::Duration::from_millis(1_100));
+        put(board, "box/a", "good");
+        let link = share(board, "box/a", 0);
+        let keep = json!({"bucket": "box", "keep_s": 600});
+        board.call("set_history", keep).unwrap();
+        next_second();
+        assert_eq!(download(board, &link).status, 200);
+        let later = roundel::wire::conditional::format_date(
+            std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64,
+        );
+        board.call("remove_object", file("box/a")).unwrap();
+        next_second();
+        board.call("undo_objects", json!(["box"])).unwrap();
+        assert_eq!(download(board, &link).status, 401);
+        let link = share(board, "box/a", 0);
+        let host = format!("Host: {}", board.address);
+        let since = format!("If-Modified-Since: {later}");
+        let again = board
+            .client()
+            .request(&format!("GET {link}"), &[&host, &since], b"");
+        assert_eq!(again.unwrap().status, 200);
+        assert_eq!(download(board, &link).text(), "good");
+    });
+}
+
+#[test]
 fn files_are_written_listed_copied_and_removed() {
     keyed(|board| {
         assert_eq!(

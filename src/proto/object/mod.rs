@@ -185,13 +185,7 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// [`ObjectError::NoSuchKey`] or [`ObjectError::NoSuchBucket`] only if that is certain.
     pub async fn get(&self, name: &ObjectName) -> Result<Object, ObjectError> {
-        match self.current(name).await?.and_then(|row| row.entry.object) {
-            Some(object) => Ok(object),
-            None => {
-                self.check_bucket(name.bucket()).await?;
-                Err(ObjectError::NoSuchKey)
-            }
-        }
+        self.get_version(name, None).await
     }
 
     /// Makes written content visible as an object. The caller has checked that the bucket exists.

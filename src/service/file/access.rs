@@ -29,6 +29,9 @@ use crate::{Backend, Service};
 /// The expiry of a share link that does not expire.
 const NEVER: u64 = 0;
 
+/// A file, and the time of its write in milliseconds since 1970.
+type Written = (Object, u64);
+
 impl<B: Backend> Service<B> {
     /// Returns whether anybody may read and list a bucket. It need not exist.
     pub(crate) fn is_bucket_public(&self, bucket: &BucketName) -> bool {
@@ -123,7 +126,7 @@ impl<B: Backend> Service<B> {
     pub(crate) fn share_link(
         &self,
         name: &ObjectName,
-        object: &Object,
+        file: &Written,
         lifetime: TokenLifetime,
     ) -> String {
         let (url, keys) = (object_url(name), self.keys());
@@ -132,7 +135,7 @@ impl<B: Backend> Service<B> {
         };
         let expires = lifetime.expires.unwrap_or(NEVER);
         let token = lifetime.id.as_ref().map_or(&[][..], |id| id);
-        let message = &self.share_messages(name, object, expires, token)[0];
+        let message = &self.share_messages(name, file, expires, token)[0];
         let tag = URL_SAFE_NO_PAD.encode([&share_tag(&keyring.current, message), token].concat());
         let separator = if url.contains('?') { '&' } else { '?' };
         format!("{url}{separator}expires={expires}&share={tag}")
@@ -143,27 +146,27 @@ impl<B: Backend> Service<B> {
     pub(crate) fn check_share(
         &self,
         name: &ObjectName,
-        object: &Object,
+        file: &Written,
         request: &StreamRequest,
     ) -> bool {
         let (policy, query) = (&self.env().entrance, request.path_and_query().1.to_owned());
         let is_current = parse_share(&query).is_some_and(|(expires, _)| {
             expires == NEVER || ((policy.is_clock_set)() && (policy.now)().wall.0 / 1_000 < expires)
         });
-        let (service, name, object) = (self.clone(), name.clone(), object.clone());
+        let (service, name, file) = (self.clone(), name.clone(), file.clone());
         request
             .account
-            .depend_on(move || service.is_signed(&name, &object, &query));
+            .depend_on(move || service.is_signed(&name, &file, &query));
         is_current && request.account.check_grant().is_ok()
     }
 
-    fn is_signed(&self, name: &ObjectName, object: &Object, query: &str) -> bool {
+    fn is_signed(&self, name: &ObjectName, file: &Written, query: &str) -> bool {
         let (Some((expires, presented)), keys) = (parse_share(query), self.keys()) else {
             return false;
         };
         let (tag, token) = presented.split_at(presented.len().min(hmac::TAG_BYTES));
         let is_listed = |id| self.listed_token(id).is_some();
-        let messages = self.share_messages(name, object, expires, token);
+        let messages = self.share_messages(name, file, expires, token);
         let mut accepted = keys.keyring.iter().flat_map(|keyring| keyring.keys());
         (token.is_empty() || token.try_into().is_ok_and(is_listed))
             && accepted.any(|key| {
@@ -177,14 +180,15 @@ impl<B: Backend> Service<B> {
     fn share_messages(
         &self,
         name: &ObjectName,
-        object: &Object,
+        (object, written_ms): &Written,
         expires: u64,
         token: &[u8],
     ) -> Vec<String> {
         // A name has no NUL, so the parts cannot be confused.
         let released = format!("{expires}\0{name}\0{}", object.etag());
         let (salt, token) = (self.share_salt().unwrap_or_default(), hex::encode(token));
-        let mut messages = vec![format!("{released}\0{}\0{token}\0{salt}", object.time_ms)];
+        let timed = format!("{released}\0{}\0{token}\0{salt}", object.time_ms);
+        let mut messages = vec![format!("{timed}\0{written_ms}"), timed];
         messages.extend(salt.is_empty().then_some(released));
         messages
     }

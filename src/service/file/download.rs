@@ -9,7 +9,9 @@ use bytes::{Bytes, BytesMut};
 
 use roundel_base::object::{Object, ObjectName};
 use roundel_proto::object::{ObjectError, Reader};
-use roundel_wire::conditional::{Conditions, Selection, Validators, Verdict, format_date};
+use roundel_wire::conditional::{
+    Conditions, Selection, Validators, Verdict, format_date, parse_date,
+};
 
 use super::ServiceRing;
 use super::error::FileError;
@@ -178,6 +180,17 @@ impl<B: Backend> Pieces for Download<B> {
             let _transfer = self.transfer.clone();
             Ok(bytes.map(|bytes| Bytes::from_owner(HeldBlock { bytes, _transfer })))
         })
+    }
+}
+
+/// Returns the time with which a request's dates are compared. A new or restored file may show an
+/// old date, so that counts only if the client names exactly it.
+pub(crate) fn compared_ms(request: &StreamRequest, shown_ms: u64, written_ms: u64) -> u64 {
+    let is_named = |name| request.header(name).and_then(parse_date) == Some(shown_ms / 1_000);
+    let fields = ["if-modified-since", "if-unmodified-since", "if-range"];
+    match fields.into_iter().any(is_named) {
+        true => shown_ms,
+        false => shown_ms.max(written_ms),
     }
 }
 

@@ -301,11 +301,11 @@ impl<B: Backend> Service<B> {
                  'expires_s' 0",
             ));
         }
-        let object = self.objects().get(&name).await?;
+        let file = self.objects().get_written(&name, None).await?;
         let expires = lifetime_s.map(|seconds| (policy.now)().wall.0 / 1_000 + seconds);
         let mut lifetime = context.token;
         lifetime.expires = expires.into_iter().chain(lifetime.expires).min();
-        let url = self.share_link(&name, &object, lifetime);
+        let url = self.share_link(&name, &file, lifetime);
         Ok(json!({"url": url, "expires": lifetime.expires}))
     }
 

@@ -54,6 +54,7 @@ use roundel_proto::object::{Objects, Ring};
 pub(crate) use access::object_url;
 pub(crate) use archive::Archive;
 pub(crate) use digest::{Nonces, REALM, Verdict};
+pub(crate) use download::compared_ms;
 pub(crate) use error::FileError;
 pub use history::run as keep_histories;
 pub(crate) use history::{Histories, exact_time, parse_version};

@@ -13,13 +13,14 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::object::{BucketName, NameError, Object, ObjectName};
 use roundel_proto::object::history::Selector;
 use roundel_proto::object::{Attributes, Committed, Condition, ObjectError};
+use roundel_wire::conditional::format_date;
 use roundel_wire::form::{self, FormError};
 use roundel_wire::jsonrpc::Code;
 
 use super::proxy::is_outsider;
 use crate::call::Denial;
 use crate::file::{Archive, Fallback, FileError, UploadPlan, Uploaded};
-use crate::file::{has_condition, parse_version, stored_headers, write_condition};
+use crate::file::{compared_ms, has_condition, parse_version, stored_headers, write_condition};
 use crate::quota::has_credentials;
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
 use crate::{Backend, Failure, Service};
@@ -249,19 +250,22 @@ impl<B: Backend> Service<B> {
             Some(earlier) => Some(Box::pin(self.select_version(target, earlier)).await?),
             None => None,
         };
-        let object = self
+        let file = self
             .objects_with(Fallback::for_read(version.is_some()))
-            .get_version(name, version)
+            .get_written(name, version)
             .await;
-        let is_shared = |it: &Object| self.check_share(name, it, request);
-        if needs_share && !object.as_ref().is_ok_and(is_shared) {
+        let is_shared = |it| self.check_share(name, it, request);
+        if needs_share && !file.as_ref().is_ok_and(is_shared) {
             return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
         } else if needs_share && super::proxy::is_forwarded(request.head.from.ip()) {
             // A page of links must not use up the connections on which a proxy's clients log in.
             request.account.carrier.authenticate();
         }
-        let object = object?;
-        let mut answer = self.answer_object(request, name, &object, None).await?;
+        let (mut object, written_ms) = file?;
+        let shown_ms = object.time_ms;
+        object.time_ms = compared_ms(request, shown_ms, written_ms);
+        let answer = self.answer_object(request, name, &object, None).await?;
+        let mut answer = answer.with("last-modified", format_date(shown_ms));
         if let Some(sizes) = part_sizes(&object) {
             answer.headers.set("x-roundel-parts", sizes);
         }

@@ -180,13 +180,29 @@ impl<R: Ring> Objects<R> {
         name: &ObjectName,
         selector: Option<Selector>,
     ) -> Result<Object, ObjectError> {
-        match selector {
-            Some(selector) => {
-                let row = Box::pin(self.find_version(name, selector)).await?;
-                row.entry.object.ok_or(HistoryError::Marker.into())
-            }
-            None => self.get(name).await,
+        Ok(self.get_written(name, selector).await?.0)
+    }
+
+    /// Like [`Objects::get_version`], with the time of the write in milliseconds since 1970. An
+    /// undo renews that time, but not the object's own.
+    ///
+    /// # Errors
+    /// As [`Objects::get_version`].
+    pub async fn get_written(
+        &self,
+        name: &ObjectName,
+        selector: Option<Selector>,
+    ) -> Result<(Object, u64), ObjectError> {
+        let written = |row: Row| Some((row.entry.object?, row.id.time_ms()));
+        if let Some(selector) = selector {
+            let row = Box::pin(self.find_version(name, selector)).await?;
+            return written(row).ok_or(HistoryError::Marker.into());
         }
+        if let Some(found) = self.current(name).await?.and_then(written) {
+            return Ok(found);
+        }
+        self.check_bucket(name.bucket()).await?;
+        Err(ObjectError::NoSuchKey)
     }
 
     /// Like [`Objects::source`], for a version or else the current one.

@@ -5,13 +5,13 @@ use roundel_base::mtime;
 use roundel_base::object::{Object, ObjectName};
 use roundel_proto::object::folder::{Resource, marker_of};
 use roundel_proto::object::{Attributes, Condition};
-use roundel_wire::conditional::{format_date, parse_date};
+use roundel_wire::conditional::format_date;
 
 use super::call::{DavCall, MISSING, Outcome, refused, unless_offline};
 use super::lock::Write;
 use super::property::STORED;
 use crate::Backend;
-use crate::file::{FileError, UploadPlan, Uploaded, has_condition, write_condition};
+use crate::file::{FileError, UploadPlan, Uploaded, compared_ms, has_condition, write_condition};
 use crate::http::file::{FILE_BYTES_MAX, Rejection, expected_md5};
 use crate::stream::StreamAnswer;
 
@@ -21,11 +21,11 @@ impl<B: Backend> DavCall<B> {
             return Box::pin(self.index()).await;
         }
         let name = self.name(&self.place, Scope::Read)?;
-        let Some(mut object) = self
+        let Some((mut object, written_ms)) = self
             .objects
             .current(&name)
             .await?
-            .and_then(|it| it.entry.object)
+            .and_then(|it| Some((it.entry.object?, it.id.time_ms())))
         else {
             return match self.objects.folder(name.bucket(), name.key()).await? {
                 Some(_) => Box::pin(self.index()).await,
@@ -33,7 +33,7 @@ impl<B: Backend> DavCall<B> {
             };
         };
         let shown_ms = object.modified_ms();
-        object.time_ms = self.compared_ms(&object);
+        object.time_ms = compared_ms(&self.request, shown_ms, written_ms.max(object.time_ms));
         let answer = self
             .service
             .answer_object(&self.request, &name, &object, None);
@@ -129,27 +129,15 @@ impl<B: Backend> DavCall<B> {
     /// Evaluates the preconditions of a write or a PROPFIND. A folder has no entity tag.
     pub(super) fn condition(&self, target: Option<&Resource>) -> Result<Condition, Rejection> {
         let current = target.map(|it| match it {
-            Resource::File(file) => (file.etag(), self.compared_ms(file)),
+            Resource::File(file) => (
+                file.etag(),
+                compared_ms(&self.request, file.modified_ms(), file.time_ms),
+            ),
             Resource::Folder(marker) => {
                 ("/".into(), marker.as_ref().map_or(0, Object::modified_ms))
             }
         });
         Ok(write_condition(&self.request.headers, current)?)
-    }
-
-    /// Returns the time with which the request's dates are compared. A new file may have an old
-    /// date, so that counts only if the client names exactly it.
-    fn compared_ms(&self, file: &Object) -> u64 {
-        let shown_ms = file.modified_ms();
-        let is_named =
-            |name| self.request.header(name).and_then(parse_date) == Some(shown_ms / 1_000);
-        match ["if-modified-since", "if-unmodified-since", "if-range"]
-            .into_iter()
-            .any(is_named)
-        {
-            true => shown_ms,
-            false => shown_ms.max(file.time_ms),
-        }
     }
 
     /// Stores the body. Finder sends it in chunks, and its length in a field of its own.
