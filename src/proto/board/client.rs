@@ -8,6 +8,7 @@ use super::own::{reads_history_record, uses_own_keys};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::object::key::{OBJECTS, rest};
 use roundel_base::pair::PairState;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
@@ -208,7 +209,12 @@ impl Board {
                 bucket.put(cx, id, key, Some(value), consistency)
             }
             Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
-            Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),
+            Call::Get { key, consistency } => {
+                if rest(&key, OBJECTS).is_some() {
+                    self.pair.check_not_locked_out()?;
+                }
+                bucket.get(cx, id, key, consistency)
+            }
             _ => Err(CallError::Internal(
                 "the call is not an operation on a key".into(),
             )),

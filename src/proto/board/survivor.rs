@@ -41,11 +41,18 @@ impl Board {
         self.integrity.is_hung()
     }
 
-    /// Gives up the right to the mark if the silent peer greets with a cluster key that this board
-    /// lacks: it is alive, and may have revoked this board.
+    /// Stops serving files if a silent member greets with a cluster key that this board lacks: it
+    /// is alive, and may have revoked this board. In a larger ring, all members must be silent.
     pub(super) fn note_foreign_key(&mut self, hello: &Hello, remote: SocketAddr) {
-        let id = hello.contact.id;
-        if self.cx.pair.tracked == Some(id)
+        let (id, cx) = (hello.contact.id, &self.cx);
+        let is_cut_off = || {
+            id != cx.me
+                && cx.is_member(&id)
+                && cx.linked.is_empty()
+                && cx.pair_boards().is_none()
+                && cx.offline_storage_peers().len() > 1
+        };
+        if (cx.pair.tracked == Some(id) || is_cut_off())
             && !self.cx.is_linked(&id)
             && self
                 .cx

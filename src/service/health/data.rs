@@ -83,7 +83,9 @@ pub(super) fn removed(name: &str, replicas: Option<usize>, is_awaited: bool) -> 
     };
     let remedy = match is_awaited {
         true => outage_remedy(name),
-        false => "Check its power and cable, or add a new board.".to_owned(),
+        false => {
+            "Add a new board or, if you did not remove it, check its power and cable.".to_owned()
+        }
     };
     format!(
         "{name} was removed, so {left}. {remedy} To accept the smaller ring, run `roundel check \

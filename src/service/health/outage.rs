@@ -48,8 +48,8 @@ pub(super) fn add_alerts(report: &mut Report) {
         let key = prefix_of(&me) + "NoData";
         Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
     } else if has(COUNTER_LOCKED_OUT) {
-        let text = "The other board has a newer cluster key, and may have revoked this one. If so, \
-                    switch this board off. It accepts no files, which would not reach the ring.";
+        let text = "Another board has a newer cluster key, and may have revoked this one. If so, \
+                    switch this board off. It neither accepts nor serves files.";
         of_ring(AlertKind::Membership, text.into())
     } else if has(COUNTER_WAITING) {
         let text = format!(

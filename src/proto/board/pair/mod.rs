@@ -175,12 +175,13 @@ impl Pair {
         self.start_waiting(cx);
     }
 
-    /// Fails on a board that may be revoked, since its files would never reach the ring.
+    /// Fails on a board that may be revoked, since its files would never reach the ring, and
+    /// the rights that it knows may have ended.
     pub(super) fn check_not_locked_out(&self) -> Result<(), CallError> {
         match self.stored.is_locked_out {
             false => Ok(()),
             true => Err(CallError::unavailable(
-                "the other board has a newer cluster key, and may have revoked this one; use that \
+                "another board has a newer cluster key, and may have revoked this one; use that \
                  board. If it is gone for good, restart this one and run `roundel nodes \
                  --carry-on`",
             )),
@@ -193,6 +194,7 @@ impl Pair {
         if self.has_seen_foreign_key {
             self.check_not_locked_out()?;
         }
+        let was_locked_out = self.stored.is_locked_out;
         self.stored.set_locked_out(cx, false);
         match (cx.pair.state, cx.pair.lone) {
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {
@@ -203,6 +205,12 @@ impl Pair {
                 cx.send(&it.survivor, &Message::Integrity(IntegrityMessage::CarryOn));
             }
             (PairState::Marked(_), _) => {}
+            _ if was_locked_out && self.peer.is_none() => {
+                return Err(CallError::unavailable(
+                    "this board is unlocked, but too few boards are online for backups; remove \
+                     those that are gone with `roundel nodes --forget NAME`",
+                ));
+            }
             _ => return Err(CallError::unavailable(self.obstacle(cx))),
         }
         Ok(())

@@ -219,6 +219,43 @@ fn revoked_board_takes_neither_the_mark_nor_the_address() {
 }
 
 #[test]
+fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
+    let mut home = with_file(0);
+    home.world.start(2);
+    home.wait(10);
+    let (id, without) = (home.world.nodes[0].id, Some(home.world.nodes[1].id));
+    home.world.request(0, Call::Rotate { without }).unwrap();
+    home.wait(30);
+    assert!(home.get(1, "old").is_err() && !home.carry_on(1));
+    assert!(home.world.request(1, Call::Forget { id }).is_err());
+    assert_serves(&mut home, 0);
+    (0..3).for_each(|at| home.world.kill(at));
+    home.world.start(1);
+    home.wait(30);
+    assert!(home.get(1, "old").is_err() && !home.carry_on(1));
+    forget(&mut home, 1, 0);
+    forget(&mut home, 1, 2);
+    home.wait(30);
+    assert_serves(&mut home, 1);
+}
+
+#[test]
+fn board_of_three_that_missed_a_rotation_serves_again() {
+    let mut home = with_file(0);
+    home.world.start(2);
+    home.wait(10);
+    home.world.kill(1);
+    home.wait(10);
+    home.world
+        .request(0, Call::Rotate { without: None })
+        .unwrap();
+    home.wait(30);
+    home.world.start(1);
+    home.wait(30);
+    (0..3).for_each(|at| assert_serves(&mut home, at));
+}
+
+#[test]
 fn ring_of_three_becomes_a_pair_and_survives_a_second_loss() {
     let mut home = with_file(0);
     home.world.start(2);
