@@ -38,6 +38,10 @@ pub(super) fn add_alerts(report: &mut Report) {
     let is_running = overview.cluster.is_some() && overview.state != NodeState::Stop;
     let is_serving =
         has(COUNTER_MARKED) || has(COUNTER_DECIDING) || offline.len() <= usize::from(count > 2);
+    let lacks_joiner = count == 1
+        && overview.members.iter().any(|it| {
+            it.standing == Standing::Joining && !it.alive && it.for_time >= DECISION_TIME
+        });
     let alert = if is_running && offline.len() == count {
         let (me, names) = (own_name(overview), offline.join(", "));
         let text = format!(
@@ -65,7 +69,7 @@ pub(super) fn add_alerts(report: &mut Report) {
             severity: Severity::Degraded,
             ..of_ring(AlertKind::Repairing, text.into())
         }
-    } else if is_serving || (is_recent && count == 2) {
+    } else if (is_serving && !lacks_joiner) || (is_recent && count == 2) {
         return;
     } else if report.room.bytes().is_some() {
         let text = format!(

@@ -14,6 +14,8 @@ use roundel_wire::peer::PlacementDigest;
 /// In a ring of two, the remaining board accepts writes alone after this time. Until then the other
 /// board may just be restarting.
 pub(in crate::board) const ALONE_TIME: Duration = Duration::from_secs(3);
+/// The grace time of a joiner whose absence stops the files.
+const JOINER_GRACE_TIME: Duration = Duration::from_secs(15);
 
 /// One board of two that writes without the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +56,20 @@ impl Context {
             .filter(|it| it.standing != Standing::Joining);
         let boards = [all.next()?.id, all.next()?.id];
         (all.next().is_none() && roster.cluster().copies >= 2).then_some(boards)
+    }
+
+    /// Returns the time after which the offline boards are removed. A single board cannot list its
+    /// files while its joiner is offline, and can take no mark either.
+    pub(in crate::board) fn grace_time(&self) -> Duration {
+        let is_joining = |id: &Id| self.standing_of(id) == Some(Standing::Joining);
+        let holders = self.storage_members().filter(|id| !is_joining(id));
+        match self.files.is_raised
+            && holders.eq([self.me])
+            && self.offline_members().iter().all(is_joining)
+        {
+            true => self.settings.grace_time.min(JOINER_GRACE_TIME),
+            false => self.settings.grace_time,
+        }
     }
 
     /// Returns the board of two that writes alone. Otherwise both would refuse every write, and no

@@ -189,7 +189,7 @@ impl Audit {
         match &mut self.walk {
             Some(walk) => walk.without.retain(|id| offline.contains(id)),
             None if offline.len() > self.without.len() && has_files(cx) => {
-                let soon = cx.now.time + (cx.settings.grace_time / 10).clamp(PAUSE, OUTAGE_DELAY);
+                let soon = cx.now.time + (cx.grace_time() / 10).clamp(PAUSE, OUTAGE_DELAY);
                 self.requested = Some(self.requested.map_or(soon, |at| at.min(soon)));
             }
             None => {}

@@ -38,7 +38,7 @@ impl Member {
     }
 
     fn arm_removal(&mut self, cx: &mut Context) {
-        let grace = cx.settings.grace_time;
+        let grace = cx.grace_time();
         match self.membership.absence.next(cx.now.time, grace) {
             Some(at) => cx.rearm(at, Timer::Removal),
             None => cx.timers.retain(|(_, timer)| *timer != Timer::Removal),
@@ -53,7 +53,7 @@ impl Member {
         let overdue = self
             .membership
             .absence
-            .overdue(cx.now.time, cx.settings.grace_time);
+            .overdue(cx.now.time, cx.grace_time());
         // Only storage members vote, because a removal costs diskless boards nothing.
         let may_vote = !cx.is_diskless();
         for board in overdue.into_iter().filter(|_| may_vote) {
@@ -86,7 +86,7 @@ impl Member {
     ) -> RingReply {
         let absence = &mut self.membership.absence;
         absence.vote(cx.now.time, &board, generation, from);
-        let grace = cx.settings.grace_time;
+        let grace = cx.grace_time();
         if absence.overdue(cx.now.time, grace).contains(&board) {
             self.count_votes(cx, &board);
         }
@@ -166,7 +166,7 @@ impl Member {
         let offline = self.membership.absence.absent_for(cx.now.time, board)?;
         let (votes, needed) = self.removal_votes(cx, board);
         Some(RemovalProgress {
-            after: cx.settings.grace_time.saturating_sub(offline),
+            after: cx.grace_time().saturating_sub(offline),
             votes,
             // The voters that are online and will vote in due course.
             present: (self.electorate(cx, board).iter())

@@ -189,6 +189,36 @@ fn replacement_may_join_before_or_after_the_dead_board_is_removed() {
 }
 
 #[test]
+fn survivor_serves_again_soon_after_its_replacement_dies_while_joining() {
+    for is_removed_first in [true, false] {
+        let mut home = with_file(0);
+        home.stop(1);
+        home.wait(5);
+        if is_removed_first {
+            forget(&mut home, 0, 1);
+        }
+        home.world.start(2);
+        let id = home.world.nodes[2].id;
+        let standing = (0..50_000).find_map(|_| {
+            home.world.run_for(std::time::Duration::from_millis(1));
+            home.world.board(0).cx.standing_of(&id)
+        });
+        assert_eq!(standing, Some(roundel_base::member::Standing::Joining));
+        home.world.kill(2);
+        if !is_removed_first {
+            home.wait(5);
+            forget(&mut home, 0, 1);
+        }
+        home.wait(30);
+        assert_serves(&mut home, 0);
+        home.world.start(2);
+        home.wait(30);
+        home.stop(0);
+        assert_serves(&mut home, 2);
+    }
+}
+
+#[test]
 fn revoked_board_takes_neither_the_mark_nor_the_address() {
     let mut home = with_file(0);
     let without = Some(home.world.nodes[1].id);
