@@ -260,16 +260,19 @@ impl<'a, B: Backend> Failover<'a, B> {
         let program = self.state.program();
         let lease = Lease::get(&program, "").filter(|_| Chosen::get(&program, "").is_none());
         let changed = lease.and_then(|it| {
-            Some(format!(
+            let text = format!(
                 "The router has changed the ring's address from {} to {}. Backup programs and \
                  drives fail until you enter the new one in them. Then run `roundel nodes \
                  --address auto`.",
                 it.previous?, it.address
-            ))
+            );
+            // Each new address needs a notification of its own.
+            Some((format!("address {}", it.address), text))
         });
-        let alert = |it| Alert::new(AlertKind::RingAddress, Subject::Ring, "address".into(), it);
+        let unusable = self.unusable_address().map(|it| ("address".into(), it));
+        let alert = |(key, text)| Alert::new(AlertKind::RingAddress, Subject::Ring, key, text);
         report
             .alerts
-            .extend(changed.or_else(|| self.unusable_address()).map(alert));
+            .extend(changed.into_iter().chain(unusable).map(alert));
     }
 }

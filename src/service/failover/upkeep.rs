@@ -127,8 +127,8 @@ impl<B: Backend> Failover<'_, B> {
             Some(old) if old.client != client || old.address == address => return None,
             Some(old) => old
                 .previous
-                .or(Some(old.address))
-                .filter(|it| *it != address),
+                .filter(|it| *it != address)
+                .or(Some(old.address)),
             None => {
                 let offers = self
                     .ask_members(overview, Bytes::from_static(&[ASK_OFFER]))

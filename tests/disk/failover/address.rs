@@ -40,6 +40,10 @@ fn address_that_changes_or_is_in_use_is_a_problem() {
         house.command("cp roundel.toml ring:papers/");
         let at = holder(&house);
         drop(dhcp);
+        let dhcp = serve_dhcp(lab.board(3), 202);
+        lab.board(at).ip("addr add 10.77.9.1/16 dev eth0");
+        wait_for_problem(&house, 1 - at, "to 10.77.202.");
+        drop(dhcp);
         let _dhcp = serve_dhcp(lab.board(3), 201);
         house.power_off(at, SIGTERM);
         wait_for_problem(&house, 1 - at, "to 10.77.201.");
@@ -73,7 +77,7 @@ fn revoked_board_that_keeps_running_gives_the_address_up() {
         house
             .try_command(1 - at, &format!("key revoke {id}"))
             .unwrap();
-        wait_for_problem(&house, at, "Backups have stopped");
+        wait_for_problem(&house, at, "may have revoked this one");
         eventually(|| {
             (holder(&house) != at)
                 .then_some(())
