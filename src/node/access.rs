@@ -170,10 +170,17 @@ fn tolerate(config: &Config, problems: &mut Vec<Problem>, error: RunError) -> Re
 }
 
 /// The address prefixes of this board's links, as discovery last saw them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct OnLink(Arc<RwLock<Vec<Prefix>>>);
 
 impl OnLink {
+    /// Reads the current prefixes. Clients arrive while the store opens, before discovery starts.
+    pub(super) fn new() -> Self {
+        let interfaces = roundel_runtime::interface::list().unwrap_or_default();
+        let prefixes = interfaces.into_iter().flat_map(|it| it.addresses);
+        OnLink(Arc::new(RwLock::new(prefixes.collect())))
+    }
+
     /// Replaces the prefixes. Must be called at each change.
     pub(super) fn set(&self, prefixes: Vec<Prefix>) {
         *write_lock(&self.0) = prefixes;

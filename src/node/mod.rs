@@ -299,7 +299,7 @@ impl Node {
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let health = notify::HealthSource::default();
         let publisher = gena::start(health.clone(), handle.changes(), seeded(seed, 2));
-        let on_link = access::OnLink::default();
+        let on_link = access::OnLink::new();
         let sources = environment::Sources {
             discovery: discovery.clone(),
             publisher,
