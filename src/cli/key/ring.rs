@@ -138,7 +138,9 @@ impl KeyRequest<'_> {
     /// Returns the notes that follow the result.
     async fn advice(&self, board: &mut rpc::Client) -> Vec<String> {
         let mut advice = Vec::new();
-        if let KeyRequest::Revoke(_) = self {
+        if let KeyRequest::Accept(_) = self {
+            advice.push("accepted; a board is shown as waiting until it has joined".into());
+        } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off: it may \
                         answer for the ring's name and address";
             advice.push(text.into());
