@@ -91,9 +91,9 @@ fn open_requests_end_with_their_credentials_but_not_with_their_expiry() {
         get s3 --aws-sigv4 aws:amz:roundel:s3 -u "$user:$password" \
             -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' $board/box/a
         pause put <film | curl -sk -H "$token" -T - $board/files/box/late &
-        roundel key private on
-        (curl -sk -m 60 -H "$token" $board/presentation/events >events || echo $? >feed) &
-        began 7; sleep 3
+        began 7; roundel key private on
+        (curl -skN -m 60 -H "$token" $board/presentation/events >events || echo $? >feed) &
+        timeout 30 sh -c 'until [ -s events ]; do sleep .1; done'; sleep 3
         roundel key token --remove guest; roundel key s3 --remove "$user"; touch go; wait
         test "$(find ended -size +20M)" = ended/expired
         test "$(find ended -type f -size +1k | wc -l)" = 6; grep -vx 28 feed
