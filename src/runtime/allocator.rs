@@ -26,6 +26,9 @@ const LARGE_BYTES: i32 = 1_024 * 1_024;
 /// Returns free pages to the kernel, including those between live blocks. It takes a system
 /// call for each free range, so it is too slow for every request.
 pub fn give_back_pages() {
+    if cfg!(target_env = "musl") {
+        crate::small_heap::HEAP.give_back_pages();
+    }
     // SAFETY: malloc_trim(3) takes the allocator's own locks, and moves no block.
     #[cfg(target_env = "gnu")]
     unsafe {

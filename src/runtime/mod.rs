@@ -38,6 +38,7 @@ pub mod relay;
 mod router;
 mod share;
 pub mod site;
+mod small_heap;
 pub mod store;
 pub mod stream;
 mod thread_cache;

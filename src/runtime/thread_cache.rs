@@ -10,7 +10,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ptr;
 
-use dlmalloc::GlobalDlmalloc;
+use crate::small_heap::HEAP;
 
 /// The bytes that one thread keeps.
 const KEPT_BYTES_MAX: usize = 256 * 1_024;
@@ -77,7 +77,7 @@ impl Cache {
         for class in 0..CLASSES {
             while let Some(memory) = self.pop(class) {
                 // SAFETY: dlmalloc has allocated it with this layout.
-                unsafe { GlobalDlmalloc.dealloc(memory, layout_of(class)) };
+                unsafe { HEAP.dealloc(memory, layout_of(class)) };
             }
         }
     }
@@ -92,14 +92,14 @@ unsafe impl GlobalAlloc for Cached {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let kept = class_of(layout.size(), layout.align()).and_then(|it| CACHE.get()?.pop(it));
         // SAFETY: as the caller promises.
-        kept.unwrap_or_else(|| unsafe { GlobalDlmalloc.alloc(rounded(layout)) })
+        kept.unwrap_or_else(|| unsafe { HEAP.alloc(rounded(layout)) })
     }
 
     #[inline]
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
         let Some((class, cache)) = class_of(layout.size(), layout.align()).zip(CACHE.get()) else {
             // SAFETY: the memory was allocated with this layout.
-            return unsafe { GlobalDlmalloc.dealloc(memory, rounded(layout)) };
+            return unsafe { HEAP.dealloc(memory, rounded(layout)) };
         };
         // SAFETY: every class has room and alignment for a pointer.
         unsafe {
