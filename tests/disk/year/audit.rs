@@ -181,11 +181,20 @@ impl Year<'_> {
                     .command(&format!("nodes --forget {}", board["id"])),
             );
         }
-        // This starts a cycle in place of the daily one, which finds what nobody has reported.
+        let used = bytes("photos") + bytes("backup");
+        if let Err(left) = self.free_garbage(used) {
+            panic!(
+                "garbage is left: {left}; after a second cycle: {:?}",
+                self.free_garbage(used)
+            );
+        }
+    }
+
+    /// Starts a cycle in place of the daily one, which finds what nobody has reported.
+    fn free_garbage(&self, used: u64) -> Result<(), String> {
         self.house.command("cp laptop/photo ring:backup/garbage");
         self.house.command("rm ring:backup/garbage");
-        let used = bytes("photos") + bytes("backup");
-        let freed = poll(TIME_MAX, Duration::from_secs(2), || {
+        poll(TIME_MAX, Duration::from_secs(2), || {
             self.house.boards().try_for_each(|at| {
                 let store = self.house.machines[at].disk.data().join("store/large");
                 let sizes = files_below(&store).into_iter().flat_map(fs::metadata);
@@ -198,8 +207,7 @@ impl Year<'_> {
                     .then_some(())
                     .ok_or(format!("{stored} bytes for {used}: {status}"))
             })
-        });
-        freed.expect("the garbage is freed");
+        })
     }
 
     /// Waits until the relative's copies have the same files as the ring.
