@@ -24,6 +24,8 @@ pub const META_TWO_REPLICAS: &str = "two_replicas";
 pub const META_LINEAGE: &str = "lineage";
 /// Meta name by which a store reports that it holds a previous store to take over.
 pub const META_PREVIOUS: &str = "previous";
+/// The counter of an overview that is present while that store belongs to another ring.
+pub const COUNTER_FOREIGN_STORE: &str = "previous_store_is_foreign";
 /// The file with the id and the name of a store's board.
 pub const BOARD_FILE: &str = "board";
 /// The counter by which an overview reports the bytes that all boards keep for a recovery.

@@ -390,6 +390,48 @@ fn disks_alone_yield_files_and_a_backup_that_restores() {
 }
 
 #[test]
+fn store_of_a_dead_ring_is_reported_and_extracted_with_dates_and_damage() {
+    isolated(|| {
+        let mut home = fill(Home::formed(1));
+        let dated = ["Host: localhost", "x-amz-meta-mtime: 1000000000"];
+        home.board(0)
+            .client()
+            .request("PUT /files/album/dated", &dated, b"x")
+            .unwrap();
+        assert_eq!(
+            home.cli(0, &["history", "ring:album", "--keep", "1d"]).0,
+            Some(0)
+        );
+        assert_eq!(home.cli(0, &["rm", "ring:album/a"]).0, Some(0));
+        home.kill_all();
+        flip(&home.first_block(0, "a"));
+        let previous = home.path("new/store/previous");
+        fs::create_dir_all(home.path("new/store")).unwrap();
+        fs::rename(home.data[0].join("store"), &previous).unwrap();
+        home.data[0] = home.path("new");
+        home.start(0);
+        home.wait_for_status(0, "are not in this ring");
+        home.kill_all();
+
+        assert_eq!(extract(&[&home.data[0]], &home.path("none")).0, Some(1));
+        let report = fs::read_to_string(home.path("none/report.txt")).unwrap();
+        assert!(report.contains("previous was not read"), "{report}");
+        extract(&[&previous], &home.path("saved"));
+        let date = fs::metadata(home.path("saved/files/album/dated"))
+            .unwrap()
+            .modified();
+        assert_eq!(
+            date.unwrap(),
+            std::time::UNIX_EPOCH + Duration::from_secs(1_000_000_000)
+        );
+        extract(&[&previous, "--versions".as_ref()], &home.path("old"));
+        let old = files_below(&home.path("old/files"));
+        let is_partial = |it: &&std::path::PathBuf| it.extension().unwrap() == "partial";
+        assert_eq!(old.iter().filter(is_partial).count(), 1, "{old:?}");
+    });
+}
+
+#[test]
 fn lack_of_room_for_files_is_a_problem_until_there_is_room() {
     isolated(|| {
         let card = Card::new(600);

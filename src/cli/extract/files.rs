@@ -5,7 +5,6 @@ use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
 
 use md5::{Digest, Md5};
 use serde_json::json;
@@ -13,9 +12,11 @@ use serde_json::json;
 use super::Report;
 use super::version::{Found, Selection, own_prefix, select};
 use crate::failure::Failure;
+use crate::file::destination::set_date;
 use crate::file::spelling::{PART, path_of};
 use crate::output::out::{Out, escaped};
 use crate::output::progress::Progress;
+use roundel_base::mtime;
 use roundel_base::object::{BLOCK_BYTES, Content, Object, key};
 use roundel_base::time::WallTime;
 use roundel_runtime::store::extract::{Block, Extraction};
@@ -113,13 +114,16 @@ fn write_file(
 ) -> io::Result<()> {
     let file = File::create(root.join(PART))?;
     let (md5, gaps) = write_content(data, object, &file)?;
-    let time = UNIX_EPOCH.checked_add(Duration::from_millis(object.time_ms));
-    let _unsupported = time.map(|it| file.set_modified(it));
+    let date = object.header(mtime::FIELD).and_then(mtime::parse);
+    set_date(
+        &file,
+        date.unwrap_or(i128::from(object.time_ms) * 1_000_000),
+    );
     // The damage may be confined to the header of a block, so the MD5 has the last word.
     let is_whole = md5 == object.md5;
     let is_taken = |prefix: &str| select(data, prefix, selection).next().is_some();
     let mut stored_as = name.to_string();
-    while !is_whole && is_taken(&stored_as) {
+    while !is_whole && (stored_as == name || is_taken(&stored_as)) {
         stored_as += ".partial";
     }
     let path = root.join(path_of(&stored_as, is_taken(&format!("{stored_as}/"))));

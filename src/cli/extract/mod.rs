@@ -152,6 +152,7 @@ pub(crate) fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         let found = data.add(store).map_err(unwritable)?;
         damaged.extend(found.first().filter(|it| !it.is_whole).map(describe_damage));
         sources.push(found);
+        damaged.extend(source::omitted_previous(store, &stores));
     }
     if !args.merge {
         source::check_one_ring(&sources)?;

@@ -20,6 +20,21 @@ const PLACES: [&str; 5] = [
     "var/lib/roundel/store",
 ];
 
+/// Describes the old store that a store has not taken over, unless it is among `stores`.
+pub(super) fn omitted_previous(store: &Path, stores: &[PathBuf]) -> Option<String> {
+    let previous = store.join("previous").canonicalize().ok()?;
+    let is_given = stores
+        .iter()
+        .flat_map(fs::canonicalize)
+        .any(|it| it == previous);
+    (is_store(&previous) && !is_given).then(|| {
+        format!(
+            "the old store {} was not read; run `roundel extract` on it too",
+            shown(&previous)
+        )
+    })
+}
+
 /// Returns the store in each directory, and the locks that keep boards from starting on them.
 pub(super) fn find_stores(directories: &[PathBuf]) -> Result<(Vec<PathBuf>, Vec<File>), Failure> {
     let (mut stores, mut locks) = (Vec::new(), Vec::new());

@@ -113,17 +113,8 @@ impl PartFile {
         Ok(PartFile { path, file })
     }
 
-    /// Sets the file's date, in nanoseconds since 1970, if its file system can.
     pub(super) fn set_date(&self, nanos: i128) {
-        let distance = u64::try_from(nanos.abs()).map(Duration::from_nanos);
-        let date = distance.map(|it| {
-            if nanos < 0 {
-                UNIX_EPOCH - it
-            } else {
-                UNIX_EPOCH + it
-            }
-        });
-        let _unsupported = date.map(|it| self.file.set_modified(it));
+        set_date(&self.file, nanos);
     }
 
     /// Syncs the file and gives it its name.
@@ -142,4 +133,17 @@ impl Drop for PartFile {
     fn drop(&mut self) {
         let _renamed_or_stuck = fs::remove_file(&self.path);
     }
+}
+
+/// Sets a file's date, in nanoseconds since 1970, if its file system can.
+pub(crate) fn set_date(file: &File, nanos: i128) {
+    let distance = u64::try_from(nanos.abs()).map(Duration::from_nanos);
+    let date = distance.map(|it| {
+        if nanos < 0 {
+            UNIX_EPOCH - it
+        } else {
+            UNIX_EPOCH + it
+        }
+    });
+    let _unsupported = date.map(|it| file.set_modified(it));
 }

@@ -14,7 +14,7 @@
 
 mod batch;
 pub(crate) mod copy;
-mod destination;
+pub(crate) mod destination;
 pub(crate) mod download;
 pub(crate) mod earlier;
 mod etag;

@@ -48,6 +48,7 @@ impl Board {
         );
         counters.extend(self.pair.counter(&self.cx));
         counters.extend(self.integrity.kept_counter(&self.cx));
+        counters.extend(self.integrity.takeover_counter(&self.cx));
         let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,

@@ -26,7 +26,7 @@ use std::sync::{Mutex, MutexGuard};
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, CheckCall, Dismissal};
+use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, CheckCall, Dismissal};
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
@@ -174,7 +174,12 @@ impl<'a, B: Backend> Health<'a, B> {
     /// that it keeps while its text stays the same.
     fn sentences(&self, overview: &Overview) -> Vec<Alert> {
         let me = board::own_name(overview);
-        let own = self.service.env().problem_texts().into_iter().map(|text| {
+        let env = self.service.env();
+        // On an SD card, the scripts for disks report old stores.
+        let foreign = report::counter(overview, COUNTER_FOREIGN_STORE)
+            .filter(|_| env.installer.machine().is_none())
+            .map(|_| data::FOREIGN_STORE.to_owned());
+        let own = env.problem_texts().into_iter().chain(foreign).map(|text| {
             Alert::of_sentence(
                 AlertKind::System,
                 Subject::Board(me.clone()),

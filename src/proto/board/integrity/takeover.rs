@@ -13,7 +13,9 @@ use super::{Backoff, Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, DataLoad, LoadPurpose, PartitionRecord, Phase};
 use crate::roster::Roster;
 use roundel_base::id::Id;
-use roundel_base::integrity::{BOARD_FILE, META_INTEGRITY, ScrubStep, TakeoverStep};
+use roundel_base::integrity::{
+    BOARD_FILE, COUNTER_FOREIGN_STORE, META_INTEGRITY, ScrubStep, TakeoverStep,
+};
 use roundel_base::member::ClusterId;
 use roundel_base::object::key;
 use roundel_base::store::{Load, Loaded, META_ROSTER, StoreError};
@@ -70,6 +72,13 @@ fn identify(rows: &[(Bytes, Bytes)]) -> Option<Source> {
 }
 
 impl Integrity {
+    /// Returns the counter that reports a previous store which this ring cannot take over.
+    pub(in crate::board) fn takeover_counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
+        let (source, _) = self.takeover.as_ref()?.progress.as_ref()?;
+        (cx.phase == Phase::Joined && !cx.is_own_ring(&source.ring))
+            .then_some((COUNTER_FOREIGN_STORE, 1))
+    }
+
     pub(super) fn is_taking_over(&self) -> bool {
         self.takeover.as_ref().is_some_and(|it| it.is_active)
     }
