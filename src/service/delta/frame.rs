@@ -127,6 +127,9 @@ impl<B: Backend> Service<B> {
             None => self.identify_by_address(&head).caller,
             Some(token) => match self.token_caller(&self.keys(), &token, is_confidential) {
                 Ok(caller) => caller,
+                Err(refusal) if refusal.status == 503 => {
+                    return Err(Failure::new(Code::Unavailable, refusal.reason));
+                }
                 Err(refusal) => return Err(Failure::new(Code::Unauthorized, refusal.reason)),
             },
         };

@@ -79,6 +79,7 @@ impl<B: Backend> Session<B> {
         caller.map_err(|refusal| {
             let (code, reason) = (Code::Unauthenticated, refusal.reason);
             match is_confidential {
+                _ if refusal.status == 503 => RpcError::new(Code::Unavailable, reason),
                 true => RpcError::standard(code, "etcdserver: invalid auth token", reason),
                 // etcd's text would make the client authenticate again, which cannot help.
                 false => RpcError::new(code, reason),

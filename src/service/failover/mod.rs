@@ -93,11 +93,18 @@ impl FailoverState {
         self.lacks_store.store(true, Ordering::Relaxed);
     }
 
+    /// Returns the reason why this board knows no token or webhook yet.
+    pub(crate) fn why_credentials_are_unknown(&self) -> Option<&'static str> {
+        (self.lacks_store.load(Ordering::Relaxed) && self.program().entries.is_empty()).then_some(
+            "this board is starting or has no working disk, and knows no tokens or webhooks yet; \
+             try again, or use another board",
+        )
+    }
+
     /// Returns the reason why this board cannot tell whether an S3 key exists. Clients repeat a
     /// request after that, but not after a refusal.
     pub(crate) fn why_keys_are_unknown(&self) -> Option<&'static str> {
-        let knows_none =
-            self.lacks_store.load(Ordering::Relaxed) && self.program().entries.is_empty();
+        let knows_none = self.why_credentials_are_unknown().is_some();
         (knows_none || self.is_behind.load(Ordering::Relaxed)).then_some(
             "this board is starting, has no working disk or is cut off, and may not know this S3 \
              key yet; try again, or see `roundel status`",

@@ -343,7 +343,10 @@ impl<B: Backend> Service<B> {
                 Some((id, Some(_))) => Caller::Limited(scope, id),
                 _ => Caller::Token(scope),
             }),
-            Err(error) => refuse(401, error.to_string()),
+            Err(error) => match self.failover_state().why_credentials_are_unknown() {
+                Some(reason) if matches!(error, TokenError::Revoked) => refuse(503, reason),
+                _ => refuse(401, error.to_string()),
+            },
         }
     }
 

@@ -49,6 +49,9 @@ impl<B: Backend> Service<B> {
         }
         let (secret, name) = rest.split_once('/').unwrap_or((rest, ""));
         let Some(hook) = self.find_hook(secret) else {
+            if let Some(reason) = self.failover_state().why_credentials_are_unknown() {
+                return refuse(503, reason);
+            }
             let reason = "there is no such webhook; check the URL, or create a new one";
             return Ok(self.fail(Failure::new(Code::NotFound, reason)));
         };

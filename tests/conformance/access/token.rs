@@ -48,6 +48,23 @@ async fn a_token_grants_its_scope_and_no_more() {
 }
 
 #[tokio::test]
+async fn a_starting_board_calls_no_token_revoked_and_no_webhook_unknown() {
+    let harness = keyed_harness();
+    let token = Token::revocable(&key(1), [7; 8], Scope::Read, None).to_text();
+    let requests = [
+        with_token(&token, &get(1, "a")),
+        request("GET", "/hook/a", &[], ""),
+    ]
+    .map(from_local);
+    for statuses in [[401, 404], [503, 503]] {
+        for (request, status) in requests.iter().zip(statuses) {
+            assert_eq!(harness.handle(request).await.status, status);
+        }
+        harness.unserved.service.failover_state().await_store();
+    }
+}
+
+#[tokio::test]
 async fn a_token_of_another_cluster_is_refused() {
     let harness = keyed_harness();
     let foreign = token(2, Scope::Admin, None);
