@@ -106,7 +106,7 @@ fn undo_revives_no_share_link_and_outdates_downloads() {
             .client()
             .request(&format!("GET {link}"), &[&host, &since], b"");
         assert_eq!(again.unwrap().status, 200);
-        assert_eq!(download(board, &link).text(), "good");
+        assert_eq!(download(board, &link).body, "good");
     });
 }
 
