@@ -181,20 +181,16 @@ impl Year<'_> {
                     .command(&format!("nodes --forget {}", board["id"])),
             );
         }
-        let used = bytes("photos") + bytes("backup");
-        if let Err(left) = self.free_garbage(used) {
-            panic!(
-                "garbage is left: {left}; after a second cycle: {:?}",
-                self.free_garbage(used)
-            );
-        }
-    }
-
-    /// Starts a cycle in place of the daily one, which finds what nobody has reported.
-    fn free_garbage(&self, used: u64) -> Result<(), String> {
+        // This starts a cycle in place of the daily one, which finds what nobody has reported.
         self.house.command("cp laptop/photo ring:backup/garbage");
         self.house.command("rm ring:backup/garbage");
-        poll(TIME_MAX, Duration::from_secs(2), || {
+        // History keeps an upload that was cut off between its log entry and its head.
+        let kept = self
+            .house
+            .command("ls --removed ring:photos 2>/dev/null | cut -f2");
+        let kept: u64 = kept.lines().map(|it| it.parse::<u64>().expect(it)).sum();
+        let used = bytes("photos") + bytes("backup") + kept;
+        let freed = poll(TIME_MAX, Duration::from_secs(2), || {
             self.house.boards().try_for_each(|at| {
                 let store = self.house.machines[at].disk.data().join("store/large");
                 let sizes = files_below(&store).into_iter().flat_map(fs::metadata);
@@ -207,7 +203,8 @@ impl Year<'_> {
                     .then_some(())
                     .ok_or(format!("{stored} bytes for {used}: {status}"))
             })
-        })
+        });
+        freed.expect("the garbage is freed");
     }
 
     /// Waits until the relative's copies have the same files as the ring.
