@@ -6,9 +6,10 @@ use roundel_base::call::{Health, HealthProblem, Risk};
 use roundel_base::integrity::Finding;
 use roundel_base::text::counted;
 
-pub(super) const FOREIGN_STORE: &str = "The files in `store/previous` of this board's data directory are not in this ring, because \
-     they belong to another. Do not erase them. If that ring still runs, add this board to it. \
-     Otherwise stop the board, move that folder elsewhere, and run `roundel extract` on it.";
+pub(super) const FOREIGN_STORE: &str = "The files in `store/previous` of this board's data \
+    directory are not in this ring, because they belong to another. Do not erase them. If that \
+    ring still runs, add this board to it. Otherwise stop the board, move that folder elsewhere, \
+    and run `roundel extract` on it.";
 
 /// Describes a finding of the board with this name, or of this board.
 pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String {

@@ -129,6 +129,16 @@ impl<'a, B: Backend> Health<'a, B> {
         reply
     }
 
+    /// Returns the problems of this board's system, which the other boards repeat.
+    fn own_problems(&self, overview: &Overview) -> Vec<String> {
+        let env = self.service.env();
+        // On an SD card, the scripts for disks report old stores.
+        let foreign = report::counter(overview, COUNTER_FOREIGN_STORE)
+            .filter(|_| env.installer.machine().is_none())
+            .map(|_| data::FOREIGN_STORE.to_owned());
+        env.problem_texts().into_iter().chain(foreign).collect()
+    }
+
     fn state(&self) -> MutexGuard<'_, HealthState> {
         lock(self.state)
     }
@@ -174,12 +184,7 @@ impl<'a, B: Backend> Health<'a, B> {
     /// that it keeps while its text stays the same.
     fn sentences(&self, overview: &Overview) -> Vec<Alert> {
         let me = board::own_name(overview);
-        let env = self.service.env();
-        // On an SD card, the scripts for disks report old stores.
-        let foreign = report::counter(overview, COUNTER_FOREIGN_STORE)
-            .filter(|_| env.installer.machine().is_none())
-            .map(|_| data::FOREIGN_STORE.to_owned());
-        let own = env.problem_texts().into_iter().chain(foreign).map(|text| {
+        let own = self.own_problems(overview).into_iter().map(|text| {
             Alert::of_sentence(
                 AlertKind::System,
                 Subject::Board(me.clone()),

@@ -58,7 +58,7 @@ impl<B: Backend> Health<'_, B> {
             return None;
         };
         let overview = self.service.overview().await.ok()?;
-        let mut texts = self.service.env().problem_texts();
+        let mut texts = self.own_problems(&overview);
         texts.extend(self.failed_update(&overview).map(|it| it.text));
         texts.extend(self.service.failover().unusable_address());
         let mut state = self.state();
