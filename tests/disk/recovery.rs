@@ -432,6 +432,24 @@ fn store_of_a_dead_ring_is_reported_and_extracted_with_dates_and_damage() {
 }
 
 #[test]
+fn revoked_board_is_no_survivor() {
+    isolated(|| {
+        let home = fill(Home::formed(3));
+        let id = home.board(1).ready_field("id").unwrap();
+        assert_eq!(home.cli(0, &["key", "revoke", &id]).0, Some(0));
+        home.wait_for_status(1, "may have revoked this one");
+        for path in ["/files/album/a", "/dav/album/a"] {
+            assert_eq!(
+                home.board(1).client().get(path).unwrap().status,
+                503,
+                "{path}"
+            );
+        }
+        assert_has_all(&home, 0);
+    });
+}
+
+#[test]
 fn lack_of_room_for_files_is_a_problem_until_there_is_room() {
     isolated(|| {
         let card = Card::new(600);

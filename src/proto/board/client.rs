@@ -8,7 +8,6 @@ use super::own::{reads_history_record, uses_own_keys};
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::integrity::{CheckCall, CheckReply};
-use roundel_base::object::key::{OBJECTS, rest};
 use roundel_base::pair::PairState;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
@@ -25,7 +24,11 @@ impl Board {
 
     /// Starts a call, and answers it if it is complete at once.
     pub(super) fn run_call(&mut self, id: CallId, call: Call) {
-        match self.dispatch(id, call) {
+        let mut allowed = Ok(());
+        if uses_own_keys(&call) || matches!(call, Call::Check(CheckCall::Survivor)) {
+            allowed = self.pair.check_not_locked_out();
+        }
+        match allowed.and_then(|()| self.dispatch(id, call)) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
             Ok(None) => {}
             Err(error) => self.cx.out.answer(id, Err(error)),
@@ -203,18 +206,12 @@ impl Board {
                 consistency,
             } => {
                 if key.is_own() {
-                    self.pair.check_not_locked_out()?;
                     self.files.note_write(cx, &key, &value);
                 }
                 bucket.put(cx, id, key, Some(value), consistency)
             }
             Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
-            Call::Get { key, consistency } => {
-                if rest(&key, OBJECTS).is_some() {
-                    self.pair.check_not_locked_out()?;
-                }
-                bucket.get(cx, id, key, consistency)
-            }
+            Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),
             _ => Err(CallError::Internal(
                 "the call is not an operation on a key".into(),
             )),
