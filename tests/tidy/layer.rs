@@ -1,5 +1,17 @@
 //! Import rules: a layer imports only lower layers, and a state machine only the machines that are
 //! listed for it.
+//!
+//! To add a layer, which is a directory under `src/` and a crate:
+//!
+//! 1. Create `src/NAME/mod.rs` and `src/NAME/Cargo.toml`. Copy another layer's manifest, and depend
+//!    only on lower layers.
+//! 2. In the top-level `Cargo.toml`, add the crate to `[dependencies]` and
+//!    `[workspace.dependencies]`. Run `cargo check`, and commit the updated `Cargo.lock`.
+//! 3. In `src/lib.rs`, add it to the table of layers and to the code map, and list any names to
+//!    export.
+//! 4. Give the layer a height in `LAYERS`. If it must not use clocks, sockets or files, add it to
+//!    `PURE` in `tests/tidy/rule.rs`.
+//! 5. Add the crate to the `[dependencies]` of each layer that uses it.
 
 use crate::Source;
 use crate::lexer;
