@@ -34,6 +34,11 @@ pub fn rpc(client: Client, request: &Value) -> Value {
 }
 
 pub fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
+    board.call("post_job", json!({"code": code, "timeout": 5_000}))
+}
+
+/// Runs code that does not end by itself.
+pub fn endless_job(board: &Daemon, code: &str) -> Result<Value, Value> {
     board.call("post_job", json!({"code": code, "timeout": 300}))
 }
 

@@ -11,7 +11,7 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::keyed::{job, keyed, reason, script};
+use crate::keyed::{endless_job, keyed, reason, script};
 use crate::process::{DEADLINE, start_board};
 
 /// Defines a method from the body of its function.
@@ -220,7 +220,7 @@ fn push_raises_method_events_and_noop_remove_fires_nothing() {
 fn endless_printing_leaves_bounded_log() {
     keyed(|board| {
         for _ in 0..6 {
-            job(board, "for (;;) print('')").unwrap_err();
+            endless_job(board, "for (;;) print('')").unwrap_err();
         }
         let log = board.call("get_script_log", json!({})).unwrap();
         let lines = log["lines"].as_array().unwrap().len();

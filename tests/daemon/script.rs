@@ -15,7 +15,7 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::keyed::{code, job, keyed, keyed_with, reason, rpc};
+use crate::keyed::{code, endless_job, job, keyed, keyed_with, reason, rpc};
 use crate::process::{DEADLINE, id_of, start_board};
 
 #[test]
@@ -69,7 +69,7 @@ fn scripts_access_ring_with_caller_rights() {
                      for (const n of '123') ring.remove('q/' + n); \
                      const page = ring.list('q/', {limit: 1}); \
                      [page.items.map(item => item.key), page.next]";
-        let head = board.call("post_job", json!({"code": queue, "timeout": 5_000}));
+        let head = job(board, queue);
         assert_eq!(head.unwrap(), json!([["q/4"], "q/4"]));
         let refused = job(board, "ring.call('leave_ring')").unwrap_err();
         assert_eq!(code(&refused["data"]["error"]), -32002, "{refused}");
@@ -122,12 +122,12 @@ fn failing_script_is_contained_and_ends_in_time() {
             "let all = []; for (let i = 0; i < 1e6; i++) all.push(Math.random()); \
              while (true) all.sort()",
         ] {
-            let timed_out = job(board, endless).unwrap_err();
+            let timed_out = endless_job(board, endless).unwrap_err();
             assert_eq!(code(&timed_out), -32023, "{timed_out}");
         }
-        let full = job(board, "let s = 'x'; while (true) s += s + s").unwrap_err();
+        let full = endless_job(board, "let s = 'x'; while (true) s += s + s").unwrap_err();
         assert_eq!(code(&full), -32023, "{full}");
-        let deep = job(board, "function f() { return f() + 1 } f()").unwrap_err();
+        let deep = endless_job(board, "function f() { return f() + 1 } f()").unwrap_err();
         assert_eq!(code(&deep), -32023, "{deep}");
         assert!(start.elapsed() < DEADLINE, "{:?}", start.elapsed());
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
