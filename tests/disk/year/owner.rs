@@ -30,17 +30,18 @@ const INFORMATION: [&str; 12] = [
 /// Acts on one problem. `has_blundered` tells whether the owner has deleted photos by mistake.
 pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mut bool) {
     let says = |text: &str| problem.contains(text);
+    let advises = |text: &str| problem.to_lowercase().contains(text);
     let named = |at: &usize| says(house.machines[*at].name);
     let broken =
         (house.boards().filter(named)).find_map(|at| Some((at, house.machines[at].defect?)));
     let is_about_disk = says("Check the disk and its cable") || says("Check the device that holds");
     match broken {
-        Some((at, Defect::Unplugged)) if says("Check its power") => {
+        Some((at, Defect::Unplugged)) if advises("check its power") => {
             house.machines[at].defect = None;
             house.power_on(at);
         }
         Some((at, defect @ (Defect::DeadCard | Defect::DeadCardOnly)))
-            if says("add a new board") =>
+            if advises("add a new board") =>
         {
             if says("nodes --forget") {
                 run_quoted(house, problem, "nodes --forget");
@@ -87,8 +88,10 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             run_quoted(house, problem, "check --dismiss");
         }
         _ => {
-            let hardware = ["Check its power", "Free some space", "use a larger"];
-            let is_known = is_about_disk || INFORMATION.into_iter().chain(hardware).any(says);
+            let hardware = ["check its power", "free some space", "use a larger"];
+            let is_known = is_about_disk
+                || INFORMATION.into_iter().any(says)
+                || hardware.into_iter().any(advises);
             assert!(is_known, "the owner does not know what to do: {problem}");
         }
     }
