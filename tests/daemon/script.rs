@@ -333,7 +333,8 @@ fn data_is_served_when_workers_cannot_start() {
     let directory = tempfile::tempdir().expect("a directory");
     let program = directory.path().join("roundel");
     let usual = ROUNDEL;
-    std::fs::copy(usual, &program).expect("there is room");
+    // Not in this process, whose forks would keep the program open for writing.
+    namespace::run("cp", &[usual, program.to_str().expect("the path is text")]);
     keyed_with(
         move || {
             let program = program.to_str().expect("the path is text");

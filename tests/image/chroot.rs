@@ -1,7 +1,7 @@
 //! The scripts of the card in a chroot with BusyBox, without an image or an emulator.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -17,8 +17,9 @@ impl Root {
         for directory in ["bin", "sbin", "boot", "data", "dev", "proc/self"] {
             fs::create_dir_all(root.path(directory)).expect("there is room");
         }
-        fs::copy("/bin/busybox", root.path("bin/busybox"))
-            .expect("./tests/run installs busybox-static");
+        // Other processes write the programs. A fork in another test would inherit this one's open
+        // file, and a file that is open for writing cannot be executed.
+        output(Command::new("cp").arg("/bin/busybox").arg(root.path("bin")));
         // BusyBox starts its own programs through /proc/self/exe.
         for link in ["bin/sh", "proc/self/exe"] {
             symlink("/bin/busybox", root.path(link)).expect("a link");
@@ -32,9 +33,12 @@ impl Root {
             ("sbin/wpa_supplicant", ""),
             ("lib/roundel/wifi-join", ""),
         ] {
-            root.write(program, format!("#!/bin/sh\n{body}\n"));
-            let executable = fs::Permissions::from_mode(0o755);
-            fs::set_permissions(root.path(program), executable).expect("it is ours");
+            let write = r#"printf '#!/bin/sh\n%s\n' "$0" >"$1" && chmod 755 "$1""#;
+            output(
+                Command::new("sh")
+                    .args(["-c", write, body])
+                    .arg(root.path(program)),
+            );
         }
         root.write("dev/null", "");
         root.reboot();

@@ -2,7 +2,6 @@
 //! workers.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
@@ -325,8 +324,13 @@ async fn too_many_jobs_are_refused() {
 /// Runs a job with a shell script as a fake worker, and returns the error.
 async fn on(directory: &Path, script: &str) -> String {
     let program = directory.join("worker");
-    fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let source = directory.join("source");
+    fs::write(&source, format!("#!/bin/sh\n{script}\n")).unwrap();
+    // A fork in another test may keep the source open for writing, so that it cannot be executed.
+    let installed = std::process::Command::new("install")
+        .args([&source, &program])
+        .status();
+    assert!(installed.unwrap().success());
     let workers = Workers::of(program);
     let result = run(&workers, text("1", 20_000)).await;
     assert!(idle(&workers).is_empty());

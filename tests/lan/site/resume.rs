@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
@@ -123,8 +123,13 @@ fn use_own_hosts_file(lab: &mut Lab) {
         hosts.display(),
         node::binary(ROUNDEL)
     );
-    fs::write(&script, text).unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    // A fork in another test may keep the source open for writing, so that it cannot be executed.
+    let source = script.with_extension("txt");
+    fs::write(&source, text).unwrap();
+    roundel_test_support::namespace::run(
+        "install",
+        &[&source, &script].map(|it| it.to_str().unwrap()),
+    );
     lab.program = script.into();
 }
 
