@@ -51,6 +51,8 @@ use roundel_wire::peer::integrity::IntegrityMessage;
 const TICK: Duration = Duration::from_millis(250);
 /// A board that has not run for this long may have missed its peer's mark.
 const STALL_TIME: Duration = Duration::from_secs(5);
+/// A board that has run for this long has tried each member several times.
+const SEARCH_TIME: Duration = Duration::from_secs(25);
 
 /// The progress of sending everything to the peer, for one of its rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,6 +197,12 @@ impl Pair {
             self.check_not_locked_out()?;
         }
         let was_locked_out = self.stored.is_locked_out;
+        if was_locked_out && cx.now.time.since(cx.started) < SEARCH_TIME {
+            return Err(CallError::unavailable(
+                "this board may be revoked, and is still looking for its ring; try again in half \
+                 a minute",
+            ));
+        }
         self.stored.set_locked_out(cx, false);
         match (cx.pair.state, cx.pair.lone) {
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {

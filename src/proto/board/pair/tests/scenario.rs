@@ -270,6 +270,32 @@ fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
 }
 
 #[test]
+fn revoked_board_stays_locked_after_a_restart_beside_its_ring() {
+    for count in [2, 3] {
+        let mut home = with_file(0);
+        if count == 3 {
+            home.world.start(2);
+        }
+        home.wait(10);
+        let (id, without) = (home.world.nodes[0].id, Some(home.world.nodes[1].id));
+        home.world.request(0, Call::Rotate { without }).unwrap();
+        home.wait(30);
+        // After a power cut, it is the first to start.
+        (0..count).for_each(|at| home.world.kill(at));
+        home.world.start(1);
+        for second in 0..40 {
+            home.wait(1);
+            assert!(!home.carry_on(1), "{count} boards, {second} s");
+            let removed = home.world.request(1, Call::Forget { id });
+            assert!(removed.is_err(), "{count} boards, {second} s");
+            if second == 2 {
+                home.world.start(0);
+            }
+        }
+    }
+}
+
+#[test]
 fn board_of_three_that_missed_a_rotation_serves_again() {
     let mut home = with_file(0);
     home.world.start(2);
