@@ -1,5 +1,6 @@
 //! Controls Chromium through chromedriver, using W3C WebDriver 2 and, where that is not enough, the
-//! DevTools protocol.
+//! DevTools protocol. `ROUNDEL_BROWSER_DELAY_MS` delays each response, which exposes a test that
+//! does not wait for the page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,14 @@ use tempfile::TempDir;
 
 /// The deadline of each wait for the page.
 const DEADLINE: Duration = Duration::from_secs(20);
+/// The errors of WebDriver for an element that the page has yet to show.
+const NOT_READY: [&str; 5] = [
+    "no such element",
+    "stale element reference",
+    "element not interactable",
+    "element click intercepted",
+    "invalid element state",
+];
 const PORT: u16 = 9_515;
 /// Disables DNS lookups, downloads and reporting. The namespace has no route to the outside anyway.
 const ARGUMENTS: [&str; 11] = [
@@ -91,6 +100,13 @@ impl Browser {
         let session = session.unwrap_or_else(|error| panic!("no browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session").to_owned();
         browser.resize(1_280, 900);
+        if let Ok(delay) = std::env::var("ROUNDEL_BROWSER_DELAY_MS") {
+            let delay: u32 = delay.parse().expect("a number of milliseconds");
+            let conditions = json!({"offline": false, "latency": delay,
+                "downloadThroughput": -1, "uploadThroughput": -1});
+            browser.devtools("Network.enable", json!({}));
+            browser.devtools("Network.emulateNetworkConditions", conditions);
+        }
         browser
     }
 
@@ -188,11 +204,19 @@ impl Browser {
         self.run(&script).as_str().unwrap_or_default().to_owned()
     }
 
-    fn element(&self, selector: &str) -> String {
-        let body = json!({"using": "css selector", "value": selector});
-        let found = self.command("POST", "/element", &body);
+    /// Sends a command to an element. It may not exist yet, be hidden, or have been replaced.
+    fn try_on(&self, selector: &str, command: &str, body: &Value) -> Result<Value, String> {
+        let path = format!("/session/{}/element", self.session);
+        let query = json!({"using": "css selector", "value": selector});
+        let found = request("POST", &path, &query)?;
         let id = found.as_object().and_then(|it| it.values().next());
-        id.and_then(Value::as_str).expect("an element").to_owned()
+        let id = id.and_then(Value::as_str).expect("an element");
+        let result = request("POST", &format!("{path}/{id}/{command}"), body);
+        // After any other error, the command may have had its effect.
+        result.inspect_err(|error| {
+            let is_early = NOT_READY.iter().any(|it| error.contains(it));
+            assert!(is_early, "{selector}: {error}");
+        })
     }
 
     /// Clicks an element, after scrolling it out from under the page's header as a user would.
@@ -201,6 +225,7 @@ impl Browser {
     pub fn click(&self, selector: &str) {
         let aim = format!(
             "const aimed = document.querySelector({selector:?});
+            if (!aimed || aimed.disabled) return false;
             aimed.scrollIntoView({{block: 'center', behavior: 'instant'}});
             window.missed = false;
             window.aiming = new AbortController();
@@ -209,15 +234,17 @@ impl Browser {
                 const own = [aimed, aimed.closest('select'), ...aimed.labels ?? []];
                 window.missed = event.isTrusted && !own.some((it) => path.includes(it));
                 if (window.missed) {{ event.preventDefault(); event.stopImmediatePropagation(); }}
-            }}, {{capture: true, once: true, signal: window.aiming.signal}});"
+            }}, {{capture: true, once: true, signal: window.aiming.signal}});
+            return true;"
         );
         until(selector, DEADLINE, || {
-            self.run(&aim);
-            let path = format!("/element/{}/click", self.element(selector));
-            self.command("POST", &path, &json!({}));
+            if self.run(&aim) != true {
+                return Err("it is missing or disabled".to_owned());
+            }
+            let clicked = self.try_on(selector, "click", &json!({}));
             match self.run("window.aiming?.abort(); return window.missed") {
                 Value::Bool(true) => Err("the click missed".to_owned()),
-                _ => Ok(()),
+                _ => clicked,
             }
         });
     }
@@ -226,21 +253,16 @@ impl Browser {
     pub fn fill(&self, selector: &str, text: &str) {
         // Its dialog may open only after the board has answered.
         until(selector, DEADLINE, || {
-            let element = self.element(selector);
-            let path = format!("/session/{}/element/{element}/clear", self.session);
-            request("POST", &path, &json!({}))
+            self.try_on(selector, "clear", &json!({}))
         });
         self.append(selector, text);
     }
 
     /// Types `text` into a field. For a file input, which may be hidden, it is a file's path.
     pub fn append(&self, selector: &str, text: &str) {
-        let element = self.element(selector);
-        self.command(
-            "POST",
-            &format!("/element/{element}/value"),
-            &json!({"text": text}),
-        );
+        until(selector, DEADLINE, || {
+            self.try_on(selector, "value", &json!({"text": text}))
+        });
     }
 
     /// Sends key presses to the focused element.
