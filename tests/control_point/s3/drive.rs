@@ -105,6 +105,7 @@ fn login_needs_a_key_and_never_a_password_in_the_clear() {
 
         echo x >x
         test "$(status -T x "$dav/own/x")$(status -T x "$dav/other/x")" = 201201
+        test "$(plain --anyauth -u "$user:$password" -T x "$dav/own/x")" = 204
         for scope in write read; do
             eval "$(roundel key s3 --bucket own --scope $scope)"
             user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY

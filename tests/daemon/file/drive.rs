@@ -30,6 +30,23 @@ fn list(board: &Daemon, path: &str) -> Vec<String> {
 }
 
 #[test]
+fn interrupted_curl_with_a_needless_password_keeps_the_old_file() {
+    with_board(|board| {
+        expect(board, 201, "MKCOL /dav/box", &[], b"");
+        expect(board, 201, "PUT /dav/box/a", &[], b"old");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(50_000_000).unwrap();
+        let curl = std::process::Command::new("curl")
+            .args("-s --noproxy * --anyauth -u me:secret --limit-rate 100k -m 1 -T".split(' '))
+            .arg(file.path())
+            .arg(format!("http://{}/dav/box/a", board.address))
+            .status();
+        assert_eq!(curl.unwrap().code(), Some(28), "it times out");
+        assert_eq!(expect(board, 200, "GET /dav/box/a", &[], b"").body, b"old");
+    });
+}
+
+#[test]
 fn explorer_saves_a_file_and_its_date() {
     with_board(|board| {
         for path in ["/", "/dav"] {
