@@ -193,6 +193,9 @@ fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
         eval "$(roundel key s3)"; user=$AWS_ACCESS_KEY_ID password=$AWS_SECRET_ACCESS_KEY
         test "$(lock 1)$(lock 299)$(lock 300)" = 423423200
         test "$(status -T lock "$dav/box/moved/299")" = 423
+        for n in $(seq 300); do
+            [ "$(status "${{BOARD_URLS##* }}/dav/box/moved/300")" = 401 ] || break; sleep .1
+        done
         test "$(status -T lock "${{BOARD_URLS##* }}/dav/box/moved/300")" = 423"#
     )));
 }

@@ -84,7 +84,7 @@ fn open_requests_end_with_their_credentials_but_not_with_their_expiry() {
         began() {{ for n in $(seq 300); do [ "$(ls began.* | wc -l)" = $1 ] && return
             sleep .1; done; false; }}
         get link "$(roundel share ring:box/a)"; began 1; roundel call end_shares
-        get expired "$(roundel share ring:box/a --expires 3s)"
+        get expired "$(roundel share ring:box/a --expires 5s)"; began 2; sleep 2
         get file -H "$token" $board/files/box/a
         get zip -H "$token" "$board/files/box?zip="
         get dav -u "$user:$password" $board/dav/box/a
@@ -119,8 +119,10 @@ fn another_key_at_the_same_address_does_not_wait_behind_a_backup() {
         head -c 3M /dev/zero >photo; roundel cp photo ring:box/; token=$(token phone)
         curl -sk -m 60 -Z --parallel-immediate --limit-rate 50k -u "$user:$password" \
             -T photo "$board/dav/box/[1-28]" & trap "kill $!" EXIT
-        sleep 3
-        test "$(code -m 1 -u "$user:$password" $board/dav/box/photo)" = 000
+        sleep 3; end=$(($(date +%s) + 20))
+        until [ "$(code -m 1 -u "$user:$password" $board/dav/box/photo)" = 000 ]; do
+            test "$(date +%s)" -lt $end; sleep .2
+        done
         test "$(code -m 10 -H "$token" $board/files/box/photo)" = 200"#
     )));
 }

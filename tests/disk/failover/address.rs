@@ -117,9 +117,13 @@ fn keepalived_moves_the_address_as_the_manual_says() {
             + "export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_CONTIMEOUT=2s
                rclone --s3-endpoint $AWS_ENDPOINT_URL ";
         let run = |words: &str| shell(lab.board(2), lab.directory(), &format!("{rclone}{words}"));
-        let at = holder(&house);
+        eventually(|| house.try_command(1, "key s3 --list | grep RK"));
+        holder(&house);
         run("copy roundel.toml :s3:papers").unwrap();
         assert!(!house.command("nodes").contains("10.77.9.9"));
+        // The boards pair only once the ring has files.
+        wait_until_safe(&house);
+        let at = holder(&house);
         house.power_off(at, SIGKILL);
         eventually(|| run("ls :s3:papers | grep roundel.toml"));
         assert_eq!(holder(&house), 1 - at);

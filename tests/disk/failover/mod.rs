@@ -108,10 +108,8 @@ fn backups_go_on_after_a_death_and_with_one_button_after_a_power_cut() {
         home.laptop("page presentation/session | jq -e '.owner | not'")
             .unwrap();
 
-        home.house.command(&format!(
-            "notify add {}2 --name new --after 4s",
-            home.inbox.url
-        ));
+        let add = format!("notify add {}2 --name new --after 4s", home.inbox.url);
+        home.house.try_command(1 - at, &add).unwrap();
         (0..2).for_each(|at| home.house.lab.set_cable(at, false));
         (0..2).for_each(|at| home.kill(at));
         home.start(1 - at);
@@ -124,8 +122,10 @@ fn backups_go_on_after_a_death_and_with_one_button_after_a_power_cut() {
         );
         let lookup = format!("client name.py {laptop} attic | grep -F 'roundel.local. {board}'");
         eventually(|| home.laptop(&lookup));
-        let refusal = home.laptop("list").unwrap_err();
-        assert!(refusal.contains("503"), "{refusal}");
+        eventually(|| {
+            let refusal = home.laptop("list").unwrap_err();
+            refusal.contains("503").then_some(()).ok_or(refusal)
+        });
         home.laptop("roundel nodes --carry-on --yes && rm papers/round1")
             .unwrap();
         home.log_in();
