@@ -178,14 +178,15 @@ impl Browser {
 
     /// Waits until a JavaScript expression is true and returns how long that took.
     pub fn wait(&self, what: &str, expression: &str) -> Duration {
-        let (_, took) = until_timed(what, DEADLINE, || {
-            match self.run(&format!("return Boolean({expression})")) {
-                Value::Bool(true) => Ok(()),
-                _ => Err(format!(
-                    "{expression} is false; the page says {}",
-                    self.text("main")
-                )),
-            }
+        // It throws while an element that it names is missing.
+        let script =
+            format!("try {{ return Boolean({expression}) }} catch (it) {{ return String(it) }}");
+        let (_, took) = until_timed(what, DEADLINE, || match self.run(&script) {
+            Value::Bool(true) => Ok(()),
+            result => Err(format!(
+                "{expression} gives {result}; the page says {}",
+                self.text("main")
+            )),
         });
         took
     }
