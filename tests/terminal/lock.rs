@@ -23,7 +23,7 @@ fn with_job(line: &str, test: impl FnOnce(&mut Pty) + Send) {
         shell.type_text(&format!("{line}\n"));
         shell.wait_for_output(&["in-42"]);
         test(&mut shell);
-        shell.type_text("$R lock a -- echo free-$((2+3))\n");
+        shell.type_at_prompt("$R lock a -- echo free-$((2+3))\n");
         shell.wait_for_output(&["free-5"]);
     });
 }
@@ -99,7 +99,7 @@ fn watch_command_reads_terminal_and_ctrl_c_ends_watch() {
         answer_prompt(shell);
         shell.type_text("\x03");
         shell.wait_for_output(&["^C"]);
-        shell.type_text("echo ended-$?\n");
+        shell.type_at_prompt("echo ended-$?\n");
         shell.wait_for_output(&["ended-130"]);
     });
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::pty::{Winsize, openpty};
 use nix::sys::signal::{Signal, kill};
-use nix::sys::termios::{Termios, tcgetattr};
+use nix::sys::termios::{LocalFlags, Termios, tcgetattr};
 use nix::unistd::Pid;
 use roundel_test_support::process::bound_command;
 use roundel_test_support::wait::until;
@@ -133,6 +133,19 @@ impl Pty {
         self.master
             .write_all(text.as_bytes())
             .expect("the terminal takes it");
+    }
+
+    /// Types once a line editor reads the terminal. Until then the kernel interprets Ctrl-C and
+    /// Ctrl-D, and the editor never sees them.
+    pub fn type_at_prompt(&mut self, text: &str) {
+        until("the terminal is in raw mode", DEADLINE, || {
+            let settings = tcgetattr(&self.slave).expect("it is a terminal");
+            match settings.local_flags.contains(LocalFlags::ICANON) {
+                true => Err(self.output()),
+                false => Ok(()),
+            }
+        });
+        self.type_text(text);
     }
 
     pub fn signal(&self, signal: Signal) {

@@ -29,7 +29,7 @@ fn shell_restores_terminal_after_signal() {
         for signal in [Signal::SIGTERM, Signal::SIGHUP] {
             let mut shell = Pty::start(&["shell"], (100, 30), &[("XDG_STATE_HOME", path)]);
             shell.wait_for_output(&["Ctrl-D to exit", "attic> "]);
-            shell.type_text("put half a li");
+            shell.type_at_prompt("put half a li");
             shell.wait_for_output(&["half a li"]);
             shell.signal(signal);
             let (status, shown) = shell.wait_for_exit();
@@ -87,27 +87,29 @@ fn check_prompt() {
     let path = state.path().to_str().expect("a plain path");
     let mut shell = Pty::start(&["shell"], (100, 30), &[("XDG_STATE_HOME", path)]);
     shell.wait_for_output(&["Ctrl-D to exit", "attic> "]);
-    shell.type_text("put tree 5\r");
+    shell.type_at_prompt("put tree 5\r");
     shell.wait_for_output(&["stored tree on "]);
     // An open bracket continues the command on the next line.
-    shell.type_text("echo({\r\"a\":\r1234321})\r");
+    shell.type_at_prompt("echo({\r\"a\":\r1234321})\r");
     shell.wait_for_output(&["\"a\"\u{1b}[0m: 1234321"]);
     // Tab completes the names of boards and methods.
-    shell.type_text("use cel\t\r");
+    shell.type_at_prompt("use cel\t\r");
     // An empty prompt.
     let fresh = "cellar> \r";
     shell.wait_for_output(&["using cellar", fresh]);
     let offset = shell.output().len();
-    shell.type_text("get_node_con\t)\r");
+    shell.type_at_prompt("get_node_con\t)\r");
     let name = "\"name\"\u{1b}[0m: \u{1b}[32m\"cellar\"\u{1b}[0m";
     shell.wait_for_output_after(offset, &[name, fresh]);
     // Ctrl-C discards the line, and an error does not end the shell.
+    shell.type_at_prompt("get never");
+    shell.wait_for_output(&["never"]);
     let offset = shell.output().len();
-    shell.type_text("get never\u{3}");
+    shell.type_text("\u{3}");
     shell.wait_for_output_after(offset, &[fresh]);
-    shell.type_text("get nothing\r");
+    shell.type_at_prompt("get nothing\r");
     shell.wait_for_output_after(offset, &["[-32004]", "next: "]);
-    shell.type_text("\u{4}");
+    shell.type_at_prompt("\u{4}");
     let (status, shown) = shell.wait_for_exit();
     assert!(status.success(), "{status}: {shown:?}");
     assert!(!shown.contains("stored under 'never'"), "{shown:?}");
@@ -126,8 +128,8 @@ fn check_prompt() {
 
     let mut again = Pty::start(&["shell"], (100, 30), &[("XDG_STATE_HOME", path)]);
     again.wait_for_output(&["attic> "]);
-    again.type_text("\u{1b}[A\r");
+    again.type_at_prompt("\u{1b}[A\r");
     again.wait_for_output(&["[-32004]"]);
-    again.type_text("exit\r");
+    again.type_at_prompt("exit\r");
     assert!(again.wait_for_exit().0.success());
 }
