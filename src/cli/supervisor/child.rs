@@ -3,15 +3,16 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Lines, PipeReader, PipeWriter};
-use std::os::fd::{BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_name;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -33,17 +34,13 @@ enum Input {
     Order(Order),
     /// The parent has died.
     Orphaned,
-    /// A child has stopped or exited.
-    ChildChanged,
-    /// The terminal has interrupted the command's process group.
-    Interrupted,
+    /// The command has stopped or exited.
+    Changed(Report),
 }
 
 struct Supervision {
-    command: Pid,
     tree: Tree,
     reports: PipeWriter,
-    is_interrupted: bool,
 }
 
 /// Runs as a supervisor. The arguments are the file descriptors of the order pipe and the report
@@ -86,13 +83,8 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
     if tree.group.is_some() && File::open("/dev/tty").is_ok() {
         let _ = setpgid(Pid::from_raw(0), command);
     }
-    let supervision = Supervision {
-        command,
-        tree,
-        reports,
-        is_interrupted: false,
-    };
-    let inputs = listen(orders)?;
+    let supervision = Supervision { tree, reports };
+    let inputs = listen(orders, command)?;
     supervision.report(&Report::Started(command.as_raw()));
     supervision.serve(&inputs, start.deadline);
     Ok(())
@@ -109,8 +101,8 @@ fn inherit_fd(argument: &OsString) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }
 
-/// Merges orders and signals into one queue.
-fn listen(orders: Lines<BufReader<PipeReader>>) -> io::Result<Receiver<Input>> {
+/// Merges orders and changes of the command into one queue.
+fn listen(orders: Lines<BufReader<PipeReader>>, command: Pid) -> io::Result<Receiver<Input>> {
     let (sender, inputs) = mpsc::channel();
     let watched = [
         Signal::SIGCHLD,
@@ -119,19 +111,9 @@ fn listen(orders: Lines<BufReader<PipeReader>>) -> io::Result<Receiver<Input>> {
         Signal::SIGQUIT,
     ];
     let watched: SigSet = watched.into_iter().filter(|it| !is_ignored(*it)).collect();
-    let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_CLOEXEC)?;
-    // The command may have exited before SIGCHLD was blocked.
-    let _ = sender.send(Input::ChildChanged);
-    let signal_sender = sender.clone();
-    thread::Builder::new().spawn(move || {
-        while let Ok(Some(signal)) = signals.read_signal() {
-            let _ = match (signal.ssi_signo as i32, signal.ssi_code) {
-                (libc::SIGCHLD, _) => signal_sender.send(Input::ChildChanged),
-                (_, libc::SI_KERNEL) => signal_sender.send(Input::Interrupted),
-                _ => Ok(()),
-            };
-        }
-    })?;
+    let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
+    let changes = sender.clone();
+    thread::Builder::new().spawn(move || reap(command, &signals, &changes))?;
     thread::Builder::new().spawn(move || {
         for order in orders.map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
             let _ = sender.send(Input::Order(order));
@@ -141,16 +123,48 @@ fn listen(orders: Lines<BufReader<PipeReader>>) -> io::Result<Receiver<Input>> {
     Ok(inputs)
 }
 
+/// Reaps children for as long as this process runs, and sends the changes of the command.
+fn reap(command: Pid, signals: &SignalFd, changes: &Sender<Input>) {
+    let mut is_interrupted = false;
+    loop {
+        while let Some((id, status)) = next_status(Pid::from_raw(-1)) {
+            if id != command {
+                continue;
+            }
+            // Only now is it certain that a Ctrl-C which caused this status has arrived here too.
+            is_interrupted |= drain(signals);
+            let _ = changes.send(Input::Changed(if libc::WIFSTOPPED(status) {
+                Report::Stopped(libc::WSTOPSIG(status))
+            } else if is_interrupted || libc::WIFSIGNALED(status) {
+                Report::Interrupted(status)
+            } else {
+                Report::Exited(status)
+            }));
+        }
+        let readable = PollFd::new(signals.as_fd(), PollFlags::POLLIN);
+        let _ = poll(&mut [readable], PollTimeout::NONE);
+        is_interrupted |= drain(signals);
+    }
+}
+
+/// Reads all pending signals, and returns whether one came from the terminal.
+fn drain(signals: &SignalFd) -> bool {
+    let mut is_from_terminal = false;
+    while let Ok(Some(signal)) = signals.read_signal() {
+        is_from_terminal |= signal.ssi_code == libc::SI_KERNEL;
+    }
+    is_from_terminal
+}
+
 impl Supervision {
-    fn serve(mut self, inputs: &Receiver<Input>, deadline: Option<Expiry>) {
+    fn serve(self, inputs: &Receiver<Input>, deadline: Option<Expiry>) {
         let mut deadline = deadline.unwrap_or(Expiry {
             at: Duration::MAX,
             grace: Duration::ZERO,
         });
         let (signal, grace) = loop {
             match inputs.recv_timeout(deadline.at.saturating_sub(message::monotonic())) {
-                Ok(Input::ChildChanged) => self.reap(),
-                Ok(Input::Interrupted) => self.is_interrupted = true,
+                Ok(Input::Changed(report)) => self.report(&report),
                 Ok(Input::Order(Order::Signal(number))) => {
                     self.tree.signal(Signal::try_from(number).ok());
                 }
@@ -175,21 +189,6 @@ impl Supervision {
         let grace = grace.min(last.saturating_sub(message::monotonic()));
         self.tree.end(signal, grace);
         self.report(&Report::Ended);
-    }
-
-    fn reap(&self) {
-        while let Some((id, status)) = next_status(Pid::from_raw(-1)) {
-            if id != self.command {
-                continue;
-            }
-            self.report(&if libc::WIFSTOPPED(status) {
-                Report::Stopped(libc::WSTOPSIG(status))
-            } else if self.is_interrupted || libc::WIFSIGNALED(status) {
-                Report::Interrupted(status)
-            } else {
-                Report::Exited(status)
-            });
-        }
     }
 
     fn report(&self, report: &Report) {
