@@ -215,12 +215,13 @@ impl BlockWriter {
 
     fn begin_sweep(&mut self) {
         let directory = self.inventory.path.join(large::DIRECTORY);
+        let shared = &self.inventory.shared;
+        let takes_blocks = || {
+            shared.is_raise_requested.load(Ordering::Acquire)
+                || super::format_in_use(&self.inventory.path) > 2
+        };
         // A disk that was unmounted must not get its directories on the one below.
-        let is_raised = || super::format_in_use(&self.inventory.path) > 2;
-        if !directory.exists()
-            && is_raised()
-            && self.inventory.shared.prober.test(Probe::Space).is_ok()
-        {
+        if !directory.exists() && takes_blocks() && shared.prober.test(Probe::Space).is_ok() {
             let _ = large::create_directory(&directory);
         }
         self.directories.clear();

@@ -79,7 +79,9 @@ use tokio::sync::watch;
 
 use roundel_base::integrity::DiskEvent;
 use roundel_base::limit;
-use roundel_base::store::{Batch, Load, LoadId, Loaded, Outcome, StoreError, StoreId};
+use roundel_base::store::{
+    Batch, Change, Load, LoadId, Loaded, META_RAISED, Outcome, StoreError, StoreId,
+};
 use roundel_base::sync::lock;
 use roundel_base::tree::Tree;
 use roundel_base::version::Stamp;
@@ -272,6 +274,12 @@ impl Store {
     /// # Panics
     /// The committer thread panics if a meta's name begins with a dot: such names are reserved.
     pub fn commit(&self, id: StoreId, batch: Batch) {
+        let raises = |it: &Change| matches!(it, Change::Meta { name, .. } if *name == META_RAISED);
+        if batch.changes.iter().any(raises) {
+            self.shared
+                .is_raise_requested
+                .store(true, Ordering::Release);
+        }
         let (_, bytes) = group::size(&batch);
         let queued = self.commits.as_ref().is_some_and(|queue| {
             self.shared.commits_waiting.try_reserve(bytes)
@@ -369,6 +377,8 @@ struct Shared {
     sample_file: Mutex<Option<std::path::PathBuf>>,
     /// Failed reads of the database since an unreadable record was last replaced.
     unreadable: AtomicUsize,
+    /// A batch has asked for format 3. The files of later blocks may be written before its commit.
+    is_raise_requested: AtomicBool,
     /// The store has format 3.
     is_raised: watch::Sender<bool>,
     /// The store has format 4.

@@ -96,6 +96,31 @@ fn store_keeps_format_2_and_refuses_own_keys_until_it_is_raised() {
 }
 
 #[test]
+fn block_is_stored_while_the_raise_before_it_is_still_queued() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = Fixture::open(path);
+    let (name, value) = (META_RAISED, Some(Bytes::new()));
+    // The committer needs this lock before it can raise the store.
+    let shared = fixture.store.shared.clone();
+    let stalled = shared.status();
+    for change in [Change::Meta { name, value }, store_block(0)] {
+        fixture.send(Batch {
+            changes: vec![change],
+            ..Batch::default()
+        });
+    }
+    wait_until("the file is written", || file(path, 0).exists());
+    assert_eq!(format_in_use(path), 2);
+    drop(stalled);
+    for _ in 0..2 {
+        let reply = fixture.reply();
+        assert!(matches!(reply, StoreReply::Stored(_, Ok(_))), "{reply:?}");
+    }
+    assert_eq!(fixture.block(0), Ok(Some(record(0))));
+}
+
+#[test]
 fn blocks_are_files_that_count_as_bytes_and_not_as_items() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
