@@ -136,14 +136,21 @@ fn block_whose_sync_or_writeback_fails_gets_no_record() {
             let (ring, mut model) = (Ring::form(1, 1_024), FileModel::default());
             let board = &ring.boards[0];
             create_bucket(board.client());
+            // The sweep takes in valid files without a record, so it must be over. It begins with
+            // the first block, and removes this file last.
+            let leftover = ring.cards[0].data().join("store/large/ff/leftover.new");
+            fs::create_dir(leftover.parent().unwrap()).unwrap();
+            File::create(&leftover).unwrap();
+            assert_eq!(upload(&mut model, board, 2, 1), Outcome::Acknowledged);
+            until_true("the sweep ends", TIME_MAX, || !leftover.exists());
             let stored = || board.call("_get_file_state", json!({})).unwrap()["bytes"].clone();
-            let before = stored();
+            let (before, files) = (stored(), block_files(&ring.cards[0].data()));
             let fault = Fault::start(board, &format!("{call}:error=EIO"));
             assert_ne!(upload(&mut model, board, 0, 6), Outcome::Acknowledged);
             assert_eq!(stored(), before, "{call}");
             // Only the sync of the directory follows the renames.
             assert!(
-                call == "fsync" || block_files(&ring.cards[0].data()).is_empty(),
+                call == "fsync" || block_files(&ring.cards[0].data()) == files,
                 "{call}"
             );
             drop(fault);
