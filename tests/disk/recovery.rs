@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use roundel_test_support::file_campaign::block_files;
 use roundel_test_support::namespace::{self, isolated};
 use roundel_test_support::wait::until_true;
 use roundel_test_support::{process, wait};
@@ -19,8 +20,23 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 fn fill(home: Home) -> Home {
     NAMES.iter().for_each(|name| home.upload(0, name, BYTES));
+    wait_for_third_replica(&home);
     home.settle();
     home
+}
+
+/// Waits for the rest of board 0's writes, which were acknowledged once two replicas had them.
+fn wait_for_third_replica(home: &Home) {
+    if home.data.len() < 3 {
+        return;
+    }
+    // A store commits in order, once it has written the files of blocks.
+    until_true("every board has the blocks", DEADLINE, || {
+        let count = |at: usize| block_files(&home.data[at]).len();
+        count(0) == count(1) && count(1) == count(2)
+    });
+    let last = json!({"key": "last", "value": 1, "consistency": "all"});
+    home.board(0).call("put", last).unwrap();
 }
 
 fn assert_has_all(home: &Home, at: usize) {
@@ -238,6 +254,7 @@ fn survivor_lists_its_files_only_for_clients_that_ask() {
             home.cli(0, &["cp", "-r", "ring:album", &before]);
             let ordinary = key(&home, &[]);
             assert!(restic(&ordinary, &["init"]).0 && restic(&ordinary, &["backup", &before]).0);
+            wait_for_third_replica(&home);
             home.kill_all();
             home.start(0);
             home.wait_for_status(0, "is offline. Check");

@@ -179,6 +179,9 @@ fn damaged_file_is_never_served_and_leaves_the_tree_until_it_is_replaced() {
     fixture
         .commit(vec![store_block(0), store_block(1)])
         .unwrap();
+    // After its reply, a commit still unlinks those of its files that have no record.
+    drop(fixture);
+    let mut fixture = Fixture::open(path);
     // A valid file under the wrong name, and one with a flipped bit.
     let mut bytes = fs::read(file(path, 0)).unwrap();
     fs::write(file(path, 1), &bytes).unwrap();
@@ -214,7 +217,7 @@ fn sweep_reconciles_files_and_records_after_a_crash() {
         (fixture.block(0), fixture.block(1)),
         (Ok(None), Ok(Some(record(1))))
     );
-    assert!(!unfinished.exists());
+    wait_until("the unfinished file is removed", || !unfinished.exists());
 }
 
 #[test]
