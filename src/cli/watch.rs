@@ -15,7 +15,7 @@ use super::client::feed::{Feed, Watched};
 use super::client::shape::Item;
 use super::failure::Failure;
 use super::output::out::{Out, escaped, note};
-use super::supervisor::{Event, GRACE, Launch, Signals, Supervisor};
+use super::supervisor::{CaughtSignal, Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
 use roundel_base::text::counted;
 use roundel_base::version::Version;
@@ -136,6 +136,12 @@ fn print(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Terminates the command and its descendants, and then this process.
+async fn terminate(supervisor: Supervisor, caught: CaughtSignal) -> ! {
+    supervisor.end(Some(caught.signal), GRACE).await;
+    caught.exit()
+}
+
 /// Runs the command for one change. A signal terminates the command, its descendants and this
 /// process.
 async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Result<(), Failure> {
@@ -157,7 +163,12 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
         has_own_group: false,
         deadline: None,
     })?;
-    supervisor.start().await?;
+    if let Err(failure) = supervisor.start().await {
+        return match signals.pending().await {
+            Some(caught) => terminate(supervisor, caught).await,
+            None => Err(failure),
+        };
+    }
     let mut stdin = supervisor.take_stdin().expect("the input is a pipe");
     // The command is free not to read its input.
     let mut input = pin!(async move { drop(stdin.write_all(&value_bytes(item)).await) });
@@ -165,13 +176,13 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
     let status = loop {
         tokio::select! {
             biased;
-            caught = signals.next() => {
-                supervisor.end(Some(caught.signal), GRACE).await;
-                caught.exit();
-            }
+            caught = signals.next() => terminate(supervisor, caught).await,
             () = &mut input, if !is_written => is_written = true,
             event = supervisor.event() => match event {
                 Event::Exited(status) => {
+                    if let Some(caught) = signals.pending().await {
+                        terminate(supervisor, caught).await;
+                    }
                     supervisor.release().await;
                     break status;
                 }

@@ -1,12 +1,13 @@
 //! `roundel lock` as a job of a shell: in the foreground, in the background and in a pipeline.
 
+use std::path::Path;
 use std::time::Duration;
 
 use roundel_test_support::namespace::isolated;
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
-use crate::board::Board;
+use crate::board::{Board, roundel};
 use crate::pty::Pty;
 
 /// Prints a marker, then reads a line from the terminal and echoes it. The expected outputs do not
@@ -101,5 +102,25 @@ fn watch_command_reads_terminal_and_ctrl_c_ends_watch() {
         shell.wait_for_output(&["^C"]);
         shell.type_at_prompt("echo ended-$?\n");
         shell.wait_for_output(&["ended-130"]);
+    });
+}
+
+/// The signal and the command's exit reach `watch` in either order, hence the repetitions.
+#[test]
+fn ctrl_c_kills_detached_process_when_watch_command_exits() {
+    isolated(|| {
+        let _board = Board::start("attic", 38_400);
+        assert_eq!(roundel(&["put", "strong/a", "1"]).0, 0);
+        let script = "trap 'exit 3' INT; sleep 60 & trap \"kill -9 $!\" EXIT; \
+                      setsid -f sh -c 'echo $$ started; exec sleep 60'; wait";
+        for _ in 0..40 {
+            let arguments = ["watch", "strong/", "--", "sh", "-c", script];
+            let mut watch = Pty::start(&arguments, (200, 30), &[]);
+            watch.wait_for_output(&["started"]);
+            watch.type_text("\x03");
+            let (_, shown) = watch.wait_for_exit();
+            let id: u32 = shown.split(' ').next().unwrap().parse().expect(&shown);
+            assert!(!Path::new(&format!("/proc/{id}")).exists(), "{shown}");
+        }
     });
 }

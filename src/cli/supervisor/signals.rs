@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::task::Poll;
+use std::time::Duration;
 
 use nix::libc;
 use nix::sys::signal::{SigHandler, Signal, raise};
@@ -56,6 +57,13 @@ impl Signals {
             ready.map_or(Poll::Pending, Poll::Ready)
         })
         .await
+    }
+
+    /// Returns a signal that has already been sent. The runtime notices one only when it next waits,
+    /// which may be after it has delivered the signal's effects on other processes.
+    pub(crate) async fn pending(&mut self) -> Option<CaughtSignal> {
+        let one_wait = Duration::from_millis(1);
+        tokio::time::timeout(one_wait, self.next()).await.ok()
     }
 }
 
