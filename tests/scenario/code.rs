@@ -139,6 +139,39 @@ fn unconfirmed_ring_admits_by_code_during_and_after_its_pairing_window() {
     }
 }
 
+/// A member with two addresses may be reached at both.
+#[test]
+fn code_uses_one_attempt_on_two_links() {
+    for (member, newcomer) in [(0, 1), (1, 0)] {
+        for delay_ms in (0..500).step_by(25) {
+            let mut world = World::new(2);
+            world.delays.network = Duration::from_millis(50);
+            world.start(member);
+            world.run_for(SECOND * 3);
+            let code = make_code(&mut world, member);
+            world.key = None;
+            world.partition(&[&[0], &[1]]);
+            world.start(newcomer);
+            world.run_for(SECOND * 3);
+            world.heal();
+            world.announce(member);
+            world.run_for(SECOND * 3);
+            let wrong = other_than(&code);
+            let call = world.call(newcomer, Call::EnterCode { code: wrong });
+            world.run_for(Duration::from_millis(delay_ms));
+            let first_address = world.nodes[member].endpoint;
+            world.nodes[member].endpoint.set_port(9);
+            world.announce(member);
+            world.run_for(SECOND * 4);
+            let refused = error_text(&world.reply(call).unwrap());
+            assert!(refused.contains("left: 4"), "{delay_ms} ms: {refused}");
+            world.nodes[member].endpoint = first_address;
+            world.announce(member);
+            enter_code(&mut world, newcomer, &code).unwrap();
+        }
+    }
+}
+
 #[test]
 fn wrong_codes_are_reported_and_a_correct_sixth_attempt_fails() {
     let mut world = ring_and_newcomer(3);

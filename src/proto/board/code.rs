@@ -140,6 +140,15 @@ impl Board {
         if mine != PairingState::Code {
             return;
         }
+        // A member may be reached at two addresses, and each exchange uses one of its attempts.
+        let is_offered = self.join_code.links.iter().any(|(other, proof)| {
+            let state = self.links.links.get(other).map(|link| &link.state);
+            matches!(proof, Some(Proof::Offered { .. }))
+                && matches!(state, Some(State::Pairing(peer)) if *peer == parties.member)
+        });
+        if is_offered {
+            return self.links.drop_link(&mut self.cx, id, true);
+        }
         match self.keys.codes.begin(parties, &mut self.cx.rng) {
             Some((proof, step)) => self.send_code(id, Some(proof), step),
             None => self.links.drop_link(&mut self.cx, id, true),
