@@ -59,8 +59,8 @@ impl Signals {
         .await
     }
 
-    /// Returns a signal that has already been sent. The runtime notices one only when it next waits,
-    /// which may be after it has delivered the signal's effects on other processes.
+    /// Returns a signal that has already been sent. The runtime notices one only when it next
+    /// waits, which may be after it has delivered the signal's effects on other processes.
     pub(crate) async fn pending(&mut self) -> Option<CaughtSignal> {
         let one_wait = Duration::from_millis(1);
         tokio::time::timeout(one_wait, self.next()).await.ok()
