@@ -52,6 +52,17 @@ fn lab_of_thirty_is_built_quickly_and_cleaned_up() {
 }
 
 #[test]
+fn forty_hosts_all_reach_each_other() {
+    // They need 1,560 ARP entries, which is more than Linux allows by default.
+    let lab = Lab::new(ROUNDEL, "forty", 40);
+    (0..40).for_each(|board| listen(&lab, board));
+    for (from, to) in (0..40).flat_map(|from| (0..from).map(move |to| (from, to))) {
+        let check = || reaches(&lab, from, to);
+        wait::until("a connection", Duration::from_secs(4), check);
+    }
+}
+
+#[test]
 fn partition_blocks_only_traffic_between_groups_and_heals() {
     let lab = Lab::new(ROUNDEL, "cut", 4);
     (0..4).for_each(|board| listen(&lab, board));

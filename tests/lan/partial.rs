@@ -56,10 +56,17 @@ fn sees_neighbourhood(node: &Node, ring: &[String]) -> Result<(), String> {
     let successors = fingers["successors"].as_array().cloned();
     let successors: Vec<String> = successors.unwrap_or_default().iter().map(id_of).collect();
     let expected: Vec<String> = (1..=SIDE).map(around).collect();
-    match successors == expected && id_of(&fingers["predecessor"]) == around(ring.len() - 1) {
-        true => Ok(()),
-        false => Err(format!("{}: pointers are not ideal", node.name)),
+    let predecessor = id_of(&fingers["predecessor"]);
+    if successors == expected && predecessor == around(ring.len() - 1) {
+        return Ok(());
     }
+    let distance = |id: &String| (0..ring.len()).find(|k| around(*k) == *id);
+    Err(format!(
+        "in a ring of {}, the successors are {:?} places ahead, and the predecessor is {:?}",
+        ring.len(),
+        successors.iter().map(distance).collect::<Vec<_>>(),
+        distance(&predecessor)
+    ))
 }
 
 fn wait_for_ring(nodes: &[Node]) -> Duration {

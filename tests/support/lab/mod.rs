@@ -25,7 +25,7 @@ use self::netns::Agent;
 use self::switch::{FaultPlan, Switch, open_port};
 
 static LAB_COUNT: AtomicUsize = AtomicUsize::new(0);
-static STALE_CLEANUP: Once = Once::new();
+static HOST_SETUP: Once = Once::new();
 /// Lines of each log shown when a test fails.
 const LOG_LINES_SHOWN: usize = 25;
 /// Free bytes that `/dev/shm` needs for an in-memory lab, because a board keeps 5 % of its disk
@@ -134,7 +134,10 @@ impl Lab {
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
         );
-        STALE_CLEANUP.call_once(netns::remove_stale);
+        HOST_SETUP.call_once(|| {
+            netns::remove_stale();
+            netns::raise_neighbour_limits();
+        });
         let number = LAB_COUNT.fetch_add(1, Ordering::Relaxed);
         let hub = netns::name(number, "hub");
         let namespaces: Vec<_> = (1..=boards)
