@@ -1,8 +1,9 @@
 //! The JSON-RPC methods for files on a real board: buckets, share links, S3 keys and triggers.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use roundel::base::access::Scope;
+use roundel::security::hmac::MacKey;
 use roundel::security::key::ClusterKey;
 use roundel::security::token::Token;
 use roundel_test_support::client::{Response, request};
@@ -107,6 +108,31 @@ fn undo_revives_no_share_link_and_outdates_downloads() {
             .request(&format!("GET {link}"), &[&host, &since], b"");
         assert_eq!(again.unwrap().status, 200);
         assert_eq!(download(board, &link).body, "good");
+    });
+}
+
+#[test]
+fn undo_revives_no_share_link_of_the_previous_release() {
+    keyed(|board| {
+        put(board, "box/a", "hello");
+        let time_ms = || {
+            let list = board.call("list_objects", json!({"bucket": "box"}));
+            list.unwrap()["objects"][0]["time_ms"].as_u64().unwrap()
+        };
+        let before_ms = time_ms();
+        let key = ClusterKey::new(3, [0x5a; 32]).derive(&[b"roundel share link"]);
+        let message = format!("0\0box/a\0{HELLO_ETAG}\0{before_ms}\0\0");
+        let tag = URL_SAFE_NO_PAD.encode(MacKey::new(&key).tag(&[message.as_bytes()]));
+        let link = format!("/files/box/a?expires=0&share={tag}");
+        let keep = json!({"bucket": "box", "keep_s": 600});
+        board.call("set_history", keep).unwrap();
+        assert_eq!(download(board, &link).body, "hello");
+        for _ in 0..2 {
+            board.call("remove_object", file("box/a")).unwrap();
+            board.call("undo_objects", json!(["box"])).unwrap();
+            assert_eq!(time_ms() / 1_000, before_ms / 1_000);
+            assert_eq!(download(board, &link).status, 401);
+        }
     });
 }
 

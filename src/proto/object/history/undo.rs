@@ -124,10 +124,16 @@ impl<R: Ring> Objects<R> {
     async fn write_again(
         self,
         name: ObjectName,
-        object: Option<Object>,
+        mut object: Option<Object>,
         hold: Hold,
         may_use_reserve: bool,
     ) -> Result<Option<(ObjectName, bool, Version)>, ObjectError> {
+        // The share links of the previous release sign only the content and this time. So it moves
+        // within its second, or they would work again. `Moves` needs a marker's exact time.
+        if let Some(object) = object.as_mut().filter(|it| it.size() > 0) {
+            let part_ms = object.time_ms % 1_000;
+            object.time_ms = (object.time_ms - part_ms).saturating_add((part_ms + 999) % 1_000);
+        }
         let mut change = self.change(&name, object.as_ref(), Some(hold)).await?;
         (change.is_undo, change.may_use_reserve) = (true, may_use_reserve);
         let written = self.write_logged(&name, change, &Condition::None).await?;
