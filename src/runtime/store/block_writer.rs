@@ -140,6 +140,8 @@ pub(super) struct BlockWriter {
     sweep: Sweep,
     /// The directories whose names are known to be durable.
     directories: BTreeSet<PathBuf>,
+    /// The pending blocks that were found damaged. They lose their records, but keep their files.
+    damaged: BTreeSet<Key>,
 }
 
 /// A file that is written but not synced.
@@ -169,6 +171,7 @@ impl BlockWriter {
             replies,
             sweep: Sweep::new(),
             directories: BTreeSet::new(),
+            damaged: BTreeSet::new(),
         }
     }
 
@@ -200,6 +203,9 @@ impl BlockWriter {
                     } => self.on_committed(&block, was_pending, may_unlink),
                     // Only the record goes. The file stays until a valid one replaces it.
                     Job::Damaged(key, version) => {
+                        if self.inventory.pending.contains_key(&key) {
+                            self.damaged.insert(key.clone());
+                        }
                         self.commit_own(INTERNAL, Change::Drop { key, version })
                     }
                     Job::Moved(change) => self.commit_own(MOVED, change),
@@ -307,12 +313,13 @@ impl BlockWriter {
         }
     }
 
-    fn on_committed(&mut self, block: &Key, was_pending: bool, may_unlink: bool) {
+    fn on_committed(&mut self, block: &Key, was_pending: bool, mut may_unlink: bool) {
         if was_pending && let Some(count) = self.inventory.pending.get_mut(block) {
             *count -= 1;
             if *count == 0 {
                 self.inventory.pending.remove(block);
                 self.inventory.offer_sample(block);
+                may_unlink &= !self.damaged.remove(block);
             }
         }
         if may_unlink && self.inventory.is_orphan(block) {

@@ -179,9 +179,6 @@ fn damaged_file_is_never_served_and_leaves_the_tree_until_it_is_replaced() {
     fixture
         .commit(vec![store_block(0), store_block(1)])
         .unwrap();
-    // After its reply, a commit still unlinks those of its files that have no record.
-    drop(fixture);
-    let mut fixture = Fixture::open(path);
     // A valid file under the wrong name, and one with a flipped bit.
     let mut bytes = fs::read(file(path, 0)).unwrap();
     fs::write(file(path, 1), &bytes).unwrap();
