@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{NodeState, Overview};
+use roundel_base::call::{HealthProblem, NodeState, Overview};
 use roundel_base::member::Standing;
 use roundel_base::pair::{
     COUNTER_COMPARING, COUNTER_DECIDING, COUNTER_LOCKED_OUT, COUNTER_MARKED, COUNTER_WAITING,
@@ -20,6 +20,23 @@ const STOPPED: &str = "Backups have stopped, and so have restores and the drive"
 /// Returns the sentence that follows the outage of a board, if the other one has taken over.
 pub(crate) fn reassurance(overview: &Overview) -> &'static str {
     counter(overview, COUNTER_MARKED).map_or("", |_| " Backups go on with the other board.")
+}
+
+/// Rewords an outage for a board that may be revoked. The boards that it misses may be healthy, and
+/// it refuses to remove them.
+fn withdraw_removal_advice(alert: &mut Alert) {
+    alert.text = match &alert.source {
+        Some(HealthProblem::Absent { names, .. }) => {
+            alert.kind = AlertKind::Membership;
+            let names = names.join(", ");
+            format!("{names} may be working, but does not answer a board that may be revoked.")
+        }
+        Some(HealthProblem::VotersAbsent { .. } | HealthProblem::LogsAbsent(_)) => {
+            "Strong keys and locks are unavailable on this board.".to_owned()
+        }
+        _ => return,
+    };
+    alert.source = None;
 }
 
 /// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
@@ -53,7 +70,9 @@ pub(super) fn add_alerts(report: &mut Report) {
         Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
     } else if has(COUNTER_LOCKED_OUT) {
         let text = "Another board has a newer cluster key, and may have revoked this one. If so, \
-                    switch this board off. It neither accepts nor serves files.";
+                    switch this board off. It neither accepts nor serves files. If all other \
+                    boards are gone for good, restart it and run `roundel nodes --carry-on`.";
+        report.alerts.iter_mut().for_each(withdraw_removal_advice);
         of_ring(AlertKind::Membership, text.into())
     } else if has(COUNTER_WAITING) {
         let text = format!(

@@ -78,6 +78,9 @@ fn revoked_board_that_keeps_running_gives_the_address_up() {
             .try_command(1 - at, &format!("key revoke {id}"))
             .unwrap();
         wait_for_problem(&house, at, "may have revoked this one");
+        wait_for_problem(&house, at, "may be working");
+        let status = house.status(at).to_string();
+        assert!(!status.contains("--forget"), "{status}");
         eventually(|| {
             (holder(&house) != at)
                 .then_some(())
