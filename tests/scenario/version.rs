@@ -392,6 +392,36 @@ fn full_ring_keeps_its_history_and_allows_the_undo_and_the_purge() {
 }
 
 #[test]
+fn time_that_share_links_sign_is_not_set_back_by_deleting_a_version() {
+    let mut world = with_files(3, 1);
+    run(&mut world, 0, async |it| {
+        it.set_versioning(&bucket(), Versioning::Enabled).await
+    })
+    .unwrap();
+    let written = |world: &mut World| {
+        run(world, 0, async |it| it.get_written(&name("0"), None).await).unwrap()
+    };
+    let mut before = written(&mut world);
+    for is_removal in [true, false] {
+        moment(&mut world);
+        match is_removal {
+            true => delete(&mut world, 1, "0"),
+            false => put(&mut world, 1, "0", (1, SIZE)).unwrap(),
+        }
+        let newest = Selector::Numbered(view(&mut world, View::S3)[0].1);
+        run(&mut world, 2, async move |it| {
+            it.delete_version(&name("0"), newest).await
+        })
+        .unwrap();
+        let after = written(&mut world);
+        assert!(after.0 == before.0 && after.1 > before.1, "{after:?}");
+        pass_after(&mut world, 1);
+        assert_eq!(written(&mut world), after);
+        before = after;
+    }
+}
+
+#[test]
 fn deleting_by_id_uncovers_the_older_version_and_leaves_the_owners_trash() {
     let mut world = with_files(3, 1);
     run(&mut world, 0, async |it| {

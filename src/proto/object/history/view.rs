@@ -184,7 +184,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Like [`Objects::get_version`], with the time of the write in milliseconds since 1970. An
-    /// undo renews that time, but not the object's own.
+    /// undo renews that time, and deleting a newer version does not set it back.
     ///
     /// # Errors
     /// As [`Objects::get_version`].
@@ -193,13 +193,15 @@ impl<R: Ring> Objects<R> {
         name: &ObjectName,
         selector: Option<Selector>,
     ) -> Result<(Object, u64), ObjectError> {
-        let written = |row: Row| Some((row.entry.object?, row.id.time_ms()));
         if let Some(selector) = selector {
             let row = Box::pin(self.find_version(name, selector)).await?;
-            return written(row).ok_or(HistoryError::Marker.into());
+            let object = row.entry.object.ok_or(HistoryError::Marker)?;
+            return Ok((object, row.id.time_ms()));
         }
-        if let Some(found) = self.current(name).await?.and_then(written) {
-            return Ok(found);
+        if let Some((row, written_ms)) = self.current_with_time(name).await?
+            && let Some(object) = row.entry.object
+        {
+            return Ok((object, written_ms));
         }
         self.check_bucket(name.bucket()).await?;
         Err(ObjectError::NoSuchKey)

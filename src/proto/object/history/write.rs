@@ -344,16 +344,27 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// If too few boards answer.
     pub async fn current(&self, name: &ObjectName) -> Result<Option<Row>, ObjectError> {
-        match Self::decode_head(self.read_record(key::object(name)).await)? {
-            Some((Head::Object(object, tag), version, _)) => {
-                Ok(Some(Row::of_head(object, tag, version)))
-            }
+        Ok(self.current_with_time(name).await?.map(|it| it.0))
+    }
+
+    /// Also returns the time of the name's last write, even if that has been deleted by its id.
+    pub(super) async fn current_with_time(
+        &self,
+        name: &ObjectName,
+    ) -> Result<Option<(Row, u64)>, ObjectError> {
+        let found = Self::decode_head(self.read_record(key::object(name)).await)?;
+        let Some((head, version, is_degraded)) = found else {
+            return Ok(None);
+        };
+        let row = match head {
+            Head::Object(object, tag) => Some(Row::of_head(object, tag, version)),
             // The log need not be more certain than the head.
-            Some((Head::Lookup(_), _, is_degraded)) => {
-                Box::pin(self.first_entry(name, is_degraded)).await
-            }
-            None => Ok(None),
-        }
+            Head::Lookup(_) => Box::pin(self.first_entry(name, is_degraded)).await?,
+        };
+        Ok(row.map(|row| {
+            let time_ms = row.id.time_ms().max(version.stamp.wall_ms());
+            (row, time_ms)
+        }))
     }
 
     /// Returns the entry that a lookup finds.
