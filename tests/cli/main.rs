@@ -326,7 +326,9 @@ fn key_import_replaces_existing_cluster_key() {
     let id = "ab".repeat(32);
     let keyring = format!("roundel-keyring-1\nconfirmed yes\ncurrent 7 {id}\nrevoked {id}\n");
     std::fs::write(format!("{data}/keyring"), keyring).unwrap();
-    key(&["import", &file, "--data", &data]);
+    let output = roundel(&["key", "import", &file, "--data", &data], b"");
+    assert_eq!(code(&output), 0);
+    assert!(text(&output.stderr).contains("if a revoked board has this key"));
     assert_eq!(key(&["export", "--data", &data]), stored);
     let updated = std::fs::read_to_string(format!("{data}/keyring")).unwrap();
     assert!(updated.contains(&format!("revoked {id}")), "{updated}");

@@ -304,8 +304,9 @@ pub enum Rejection {
     /// A join code cannot replace a configured or confirmed cluster key.
     #[error(
         "this board's cluster key was set or confirmed by its owner, so a join code cannot \
-         replace it; run `roundel key export` on a board of the ring, then `roundel key import` \
-         here"
+         replace it. If it was revoked, stop it, move its data directory away, start it and enter \
+         a new code. Otherwise run `roundel key export` on a board of the ring that was not \
+         revoked, then `roundel key import` here"
     )]
     KeyConfirmed,
     /// A join code admits only a board that is alone; its ring has this many boards.

@@ -164,7 +164,12 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
     let stats = client.call_as("get_node_stats", &json!({})).await;
     let problems = stats.map_or_else(|_| Vec::new(), |it: NodeStats| it.problems);
     if let Ok(network) = client.call_as("get_network_state", &json!({})).await {
+        let has_revoked = is_alone && has_revoked(client).await;
         let isolation_remedy = is_alone.then_some(match problems.is_empty() {
+            _ if has_revoked => {
+                "switch off any board that you have revoked, and take no key from it. To add a new \
+                 board, run `roundel key code` here"
+            }
             true => {
                 "they may have a different cluster key: run `roundel key code` on one of them, \
                  then `roundel key enter CODE` on this board"
@@ -176,6 +181,12 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
     let odd = |problem| Finding::odd(problem, "run `roundel status` for details");
     findings.extend(problems.into_iter().map(odd));
     findings
+}
+
+/// Returns whether the board knows of a revocation.
+async fn has_revoked(client: &mut Client) -> bool {
+    let state = client.call_as("get_key_state", &json!({})).await;
+    state.is_ok_and(|it: serde_json::Value| it["revoked"][0].is_string())
 }
 
 fn unreachable_finding(error: &RpcError) -> Finding {

@@ -2,7 +2,7 @@
 //! contacting a board.
 
 use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::client::credential::key;
 use crate::failure::Failure;
-use crate::output::out::Out;
+use crate::output::out::{Out, note};
 use crate::path::default_data_dir;
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::datadir::{make, write_atomically};
@@ -137,10 +137,18 @@ pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
 pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     let key = key(&args.file)?;
     let data = directory(&args.data);
-    let path = write(&data, "cluster.key", key.to_text().as_bytes())?;
-    // At startup a key file older than the current key is ignored, so update the keyring too.
     let stored = read_text(&data.join("keyring")).ok().flatten();
     let stored = stored.and_then(|text| StoredKeyring::from_text(&text).ok());
+    let may_be_ended =
+        |it: &StoredKeyring| !it.revoked.is_empty() && key.epoch() < it.keyring.current.epoch();
+    if stored.as_ref().is_some_and(may_be_ended) {
+        note("if a revoked board has this key, whoever has that board gets full access again");
+        if io::stdin().is_terminal() && io::stderr().is_terminal() {
+            crate::remove::ask("Import it anyway?")?;
+        }
+    }
+    let path = write(&data, "cluster.key", key.to_text().as_bytes())?;
+    // At startup a key file older than the current key is ignored, so update the keyring too.
     if let Some(stored) = stored.filter(|stored| stored.keyring.current != key) {
         remove_password(&data).map_err(|error| {
             Failure::failed(format!(

@@ -291,7 +291,8 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
              confirm`."
         )?;
     }
-    if state.access == "keyed" && state.members <= 1 {
+    // After a revocation, the only other key at hand may be the one that was ended.
+    if state.access == "keyed" && state.members <= 1 && state.revoked.is_empty() {
         writeln!(
             out,
             "This board is alone. If its ring has changed the cluster key, run `roundel key export \
