@@ -454,7 +454,7 @@ fn revoked_board_is_no_survivor() {
         let home = fill(Home::formed(3));
         let id = home.board(1).ready_field("id").unwrap();
         assert_eq!(home.cli(0, &["key", "revoke", &id]).0, Some(0));
-        home.wait_for_status(1, "may have revoked this one");
+        home.wait_for_status(1, "may have been revoked");
         for path in ["/files/album/a", "/dav/album/a"] {
             assert_eq!(
                 home.board(1).client().get(path).unwrap().status,

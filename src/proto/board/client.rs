@@ -25,7 +25,15 @@ impl Board {
     /// Starts a call, and answers it if it is complete at once.
     pub(super) fn run_call(&mut self, id: CallId, call: Call) {
         let mut allowed = Ok(());
-        if uses_own_keys(&call) || matches!(call, Call::Check(CheckCall::Survivor)) {
+        let needs_ring = matches!(
+            call,
+            Call::Put { .. }
+                | Call::Remove { .. }
+                | Call::Mutate { .. }
+                | Call::Strong(_)
+                | Call::Check(CheckCall::Survivor)
+        );
+        if needs_ring || uses_own_keys(&call) {
             allowed = self.pair.check_not_locked_out();
         }
         match allowed.and_then(|()| self.dispatch(id, call)) {

@@ -52,13 +52,15 @@ impl Board {
                 && cx.pair_boards().is_none()
                 && cx.offline_storage_peers().len() > 1
         };
+        // A revoked board stays revoked if it is given the new key.
+        let is_locked_out = self.pair.check_not_locked_out().is_err();
         if (cx.pair.tracked == Some(id) || is_cut_off())
             && !self.cx.is_linked(&id)
             && self
                 .cx
                 .roster_contact(&id)
                 .is_some_and(|it| it.endpoint.ip() == remote.ip())
-            && hello.kids.iter().any(|it| !self.kids().contains(it))
+            && (is_locked_out || hello.kids.iter().any(|it| !self.kids().contains(it)))
         {
             self.pair.lock_out(&mut self.cx);
         }

@@ -22,6 +22,16 @@ pub(crate) fn reassurance(overview: &Overview) -> &'static str {
     counter(overview, COUNTER_MARKED).map_or("", |_| " Backups go on with the other board.")
 }
 
+/// Names the board in each step, since a notification does not show which board has sent it.
+fn locked_out(me: &str) -> String {
+    format!(
+        "{me} may have been revoked, since another board has a different cluster key. It serves no \
+         files and accepts no writes. If you revoked {me}, switch it off. What it has stored since \
+         is only on its disk: see `roundel extract`. If all other boards are gone for good, \
+         restart it and run `roundel nodes --carry-on`."
+    )
+}
+
 /// Rewords an outage for a board that may be revoked. The boards that it misses may be healthy, and
 /// it refuses to remove them.
 fn withdraw_removal_advice(alert: &mut Alert) {
@@ -69,11 +79,9 @@ pub(super) fn add_alerts(report: &mut Report) {
         let key = prefix_of(&me) + "NoData";
         Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
     } else if has(COUNTER_LOCKED_OUT) {
-        let text = "Another board has a newer cluster key, and may have revoked this one. If so, \
-                    switch this board off. It neither accepts nor serves files. If all other \
-                    boards are gone for good, restart it and run `roundel nodes --carry-on`.";
+        let text = locked_out(&own_name(overview));
         report.alerts.iter_mut().for_each(withdraw_removal_advice);
-        of_ring(AlertKind::Membership, text.into())
+        of_ring(AlertKind::Membership, text)
     } else if has(COUNTER_WAITING) {
         let text = format!(
             "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \

@@ -77,7 +77,9 @@ fn revoked_board_that_keeps_running_gives_the_address_up() {
         house
             .try_command(1 - at, &format!("key revoke {id}"))
             .unwrap();
-        wait_for_problem(&house, at, "may have revoked this one");
+        wait_for_problem(&house, at, &format!("({id:.8}), switch it off"));
+        let shown = house.try_command(1 - at, "key show").unwrap();
+        assert!(!shown.contains("key import"), "{shown}");
         wait_for_problem(&house, at, "may be working");
         let status = house.status(at).to_string();
         assert!(!status.contains("--forget"), "{status}");

@@ -177,7 +177,7 @@ impl Pair {
         self.start_waiting(cx);
     }
 
-    /// Fails on a board that may be revoked, since its files would never reach the ring, and
+    /// Fails on a board that may be revoked, since its writes would never reach the ring, and
     /// the rights that it knows may have ended.
     pub(super) fn check_not_locked_out(&self) -> Result<(), CallError> {
         match self.stored.is_locked_out {
@@ -213,7 +213,7 @@ impl Pair {
                 cx.send(&it.survivor, &Message::Integrity(IntegrityMessage::CarryOn));
             }
             (PairState::Marked(_), _) => {}
-            _ if was_locked_out && self.peer.is_none() => {
+            _ if was_locked_out && (self.peer.is_none() || !cx.files.is_raised) => {
                 return Err(CallError::unavailable(
                     "this board is unlocked, but too few boards are online for backups; remove \
                      those that are gone with `roundel nodes --forget NAME`",

@@ -241,11 +241,29 @@ fn revoked_board_takes_neither_the_mark_nor_the_address() {
         roundel_base::pair::Front::Other
     );
     assert!(home.put(1, "stranded", 3).is_err());
+    assert!(home.world.put(1, "key", "stranded").is_err());
+    assert!(home.world.remove(1, "key").is_err());
     assert!(home.carry_on(1));
+    home.world.put(1, "key", "value").unwrap();
     assert_serves(&mut home, 1);
     home.world.start(0);
     home.wait(60);
     assert!(home.put(1, "stranded", 3).is_err());
+}
+
+#[test]
+fn revoked_board_with_the_new_key_stays_locked_while_its_ring_is_alive() {
+    let mut home = with_file(0);
+    let without = Some(home.world.nodes[1].id);
+    home.world.request(0, Call::Rotate { without }).unwrap();
+    home.wait(60);
+    home.world.kill(1);
+    let keyring = |at: usize| home.world.nodes[at].storage.keyring.clone().unwrap();
+    let imported = keyring(1).imported(keyring(0).keyring.current);
+    home.world.nodes[1].storage.keyring = Some(imported);
+    home.world.start(1);
+    home.wait(60);
+    assert!(!home.carry_on(1) && home.put(1, "stranded", 3).is_err());
 }
 
 #[test]
