@@ -3,6 +3,7 @@
 use super::Board;
 use roundel_base::call::{CallError, CallId, Reply, StrongCall};
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::id::Id;
 use roundel_base::pair::{Front, MarkCause, PairState, RouterQuery, RouterReply};
 use roundel_base::time::Now;
 use roundel_wire::peer::Hello;
@@ -41,7 +42,7 @@ impl Board {
         self.integrity.is_hung()
     }
 
-    /// Stops serving files if a silent member greets with a cluster key that this board lacks: it
+    /// Locks this board out if a silent member greets with a cluster key that this board lacks: it
     /// is alive, and may have revoked this board. In a larger ring, all members must be silent.
     pub(super) fn note_foreign_key(&mut self, hello: &Hello, remote: SocketAddr) {
         let (id, cx) = (hello.contact.id, &self.cx);
@@ -54,7 +55,9 @@ impl Board {
         };
         // A revoked board stays revoked if it is given the new key.
         let is_locked_out = self.pair.check_not_locked_out().is_err();
-        if (cx.pair.tracked == Some(id) || is_cut_off())
+        let is_peer = |it: [Id; 2]| it == [cx.me, id] || it == [id, cx.me];
+        if (cx.pair_boards().is_some_and(is_peer) || is_cut_off())
+            && hello.cluster_name == cx.settings.cluster_name
             && !self.cx.is_linked(&id)
             && self
                 .cx

@@ -267,6 +267,19 @@ fn revoked_board_with_the_new_key_stays_locked_while_its_ring_is_alive() {
 }
 
 #[test]
+fn revoked_board_of_two_without_files_takes_no_writes() {
+    let mut world = World::new(2);
+    world.start_all();
+    world.converge(&[0, 1], SECOND * 30);
+    let (id, without) = (world.nodes[0].id, Some(world.nodes[1].id));
+    world.request(0, Call::Rotate { without }).unwrap();
+    world.run_for(SECOND * 30);
+    world.put(0, "key", "value").unwrap();
+    assert!(world.put(1, "key", "stranded").is_err());
+    assert!(world.request(1, Call::Forget { id }).is_err());
+}
+
+#[test]
 fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
     let mut home = with_file(0);
     home.world.start(2);
