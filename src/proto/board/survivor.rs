@@ -55,6 +55,11 @@ impl Board {
         };
         // A revoked board stays revoked if it is given the new key.
         let is_locked_out = self.pair.check_not_locked_out().is_err();
+        // A key that this board has replaced lately shows only that the sender is behind.
+        let is_foreign = |kid: &[u8; 8]| {
+            let recent = self.keys.client_keyring();
+            !self.kids().contains(kid) && recent.keys().all(|it| it.kid().0 != *kid)
+        };
         let is_peer = |it: [Id; 2]| it == [cx.me, id] || it == [id, cx.me];
         if (cx.pair_boards().is_some_and(is_peer) || is_cut_off())
             && hello.cluster_name == cx.settings.cluster_name
@@ -63,7 +68,7 @@ impl Board {
                 .cx
                 .roster_contact(&id)
                 .is_some_and(|it| it.endpoint.ip() == remote.ip())
-            && (is_locked_out || hello.kids.iter().any(|it| !self.kids().contains(it)))
+            && (is_locked_out || hello.kids.iter().any(is_foreign))
         {
             self.pair.lock_out(&mut self.cx);
         }

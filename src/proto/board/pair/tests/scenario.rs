@@ -280,6 +280,24 @@ fn revoked_board_of_two_without_files_takes_no_writes() {
 }
 
 #[test]
+fn board_that_missed_two_rotations_never_locks_its_peer_out() {
+    let mut world = World::new(2);
+    world.start_all();
+    world.converge(&[0, 1], SECOND * 30);
+    world.kill(1);
+    for _ in 0..2 {
+        world.run_for(SECOND * 10);
+        world.request(0, Call::Rotate { without: None }).unwrap();
+    }
+    world.start(1);
+    for _ in 0..50_000 {
+        world.run_for(SECOND / 10_000);
+        world.board(0).pair.check_not_locked_out().unwrap();
+    }
+    assert!(world.is_converged(&[0, 1]));
+}
+
+#[test]
 fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
     let mut home = with_file(0);
     home.world.start(2);
