@@ -2,6 +2,7 @@
 //! from a seed. They are unit tests so that they can disable a rule.
 
 mod campaign;
+mod revocation;
 mod scenario;
 
 use std::collections::BTreeSet;

@@ -4,14 +4,14 @@ use super::*;
 use crate::object::folder::{Lock, Refused};
 use roundel_base::pair::Front;
 
-fn with_file(seed: u64) -> Home {
+pub(super) fn with_file(seed: u64) -> Home {
     let mut home = Home::new(seed, seed % 2 == 1);
     home.put(0, "old", 1).unwrap();
     home
 }
 
 /// Asserts that a board lists, writes and removes files, and knows which do not exist.
-fn assert_serves(home: &mut Home, at: usize) {
+pub(super) fn assert_serves(home: &mut Home, at: usize) {
     home.put(at, "new", 2).unwrap();
     assert_eq!(home.list(at), Some(["new".into(), "old".into()].into()));
     assert_eq!(home.get(at, "old"), Ok(1));
@@ -19,7 +19,7 @@ fn assert_serves(home: &mut Home, at: usize) {
     assert_eq!(home.get(at, "new"), Err(ObjectError::NoSuchKey));
 }
 
-fn forget(home: &mut Home, at: usize, other: usize) {
+pub(super) fn forget(home: &mut Home, at: usize, other: usize) {
     let id = home.world.nodes[other].id;
     home.world.request(at, Call::Forget { id }).unwrap();
     home.wait(1);
@@ -216,148 +216,6 @@ fn survivor_serves_again_soon_after_its_replacement_dies_while_joining() {
         home.stop(0);
         assert_serves(&mut home, 2);
     }
-}
-
-#[test]
-fn revoked_board_takes_neither_the_mark_nor_the_address() {
-    let mut home = with_file(0);
-    let without = Some(home.world.nodes[1].id);
-    home.world.request(0, Call::Rotate { without }).unwrap();
-    home.wait(30);
-    home.stop(0);
-    home.wait(30);
-    assert_eq!(
-        home.world.board(1).front(),
-        roundel_base::pair::Front::Other
-    );
-    assert!(!home.carry_on(1));
-    home.world.kill(1);
-    home.world.start(1);
-    home.wait(30);
-    let id = home.world.nodes[0].id;
-    assert!(home.world.request(1, Call::Forget { id }).is_err());
-    assert_eq!(
-        home.world.board(1).front(),
-        roundel_base::pair::Front::Other
-    );
-    assert!(home.put(1, "stranded", 3).is_err());
-    assert!(home.world.put(1, "key", "stranded").is_err());
-    assert!(home.world.remove(1, "key").is_err());
-    assert!(home.carry_on(1));
-    home.world.put(1, "key", "value").unwrap();
-    assert_serves(&mut home, 1);
-    home.world.start(0);
-    home.wait(60);
-    assert!(home.put(1, "stranded", 3).is_err());
-}
-
-#[test]
-fn revoked_board_with_the_new_key_stays_locked_while_its_ring_is_alive() {
-    let mut home = with_file(0);
-    let without = Some(home.world.nodes[1].id);
-    home.world.request(0, Call::Rotate { without }).unwrap();
-    home.wait(60);
-    home.world.kill(1);
-    let keyring = |at: usize| home.world.nodes[at].storage.keyring.clone().unwrap();
-    let imported = keyring(1).imported(keyring(0).keyring.current);
-    home.world.nodes[1].storage.keyring = Some(imported);
-    home.world.start(1);
-    home.wait(60);
-    assert!(!home.carry_on(1) && home.put(1, "stranded", 3).is_err());
-}
-
-#[test]
-fn revoked_board_of_two_without_files_takes_no_writes() {
-    let mut world = World::new(2);
-    world.start_all();
-    world.converge(&[0, 1], SECOND * 30);
-    let (id, without) = (world.nodes[0].id, Some(world.nodes[1].id));
-    world.request(0, Call::Rotate { without }).unwrap();
-    world.run_for(SECOND * 30);
-    world.put(0, "key", "value").unwrap();
-    assert!(world.put(1, "key", "stranded").is_err());
-    assert!(world.request(1, Call::Forget { id }).is_err());
-}
-
-#[test]
-fn board_that_missed_two_rotations_never_locks_its_peer_out() {
-    let mut world = World::new(2);
-    world.start_all();
-    world.converge(&[0, 1], SECOND * 30);
-    world.kill(1);
-    for _ in 0..2 {
-        world.run_for(SECOND * 10);
-        world.request(0, Call::Rotate { without: None }).unwrap();
-    }
-    world.start(1);
-    for _ in 0..50_000 {
-        world.run_for(SECOND / 10_000);
-        world.board(0).pair.check_not_locked_out().unwrap();
-    }
-    assert!(world.is_converged(&[0, 1]));
-}
-
-#[test]
-fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
-    let mut home = with_file(0);
-    home.world.start(2);
-    home.wait(10);
-    let (id, without) = (home.world.nodes[0].id, Some(home.world.nodes[1].id));
-    home.world.request(0, Call::Rotate { without }).unwrap();
-    home.wait(30);
-    assert!(home.get(1, "old").is_err() && !home.carry_on(1));
-    assert!(home.world.request(1, Call::Forget { id }).is_err());
-    assert_serves(&mut home, 0);
-    (0..3).for_each(|at| home.world.kill(at));
-    home.world.start(1);
-    home.wait(30);
-    assert!(home.get(1, "old").is_err() && !home.carry_on(1));
-    forget(&mut home, 1, 0);
-    forget(&mut home, 1, 2);
-    home.wait(30);
-    assert_serves(&mut home, 1);
-}
-
-#[test]
-fn revoked_board_stays_locked_after_a_restart_beside_its_ring() {
-    for count in [2, 3] {
-        let mut home = with_file(0);
-        if count == 3 {
-            home.world.start(2);
-        }
-        home.wait(10);
-        let (id, without) = (home.world.nodes[0].id, Some(home.world.nodes[1].id));
-        home.world.request(0, Call::Rotate { without }).unwrap();
-        home.wait(30);
-        // After a power cut, it is the first to start.
-        (0..count).for_each(|at| home.world.kill(at));
-        home.world.start(1);
-        for second in 0..40 {
-            home.wait(1);
-            assert!(!home.carry_on(1), "{count} boards, {second} s");
-            let removed = home.world.request(1, Call::Forget { id });
-            assert!(removed.is_err(), "{count} boards, {second} s");
-            if second == 2 {
-                home.world.start(0);
-            }
-        }
-    }
-}
-
-#[test]
-fn board_of_three_that_missed_a_rotation_serves_again() {
-    let mut home = with_file(0);
-    home.world.start(2);
-    home.wait(10);
-    home.world.kill(1);
-    home.wait(10);
-    home.world
-        .request(0, Call::Rotate { without: None })
-        .unwrap();
-    home.wait(30);
-    home.world.start(1);
-    home.wait(30);
-    (0..3).for_each(|at| assert_serves(&mut home, at));
 }
 
 #[test]
