@@ -128,8 +128,9 @@ impl<R: Ring> Objects<R> {
         hold: Hold,
         may_use_reserve: bool,
     ) -> Result<Option<(ObjectName, bool, Version)>, ObjectError> {
-        // The share links of the previous release sign only the content and this time. So it moves
-        // within its second, or they would work again. `Moves` needs a marker's exact time.
+        // Older share links sign the content and `time_ms`, so restoring both would revive them.
+        // Changing only the milliseconds keeps the displayed date. Empty objects are skipped,
+        // because `Moves` identifies a folder's marker by its exact time.
         if let Some(object) = object.as_mut().filter(|it| it.size() > 0) {
             let part_ms = object.time_ms % 1_000;
             object.time_ms = (object.time_ms - part_ms).saturating_add((part_ms + 999) % 1_000);
