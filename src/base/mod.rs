@@ -40,5 +40,5 @@ pub mod tree;
 pub mod version;
 
 /// Whether this build checks the invariants that are too costly for a release. Use it instead of
-/// `debug_assert!`, which the profile of `./tests/run` leaves out.
+/// `debug_assert!`, which the profile `dev` leaves out in the other layers.
 pub const HAS_ASSERTIONS: bool = cfg!(any(debug_assertions, feature = "assertions"));
