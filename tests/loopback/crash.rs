@@ -1,0 +1,38 @@
+//! Killed boards lose no acknowledged value.
+
+use roundel_test_support::process;
+
+use crate::ROUNDEL;
+use crate::ring::{BOARDS, Ring};
+
+#[test]
+fn values_survive_a_crash_of_the_board_that_wrote_them() {
+    let mut ring = Ring::with_key("crash");
+    ring.put(0, "lamp", 1);
+    ring.boards[0].kill();
+    assert_eq!(ring.get(1, "lamp"), 1);
+    ring.put(1, "lamp", 2);
+    assert_eq!(ring.get(2, "lamp"), 2);
+}
+
+#[test]
+fn ordinary_and_strong_keys_survive_a_crash_of_all_boards() {
+    let mut ring = Ring::with_key("outage");
+    ring.put(0, "lamp", 1);
+    ring.put(1, "strong/door", 2);
+    ring.kill_and_restart();
+    for board in 0..BOARDS {
+        assert_eq!(ring.get(board, "lamp"), 1);
+        assert_eq!(ring.get(board, "strong/door"), 2);
+    }
+}
+
+#[test]
+fn the_demo_runs_to_its_end() {
+    let mut demo = process::bound_command(ROUNDEL);
+    let output = demo.args(["demo", "--once"]).output().unwrap();
+    let [printed, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{printed}{errors}");
+    assert!(printed.contains("no data is lost"), "{printed}");
+    assert!(printed.contains("read the file back"), "{printed}");
+}
