@@ -1,7 +1,5 @@
 //! How each kind of problem is caused and ended.
 
-use std::process::Command;
-
 use bytes::Bytes;
 use roundel_base::call::HealthProblem;
 use roundel_base::integrity::Finding;
@@ -268,15 +266,7 @@ async fn use_token(after_s: u64, status: u16) {
 }
 
 pub(super) async fn import_certificate() -> Value {
-    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - \
-        -days 90 -subj /CN=a.example -addext subjectAltName=DNS:a.example \
-        -addext basicConstraints=CA:FALSE";
-    let pem = Command::new("openssl")
-        .args(arguments.split(' '))
-        .output()
-        .unwrap()
-        .stdout;
-    call("set_certificate", json!([String::from_utf8(pem).unwrap()])).await
+    call("set_certificate", json!([include_str!("certificate.pem")])).await
 }
 
 async fn age_certificate() {
