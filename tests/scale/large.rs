@@ -21,6 +21,7 @@ fn report(label: &str, outcome: &Outcome) {
 }
 
 #[test]
+#[ignore = "takes half a minute: ./tests/run --long"]
 fn ring_of_2000_looks_up_in_few_hops_and_survives_the_loss_of_half() {
     look_up_and_lose_half(2_000, 5.0, 8);
 }

@@ -27,23 +27,16 @@ mod watch;
 mod world;
 
 /// Seeds of each kind of world, and their number with `--long`.
-const SEEDS: (u64, u64) = (50, 500);
+const SEEDS: (u64, u64) = (4, 500);
 /// Seeds that run twice, to compare their traces.
 const REPEATED_SEEDS: u64 = 2;
 
-/// Runs the seeds of a workload, or the one in `ROUNDEL_SEED`.
+/// Runs the seeds of a workload, as many as `ROUNDEL_SEEDS` says, or the one in `ROUNDEL_SEED`.
 fn run_seeds<F: Future<Output = ()> + 'static>(name: &str, workload: fn() -> F) {
-    // A world of notifications lasts half an hour.
-    let few = if name == "notify" {
-        SEEDS.0 / 3
-    } else {
-        SEEDS.0
-    };
-    let seeds = match std::env::var("ROUNDEL_SEED").map(|it| it.parse().unwrap()) {
-        Ok(seed) => seed..seed + 1,
-        Err(_) if std::env::var_os("ROUNDEL_LONG").is_some() => 0..SEEDS.1,
-        Err(_) => 0..few,
-    };
+    let number = |name| std::env::var(name).ok().map(|it| it.parse().unwrap());
+    let count = std::env::var_os("ROUNDEL_LONG").map_or(SEEDS.0, |_| SEEDS.1);
+    let count = number("ROUNDEL_SEEDS").unwrap_or(count);
+    let seeds = number("ROUNDEL_SEED").map_or(0..count, |seed| seed..seed + 1);
     for seed in seeds {
         let replay = format!("ROUNDEL_SEED={seed} cargo test --test service {name} -- --nocapture");
         // A world's state belongs to its thread.

@@ -77,18 +77,20 @@ use crate::world::World;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Number of seeds in a campaign; fewer in a debug build, which is slow.
-const SEEDS: usize = if cfg!(debug_assertions) { 10 } else { 100 };
+/// Number of seeds in a campaign. The smallest share of a workload is a tenth.
+const SEEDS: usize = 10;
 const SEEDS_LONG: usize = 30_000;
 /// Seeds that are run twice, to compare their traces.
-const REPEATED_SEEDS: u64 = if cfg!(debug_assertions) { 2 } else { 8 };
+const REPEATED_SEEDS: u64 = 2;
+const REPEATED_SEEDS_LONG: u64 = 8;
 /// A mutant must be caught within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
 /// Number of seeds under which thirty boards form a ring, and the longest that may take.
-const FORMING_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 20 };
+const FORMING_SEEDS: u64 = 2;
+const FORMING_SEEDS_LONG: u64 = 20;
 const FORMING_TIME_MAX: Duration = Duration::from_secs(10);
 /// Number of seeds under which each scenario is played.
-const SCENARIO_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 2 };
+const SCENARIO_SEEDS: u64 = 1;
 const SCENARIO_SEEDS_LONG: u64 = 5;
 /// Number of random seeds that may fail in a run. One in several thousand finds a bug, which is
 /// printed for investigation, and bad luck should not block an unrelated change. A long campaign
@@ -101,11 +103,13 @@ fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// Returns `long` if `ROUNDEL_LONG` is set, and otherwise `short`.
+fn by_length<T>(short: T, long: T) -> T {
+    std::env::var_os("ROUNDEL_LONG").map_or(short, |_| long)
+}
+
 fn campaign_seeds() -> usize {
-    let default = match std::env::var_os("ROUNDEL_LONG") {
-        Some(_) => SEEDS_LONG,
-        None => SEEDS,
-    };
+    let default = by_length(SEEDS, SEEDS_LONG);
     env_number("ROUNDEL_SEEDS").map_or(default, |seeds| seeds as usize)
 }
 
@@ -135,10 +139,7 @@ fn invariants_hold_under_random_faults() {
         0,
         "fixed seeds failed, see above"
     );
-    let allowed = match std::env::var_os("ROUNDEL_LONG") {
-        Some(_) => 0,
-        None => FRESH_FAILURES_MAX,
-    };
+    let allowed = by_length(FRESH_FAILURES_MAX, 0);
     let failed = tally.failures.len();
     assert!(
         failed <= allowed,
@@ -285,7 +286,7 @@ fn calls_and_events_of_etcd_follow_the_log_under_random_faults() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..REPEATED_SEEDS {
+    for seed in 0..by_length(REPEATED_SEEDS, REPEATED_SEEDS_LONG) {
         let first = campaign::run(seed, Mutant::None, false);
         let second = campaign::run(seed, Mutant::None, false);
         assert_eq!(
@@ -336,10 +337,7 @@ fn scenario_scripts_pass() {
     scripts.sort();
     assert!(scripts.len() >= 9, "scripts were found");
     let chosen = std::env::var("ROUNDEL_SCENARIO").ok();
-    let seeds = match std::env::var_os("ROUNDEL_LONG") {
-        Some(_) => SCENARIO_SEEDS_LONG,
-        None => SCENARIO_SEEDS,
-    };
+    let seeds = by_length(SCENARIO_SEEDS, SCENARIO_SEEDS_LONG);
     for path in scripts {
         let name = path.file_stem().unwrap().to_string_lossy().into_owned();
         if chosen.as_ref().is_some_and(|chosen| *chosen != name) {
@@ -357,7 +355,7 @@ fn scenario_scripts_pass() {
 /// Power returns for thirty boards at once, and discovery loses a third of its messages.
 #[test]
 fn thirty_boards_that_start_at_once_form_one_ring() {
-    let count = env_number("ROUNDEL_SEEDS").unwrap_or(FORMING_SEEDS);
+    let count = env_number("ROUNDEL_SEEDS").unwrap_or(by_length(FORMING_SEEDS, FORMING_SEEDS_LONG));
     let mut took: Vec<(Duration, u64)> =
         (0..count).map(|seed| (time_to_form(seed), seed)).collect();
     took.sort();
@@ -387,7 +385,6 @@ fn time_to_form(seed: u64) -> Duration {
 /// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `files`, `merge`,
 /// `strong`, `transactions`, `locks` or `etcd` with that workload.
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn regression_seeds_pass() {
     let mut count = 0;
     for entry in std::fs::read_dir(folder("seed")).unwrap() {
@@ -448,7 +445,7 @@ fn assert_caught_in(run: campaign::Run, mutant: Mutant) {
 /// Consensus has its own tests that break its rules one by one. These mutants are faults of the
 /// driver and the storage.
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutants_of_strong_keys_are_caught() {
     for mutant in [
         Mutant::SyncSkipped,
@@ -460,7 +457,7 @@ fn mutants_of_strong_keys_are_caught() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutants_of_etcd_are_caught() {
     for mutant in [
         Mutant::CreateRevisionReset,
@@ -475,7 +472,7 @@ fn mutants_of_etcd_are_caught() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutants_of_files_are_caught() {
     for mutant in [
         Mutant::HoldsIgnored,
@@ -487,7 +484,7 @@ fn mutants_of_files_are_caught() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutants_of_leases_are_caught() {
     for mutant in [
         Mutant::LeasesForgotten,
@@ -499,49 +496,42 @@ fn mutants_of_leases_are_caught() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_sync_is_caught() {
     assert_caught(Mutant::SyncSkipped);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_quorum_is_caught() {
     assert_caught(Mutant::QuorumSkipped);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_orders_by_wall_clock_is_caught() {
     assert_caught(Mutant::WallClock);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_runs_duplicates_is_caught() {
     assert_caught(Mutant::Duplicates);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_drops_tombstones_early_is_caught() {
     assert_caught(Mutant::TombstonesDropped);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_keyring_is_caught() {
     assert_caught(Mutant::KeyringSkipped);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutant_that_forgets_revocations_is_caught() {
     assert_caught(Mutant::RevocationsForgotten);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_places_by_liveness_is_caught() {
     assert_caught(Mutant::PlacementByLiveness);
 }

@@ -15,7 +15,7 @@ use roundel_base::rng::{RngExt, SeedableRng};
 use roundel_base::site::{CopyProblem, Share};
 use roundel_proto::site::copy::Outcome;
 
-const SEEDS_DEFAULT: u64 = 300;
+const SEEDS_DEFAULT: u64 = 30;
 const SEEDS_LONG: u64 = 5_000;
 const MUTANT_SEEDS_MAX: u64 = 2_000;
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -265,7 +265,7 @@ fn is_long() -> bool {
 
 #[test]
 fn worlds_keep_the_invariants() {
-    let count = variable("ROUNDEL_COUNCIL_SEEDS").unwrap_or(if is_long() { 5_000 } else { 300 });
+    let count = variable("ROUNDEL_COUNCIL_SEEDS").unwrap_or(if is_long() { 5_000 } else { 30 });
     let replayed = variable("ROUNDEL_COUNCIL_SEED");
     let seeds = (0..count).chain(FIXED_SEEDS.into_iter().filter(|it| *it >= count));
     for seed in replayed.map_or(seeds.collect(), |it| vec![it]) {

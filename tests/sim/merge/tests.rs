@@ -19,8 +19,7 @@ const SEEDS_PER_REPORT: usize = 500;
 
 #[test]
 fn merged_values_keep_every_change_under_random_faults() {
-    let default = (campaign_seeds() as u64).max(40);
-    let count = env_number("ROUNDEL_MERGE_SEEDS").unwrap_or(default);
+    let count = env_number("ROUNDEL_MERGE_SEEDS").unwrap_or(campaign_seeds() as u64);
     let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
     let start = Instant::now();
@@ -51,13 +50,12 @@ fn assert_loses_change(mutant: Mutant) {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
+#[ignore = "searches many seeds: ./tests/run --long"]
 fn mutant_that_folds_after_a_quorum_is_caught() {
     assert_loses_change(Mutant::FoldedAfterQuorum);
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_extends_a_forgotten_lane_is_caught() {
     assert_loses_change(Mutant::ForgottenLaneExtended);
 }

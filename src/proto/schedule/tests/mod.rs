@@ -6,7 +6,7 @@ use super::*;
 use roundel_base::program::firing::Cause;
 use roundel_base::time::WallTime;
 use roundel_base::version::Stamp;
-use world::{Mutant, program, run, timer, trigger};
+use world::{Mutant, campaign, program, run, timer, trigger};
 
 const SECOND: Duration = Duration::from_secs(1);
 const WALL_MS: u64 = 1_790_000_000_000;
@@ -64,19 +64,9 @@ fn times(ran: &[(f64, Firing)]) -> Vec<f64> {
 
 #[test]
 fn each_firing_runs_once_through_crashes_and_restarts() {
-    let seeds = std::env::var("ROUNDEL_SEEDS").ok();
-    let seeds = seeds.and_then(|seeds| seeds.parse().ok());
-    let seeds = 0..seeds.unwrap_or(SEEDS);
-    let problems = seeds.filter_map(|seed| Some((seed, run(seed, Mutant::None, false).err()?)));
-    let problems: Vec<String> = problems
-        .map(|(seed, problem)| format!("seed {seed}: {problem}"))
-        .collect();
-    assert!(
-        problems.is_empty(),
-        "{}\n  replay: ROUNDEL_SEED=N cargo test -p roundel-proto schedule::tests::replay -- \
-         --nocapture",
-        problems.join("\n")
-    );
+    campaign(SEEDS, |seed, is_verbose| {
+        run(seed, Mutant::None, is_verbose).map(drop)
+    });
 }
 
 #[test]

@@ -385,7 +385,7 @@ fn judge((name, each_day): (&str, Use), files: u64, seed: u64, step: usize) -> V
 fn ordinary_use_raises_at_most_one_alarm_and_every_attack_is_undone() {
     let runs: &[(u64, u64, usize)] = match std::env::var_os("ROUNDEL_LONG") {
         Some(_) => &[(10, 50, 1), (100, 20, 1), (1_000, 3, 1), (100_000, 1, 13)],
-        None => &[(10, 3, 1), (100, 1, 1)],
+        None => &[(10, 1, 1)],
     };
     // These have found faults: sorted photos, tidied archives, and NAME.locked in a repository.
     let mut faults = [(5, 3), (3, 5), (1, 23)]

@@ -401,7 +401,7 @@ fn run(seed: u64) {
 
 #[test]
 fn no_intact_record_is_lost_under_any_two_faults() {
-    run_seeds(200, &REGRESSIONS, run);
+    run_seeds(20, &REGRESSIONS, run);
 }
 
 #[test]

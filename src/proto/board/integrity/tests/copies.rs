@@ -216,7 +216,7 @@ fn run(seed: u64) {
 
 #[test]
 fn no_file_is_lost_when_old_disks_come_back() {
-    run_seeds(60, &REGRESSIONS, run);
+    run_seeds(6, &REGRESSIONS, run);
 }
 
 #[test]

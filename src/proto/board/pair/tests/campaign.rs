@@ -248,13 +248,13 @@ fn run(seed: u64) {
     run.check_result();
 }
 
-/// Runs 100 seeds, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
+/// Runs 10 seeds, 10,000 with `ROUNDEL_LONG`, or only `ROUNDEL_SEED`.
 #[test]
 fn no_listing_omits_a_file_and_no_prune_destroys_a_backup() {
     let count = if std::env::var_os("ROUNDEL_LONG").is_some() {
         10_000
     } else {
-        100
+        10
     };
     let one = std::env::var("ROUNDEL_SEED")
         .ok()

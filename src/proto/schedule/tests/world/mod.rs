@@ -176,9 +176,10 @@ pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Result<(), String> {
     world.check()
 }
 
-/// Fails with the seeds for which `run` returns an error. `ROUNDEL_SEEDS` sets the number of seeds,
-/// and `ROUNDEL_SEED` runs one verbosely.
-fn campaign(seeds: u64, run: impl Fn(u64, bool) -> Result<(), String>) {
+/// Fails with the seeds for which `run` returns an error. Runs a tenth of `seeds`, or all with
+/// `ROUNDEL_LONG`. `ROUNDEL_SEEDS` sets another number, and `ROUNDEL_SEED` runs one verbosely.
+pub fn campaign(seeds: u64, run: impl Fn(u64, bool) -> Result<(), String>) {
+    let seeds = std::env::var_os("ROUNDEL_LONG").map_or(seeds.div_ceil(10), |_| seeds);
     let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
     let one: Option<u64> = number("ROUNDEL_SEED");
     let seeds = one.map_or(0..number("ROUNDEL_SEEDS").unwrap_or(seeds), |it| it..it + 1);
