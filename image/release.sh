@@ -121,11 +121,6 @@ check_options() {
     if [ -e "$out" ] && [ -n "$(ls -A "$out")" ]; then
         fail "$out is not an empty directory; remove it or choose another with --out" 2
     fi
-    missing=
-    for entry in $requirements; do
-        command -v "${entry%:*}" >/dev/null || missing="$missing ${entry#*:}"
-    done
-    [ -z "$missing" ] || fail "required programs are missing; run: apt-get install$missing"
     for architecture in $architectures; do
         case $architecture in
         x86_64 | aarch64 | armv7) ;;
@@ -134,6 +129,14 @@ check_options() {
         binary=$(given_binary "$architecture")
         [ -z "$binary" ] || image/lib/check_binary.sh "$architecture" "$binary" || exit 2
     done
+}
+
+check_programs() {
+    missing=
+    for entry in $requirements; do
+        command -v "${entry%:*}" >/dev/null || missing="$missing ${entry#*:}"
+    done
+    [ -z "$missing" ] || fail "required programs are missing; run: apt-get install$missing"
 }
 
 build_architecture() {
@@ -170,6 +173,7 @@ build_model() {
 
 select_models
 check_options
+check_programs
 [ -z "$(git status --porcelain)" ] || progress "warning: the release includes uncommitted changes"
 
 # The output directory only ever receives a complete release.
