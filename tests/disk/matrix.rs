@@ -55,7 +55,8 @@ const FILE_BYTES: usize = FILE_PARTS[0] + FILE_PARTS[1];
 const NAMES: [[&str; 3]; 2] = [["old0", "old1", "old2"], ["new0", "new1", "new2"]];
 /// These files are replaced by an empty one, so that only the bucket's history has them.
 const REPLACED: [&str; 2] = ["old1", "new1"];
-const SAMPLE: usize = 24;
+/// Number of cases without ROUNDEL_LONG.
+const SAMPLE: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {

@@ -20,10 +20,8 @@ use crate::crash_point::{self, CrashPoint};
 const WRITES: usize = 20;
 /// Index of the write that is corrupted.
 const CORRUPTED: usize = 7;
-/// Without ROUNDEL_LONG all points are tried, except for quarantined boards, which wait for
-/// seconds.
-const POINTS_IN_CI: usize = usize::MAX;
-const QUARANTINE_POINTS_IN_CI: usize = 24;
+/// Number of crash points tried without ROUNDEL_LONG.
+const POINTS_IN_CI: usize = 24;
 /// Number of quarantined boards that run in parallel.
 const QUARANTINE_WORKERS: usize = 8;
 /// The log message for a corrupt journal.
@@ -253,7 +251,7 @@ fn every_crash_point_of_repair_leaves_board_quarantined() {
     let config = config.display().to_string();
     let refusals = AtomicUsize::new(0);
     run(
-        ("doubt", QUARANTINE_POINTS_IN_CI, QUARANTINE_WORKERS),
+        ("doubt", POINTS_IN_CI, QUARANTINE_WORKERS),
         &store,
         points,
         |store, point, data| {

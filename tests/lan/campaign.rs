@@ -160,6 +160,7 @@ fn replicas_converge_soon_after_partition_heals() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn flapping_link_loses_no_acknowledged_put() {
     let flaps = if wait::is_long() { 60 } else { 10 };
     let lab = Lab::new(ROUNDEL, "flaps", 5);
@@ -177,6 +178,7 @@ fn flapping_link_loses_no_acknowledged_put() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn one_way_partition_loses_no_put_and_does_not_stall_writes() {
     let lab = Lab::new(ROUNDEL, "one-way", 5);
     let nodes = form_five(&lab);
@@ -198,6 +200,7 @@ fn one_way_partition_loses_no_put_and_does_not_stall_writes() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn duplicate_ip_address_loses_no_acknowledged_put() {
     let lab = Lab::unplugged(ROUNDEL, "duplicate", 6);
     lab.plug(0..5);

@@ -17,7 +17,8 @@ fn kill_of_any_one_of_five_loses_nothing_and_no_put_fails() {
     let mut nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 50);
-    for victim in 0..5 {
+    let kills = if wait::is_long() { 5 } else { 2 };
+    for victim in 0..kills {
         let mut killed = nodes.remove(victim);
         killed.kill();
         let survivors = ring::ids(&nodes);
@@ -44,7 +45,7 @@ fn kill_of_any_one_of_five_loses_nothing_and_no_put_fails() {
     }
     bucket.check(&nodes, Duration::from_secs(20));
     bucket.check_scan(&nodes[0]);
-    println!("{} keys, five kills, none lost", bucket.len());
+    println!("{} keys, {kills} kills, none lost", bucket.len());
 }
 
 #[test]

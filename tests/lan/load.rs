@@ -48,6 +48,7 @@ fn detection_times(survivors: &[Node], victim: &str, deadline: Duration) -> Vec<
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn all_thirty_boards_detect_a_kill_quickly() {
     let lab = Lab::new(ROUNDEL, "known", BOARDS);
     let mut nodes = ring::form(&lab, 0..BOARDS);

@@ -268,6 +268,7 @@ fn two_voters_recover_when_casting_voter_or_both_are_corrupted() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn recovery_waits_for_expired_voter_until_owner_removes_it() {
     let lab = Lab::new(ROUNDEL, "voters-awaited", 3);
     let mut nodes = form_with_short_grace(&lab, 3);
@@ -328,6 +329,7 @@ fn spare_board_replaces_offline_voter() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn five_voters_survive_two_failures() {
     let lab = Lab::new(ROUNDEL, "voters-5", 5);
     let mut nodes = form_with_short_grace(&lab, 5);
