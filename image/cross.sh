@@ -6,7 +6,7 @@ set -eu
 usage() {
     cat <<'TEXT'
 usage: image/cross.sh ARCHITECTURE [--check | --test]
-       image/cross.sh --tools
+       image/cross.sh --tools | --missing
 
 Compiles roundel as a static binary and prints its path.
 
@@ -14,6 +14,7 @@ Compiles roundel as a static binary and prints its path.
   --check       only check that the program compiles
   --test        build each crate's unit tests and the scenario tests instead of the program
   --tools       install the missing build tools and exit
+  --missing     print the missing build tools, each after the place of its installation, and exit
 
 Missing tools are installed automatically: Debian's rustc-web, cargo-web and rust-web-src (this needs
 root), and cargo-zigbuild, ziglang and libclang from PyPI, in target/cross/venv. If you have Docker,
@@ -31,7 +32,7 @@ case ${1:-} in
 aarch64 | arm64) triple=aarch64-unknown-linux-musl ;;
 armv7 | armhf) triple=armv7-unknown-linux-musleabihf ;;
 x86_64 | amd64) triple=x86_64-unknown-linux-musl ;;
---tools) triple= ;;
+--tools | --missing) triple= ;;
 --help | -h) usage && exit 0 ;;
 *) usage >&2 && exit 2 ;;
 esac
@@ -42,18 +43,31 @@ case ${2:-} in
 *) usage >&2 && exit 2 ;;
 esac
 
-if ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-web ] &&
-    ! dpkg -s rust-web-src >/dev/null 2>&1; then
-    [ "$(id -u)" -eq 0 ] ||
-        fail "the compiler is missing; run as root: apt-get install rustc-web cargo-web rust-web-src"
-    apt-get update -q >&2
-    DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-        rustc-web cargo-web rust-web-src xz-utils >&2
-fi
+compiler="rustc-web cargo-web rust-web-src"
+lacks_compiler() {
+    ! [ -x /usr/bin/rustc ] || ! [ -x /usr/bin/cargo ] || ! [ -d /usr/src/rustc-web ] &&
+        ! dpkg -s rust-web-src >/dev/null 2>&1
+}
 # What compiles and links is a part of what comes out: other versions make another binary.
 tools="cargo-zigbuild==0.24.1 ziglang==0.17.1 libclang==18.1.1"
 venv=$PWD/target/cross/venv
-if [ "$(cat "$venv/tools" 2>/dev/null)" != "$tools" ]; then
+lacks_tools() {
+    [ "$(cat "$venv/tools" 2>/dev/null)" != "$tools" ]
+}
+if [ "$1" = --missing ]; then
+    ! lacks_compiler || echo "system $compiler"
+    ! lacks_tools || echo "cross $tools"
+    exit 0
+fi
+
+if lacks_compiler; then
+    [ "$(id -u)" -eq 0 ] || fail "the compiler is missing; run as root: apt-get install $compiler"
+    apt-get update -q >&2
+    # shellcheck disable=SC2086
+    DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends --no-remove \
+        $compiler xz-utils >&2
+fi
+if lacks_tools; then
     mkdir -p target/cross
     python3 -m venv "$venv" || fail "cannot create a Python virtual environment; install python3-venv"
     # shellcheck disable=SC2086

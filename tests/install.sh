@@ -1,146 +1,135 @@
 #!/bin/sh
-# Installs what the tests need and is missing: Debian packages, and below target/ a foreign control point,
-# JSON-RPC libraries, boto3, etcd's clients and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
+# Lists or installs what the tests that need root are missing.
 set -eu
 
+usage() {
+    cat <<'TEXT'
+usage: tests/install.sh [--missing] [--image] [--long] [--log-writes]
+
+Installs what the lab needs and this machine lacks: the Debian packages of tests/packages.txt, the
+compiler for ARM, and below target/ the packages of tests/requirements.txt and tests/package-lock.json.
+Needs root on Debian. Never removes a package, and upgrades one only if a new package depends on that.
+
+  --missing     install nothing, and print one line for each thing that is missing
+  --image       add what building and booting the card image needs
+  --long        add what the instruction counts and the mutants need
+  --log-writes  add the kernel of tests/disk/log_writes.sh
+TEXT
+}
+
 cd "$(dirname "$0")/.."
-missing=
-while read -r program package; do
-    command -v "$program" >/dev/null || missing="$missing $package"
-done <<'LIST'
-ip iproute2
-nft nftables
-conntrack conntrack
-gssdp-discover gssdp-tools
-gupnp-network-light gupnp-tools
-xvfb-run xvfb
-xauth xauth
-tshark tshark
-curl curl
-jq jq
-patch patch
-strace strace
-ethtool ethtool
-systemd-analyze systemd
-mkfs.ext4 e2fsprogs
-chromium chromium
-chromedriver chromium-driver
-file file
-openssl openssl
-udevadm udev
-qemu-system-aarch64 qemu-system-arm
-qemu-aarch64 qemu-user
-fdtput device-tree-compiler
-dnsmasq dnsmasq-base
-busybox busybox-static
-depmod kmod
-mksquashfs squashfs-tools
-mkfs.vfat dosfstools
-mkntfs ntfs-3g
-sfdisk fdisk
-mcopy mtools
-cpio cpio
-zstd zstd
-xz xz-utils
-bmaptool bmap-tools
-buildah buildah
-valgrind valgrind
-npm npm
-javac default-jdk-headless
-restic restic
-rclone rclone
-s3cmd s3cmd
-litmus litmus
-cadaver cadaver
-lftp lftp
-keepalived keepalived
-rsync rsync
-etcdctl etcd-client
-LIST
-[ -e /usr/lib/python3/dist-packages/fusepy.py ] || missing="$missing python3-fusepy"
-[ -e /usr/share/java/jeromq.jar ] || missing="$missing libjeromq-java"
-if [ "${1:-}" = --log-writes ]; then
-    missing="$missing $(tests/disk/log_writes.sh --missing)"
-fi
-if [ -n "${missing# }" ]; then
-    export DEBIAN_FRONTEND=noninteractive
-    echo "wireshark-common wireshark-common/install-setuid boolean false" |
-        debconf-set-selections
-    apt-get update -q
-    # One word a package.
-    # shellcheck disable=SC2086
-    apt-get install -q -y --no-install-recommends $missing
+groups=lab lists= logs_writes=
+for argument in "$@"; do
+    case $argument in
+    --help | -h) usage && exit 0 ;;
+    --missing) lists=yes ;;
+    --image | --long) groups="$groups|${argument#--}" ;;
+    --log-writes) logs_writes=yes ;;
+    *) usage >&2 && exit 2 ;;
+    esac
+done
+export PATH="$PATH:/usr/sbin:/sbin:$PWD/target/tools/usr/bin:$PWD/target/tools/usr/sbin"
+
+# Prints a line for each thing that is missing: the place in which it belongs, and its names.
+missing() {
+    grep -E "^($groups) " tests/packages.txt | while read -r _ proof place packages; do
+        case $proof in
+        */*) [ -e "$proof" ] ;;
+        *) command -v "$proof" >/dev/null ;;
+        esac || echo "$place $packages"
+    done
+    python3 -c 'import ensurepip' 2>/dev/null || echo system python3-venv
+    [ -z "$logs_writes" ] || tests/disk/log_writes.sh --missing | sed -n 's/^./system &/p'
+    image/cross.sh --missing
+    [ -d target/glibc/root ] || echo "glibc libc6 of Debian 13"
+    cmp -s tests/requirements.txt target/venv/requirements.txt ||
+        echo "venv the PyPI packages of tests/requirements.txt"
+    cmp -s tests/package-lock.json target/library/installed.json ||
+        echo "library the npm packages of tests/package-lock.json"
+}
+
+# apt_install PACKAGE...
+apt_install() {
+    [ $# -eq 0 ] || apt-get install -q -y --no-install-recommends --no-remove "$@"
+}
+
+# unpack PLACE PACKAGE...: unpacks Debian packages into target/PLACE, and installs the libraries that
+# they need. Of `a|b`, it takes the first package that exists.
+unpack() {
+    place=target/$1 work=target/$1.work
+    shift
+    rm -rf "$work"
+    mkdir -p "$work/root/usr/bin" "$work/root/usr/sbin"
+    # Debian 12 has some programs in /bin and /sbin, and Debian 13 has all in /usr.
+    ln -s usr/bin usr/sbin "$work/root"
+    libraries=
+    for package in "$@"; do
+        apt-cache show "${package%|*}" >/dev/null 2>&1 || package=${package#*|}
+        (cd "$work" && apt-get -q -o APT::Sandbox::User=root download "${package%|*}")
+    done
+    for file in "$work"/*.deb; do
+        dpkg-deb --fsys-tarfile "$file" | tar -x --keep-directory-symlink -C "$work/root"
+        for library in $(dpkg-deb -f "$file" Depends | tr , '\n' | awk '$1 ~ /^lib/ { print $1 }'); do
+            case " $* " in *" $library "*) continue ;; esac
+            # Scripts and styles of web pages.
+            case $library in libjs-*) continue ;; esac
+            dpkg-query -W -f '${Status}' "$library" 2>/dev/null | grep -q 'ok installed' ||
+                libraries="$libraries $library"
+        done
+    done
+    apt_install $libraries
+    mkdir -p "$place"
+    cp -a "$work/root/." "$place"
+    rm -rf "$work"
+}
+
+install_pypi() {
+    python3 -m venv --clear target/venv
+    pip="target/venv/bin/pip install --quiet --disable-pip-version-check --no-deps --no-compile"
+    $pip -r tests/requirements.txt
+    # Two versions of one library cannot be in one directory.
+    $pip --upgrade --target target/jsonrpcclient4 jsonrpcclient==4.0.3
+    cp tests/requirements.txt target/venv/
+}
+
+install_npm() {
+    mkdir -p target/library
+    cp tests/package.json tests/package-lock.json target/library
+    npm ci --loglevel=error --no-audit --no-fund --ignore-scripts --prefix target/library
+    cp tests/package-lock.json target/library/installed.json
+}
+
+needs=$(missing)
+[ -n "$needs" ] || exit 0
+if [ -n "$lists" ]; then
+    echo "$needs" | sed -n 's/^system //p' | xargs -r echo "Debian packages:"
+    echo "$needs" | sed -n '/^system /!s|^\([^ ]*\) |in target/\1: |p'
+    exit 0
 fi
 
-mkdir -p target
-tests/glibc.sh
-tests/avahi.sh
-# Unpacked and not installed: its package would start a server on port 80.
-if ! [ -x target/lighttpd/usr/sbin/lighttpd ]; then
-    mkdir -p target/lighttpd
-    apt-get update -q
-    (cd target/lighttpd && apt-get download -q lighttpd && dpkg-deb -x lighttpd_*.deb .)
+if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
+    echo "tests/install.sh: this needs root on Debian. --missing lists what it would install." >&2
+    exit 1
 fi
-if ! [ -x target/nginx/usr/sbin/nginx ]; then
-    mkdir -p target/nginx
-    apt-get update -q
-    (cd target/nginx && apt-get download -q nginx && dpkg-deb -x nginx_*.deb .)
-fi
-# Debian 12 has promtool only in the package prometheus, which would also start a server.
-if ! [ -x target/promtool/usr/bin/promtool ]; then
-    mkdir -p target/promtool
-    apt-get update -q
-    (
-        cd target/promtool
-        apt-get download -q promtool 2>/dev/null || apt-get download -q prometheus
-        dpkg-deb -x prom*.deb .
-        rm prom*.deb
-    )
-fi
-# Unpacked and not installed: its package would start a server on port 2379.
-if ! [ -x target/etcd/usr/bin/etcd ]; then
-    mkdir -p target/etcd
-    apt-get update -q
-    (cd target/etcd && apt-get download -q etcd-server && dpkg-deb -x etcd*.deb . && rm etcd*.deb)
-fi
-# Unpacked and not installed: its package would start a server that changes the firewall.
-if ! [ -x target/miniupnpd/usr/sbin/miniupnpd ]; then
-    mkdir -p target/miniupnpd
-    apt-get update -q
-    (cd target/miniupnpd && apt-get download -q miniupnpd-nftables && dpkg-deb -x mini*.deb .)
-fi
-if ! [ -x target/venv/bin/upnp-client ]; then
-    python3 -m venv target/venv
-    target/venv/bin/pip install --quiet async-upnp-client
-fi
-if ! target/venv/bin/python -c 'import zmq, pyre' 2>/dev/null; then
-    target/venv/bin/pip install --quiet 'pyzmq==27.*' 'zeromq-pyre==0.3.*'
-fi
-if ! target/venv/bin/python -c 'import jinja2, yaml' 2>/dev/null; then
-    target/venv/bin/pip install --quiet jinja2 pyyaml
-fi
-if ! target/venv/bin/python -c 'import boto3' 2>/dev/null; then
-    # From 1.36 on, boto3 sends and verifies checksums by default.
-    target/venv/bin/pip install --quiet 'boto3>=1.36'
-fi
-if ! cmp -s tests/requirements.txt target/venv/requirements.txt; then
-    target/venv/bin/pip install --quiet -r tests/requirements.txt
-    cp tests/requirements.txt target/venv/
-fi
-if ! [ -d target/axe/node_modules/axe-core ]; then
-    npm install --silent --no-audit --no-fund --prefix target/axe axe-core
-fi
-if ! [ -d target/library/node_modules/ethers ]; then
-    # Two versions of one library cannot be in one place.
-    target/venv/bin/pip install --quiet 'jsonrpcclient<4' tinyrpc requests zeroconf
-    target/venv/bin/pip install --quiet --no-deps --upgrade --target target/jsonrpcclient4 \
-        'jsonrpcclient>=4'
-    npm install --silent --no-audit --no-fund --prefix target/library jayson ethers
-fi
-if ! [ -d target/library/node_modules/@open-rpc/schema-utils-js ]; then
-    npm install --silent --no-audit --no-fund --prefix target/library @open-rpc/schema-utils-js@2
-fi
-if ! [ -d target/library/node_modules/etcd3 ]; then
-    npm install --silent --no-audit --no-fund --prefix target/library etcd3@1
-fi
-image/cross.sh --tools
+export DEBIAN_FRONTEND=noninteractive
+echo "wireshark-common wireshark-common/install-setuid boolean false" | debconf-set-selections
+apt-get update -q
+apt_install $(echo "$needs" | sed -n 's/^system //p')
+# Only one apt-get can install at a time, so the other downloads run beside it.
+echo "$needs" | while read -r place _; do
+    case $place in
+    cross) image/cross.sh --tools ;;
+    library) install_npm ;;
+    venv) install_pypi ;;
+    esac </dev/null
+done &
+others=$!
+trap wait EXIT
+echo "$needs" | while read -r place packages; do
+    case $place in
+    cross | library | system | venv) ;;
+    glibc) tests/glibc.sh ;;
+    *) unpack "$place" $packages ;;
+    esac </dev/null
+done
+wait $others

@@ -36,8 +36,6 @@ jobs:
           docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" \
             --workdir /src --env DEBIAN_FRONTEND=noninteractive --env TARGETS \
             rust:1.95-bookworm sh -euc '
-              apt-get update -q
-              apt-get install -q -y --no-install-recommends python3-venv
               rustup component add clippy rustfmt
               git config --global --add safe.directory /src
               .ci/run $TARGETS

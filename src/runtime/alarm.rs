@@ -97,6 +97,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "depends on real time: ./tests/run lab"]
     async fn rearms_only_for_earlier_or_much_later_deadlines() {
         let mut alarm = Alarm::new().unwrap();
         let start = Instant::now();

@@ -229,7 +229,7 @@ mod tests {
 
     /// Needs root: only root can change a file's owner, and only root locks other users out.
     #[test]
-    #[ignore = "needs root: ./tests/run"]
+    #[ignore = "needs root: ./tests/run lab"]
     fn files_written_by_root_belong_to_directory_owner() {
         const OWNER: Owner = (4_321, 4_322);
         let temp = tempfile::tempdir().unwrap();

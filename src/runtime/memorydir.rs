@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs root: ./tests/run"]
+    #[ignore = "needs root: ./tests/run lab"]
     fn directory_of_another_user_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let foreign = temp.path().join("foreign");

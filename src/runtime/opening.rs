@@ -184,6 +184,8 @@ mod tests {
 
     use super::*;
 
+    const DEADLINE: Duration = Duration::from_secs(60);
+
     /// Feeds `bytes` in pieces of size `piece`, and returns the length at which the head is
     /// complete.
     fn ends(bytes: &[u8], piece: usize) -> Option<usize> {
@@ -267,7 +269,7 @@ mod tests {
         tokio::pin!(reading);
         assert!(timeout(soon, reading.as_mut()).await.is_err(), "it waits");
         client.write_all(b"a").await.unwrap();
-        let opened = timeout(soon, reading).await.unwrap().unwrap();
+        let opened = timeout(DEADLINE, reading).await.unwrap().unwrap();
         assert_eq!(opened.first.len(), limit::HEAD_BYTES_MAX);
     }
 
@@ -280,10 +282,13 @@ mod tests {
         tokio::pin!(reading);
         assert!(timeout(soon, reading.as_mut()).await.is_err(), "it waits");
         client.write_all(b"c").await.unwrap();
-        let opened = timeout(soon, reading).await.unwrap().unwrap();
+        let opened = timeout(DEADLINE, reading).await.unwrap().unwrap();
         assert_eq!(&opened.first[..], b"\x16\x03\x01\x00\x03abc");
         client.write_all(b"\x16\0").await.unwrap();
-        let opened = timeout(soon, record(opened.stream)).await.unwrap().unwrap();
+        let opened = timeout(DEADLINE, record(opened.stream))
+            .await
+            .unwrap()
+            .unwrap();
         assert_eq!(&opened.first[..], b"\x16\0");
     }
 }

@@ -200,9 +200,9 @@ pub const AXE_VIOLATIONS: &str = "const done = arguments[0];
 
 /// Returns the script that [`AXE_VIOLATIONS`] needs in the page.
 pub fn axe_source() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/axe/node_modules/axe-core");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/library/node_modules/axe-core");
     let axe = fs::read_to_string(path.join("axe.min.js"));
-    axe.expect("axe-core is installed; ./tests/run does that")
+    axe.expect("axe-core is installed; tests/install.sh does that")
 }
 
 #[test]

@@ -29,5 +29,5 @@ mod site;
 mod update;
 mod voter;
 
-/// The program that Cargo built for this target.
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+/// The program under test.
+const ROUNDEL: &str = roundel_test_support::program!();

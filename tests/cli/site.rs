@@ -89,7 +89,7 @@ fn list_shows_progress_and_holds_and_escapes_what_a_site_sent() {
 }
 
 #[test]
-#[ignore = "waits for the retries of a restore: ./tests/run --long"]
+#[ignore = "waits for the retries of a restore: ./tests/run lab"]
 fn restore_waits_for_a_link_and_fails_with_the_problem_of_the_copy() {
     let polls = AtomicUsize::new(0);
     let fake = FakeBoard::new(move |method, _| {

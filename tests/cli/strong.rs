@@ -82,6 +82,7 @@ fn after_start(holder: &mut Child, act: impl FnOnce(Pid)) -> String {
 }
 
 #[test]
+#[ignore = "depends on real time: ./tests/run lab"]
 fn unresponsive_command_is_killed_before_lease_expires() {
     let (board, renewed) = granting_board(1, None);
     let mut holder = lock(&board, IGNORES_SIGTERM);
@@ -92,6 +93,7 @@ fn unresponsive_command_is_killed_before_lease_expires() {
 }
 
 #[test]
+#[ignore = "depends on real time: ./tests/run lab"]
 fn command_does_not_outlive_lease_of_killed_holder() {
     let (board, renewed) = granting_board(usize::MAX, None);
     let mut holder = lock(&board, &format!("sleep 0.5; {IGNORES_SIGTERM}"));
@@ -114,6 +116,7 @@ fn sighup_is_forwarded_and_lock_released() {
 }
 
 #[test]
+#[ignore = "depends on real time: ./tests/run lab"]
 fn lease_renewal_fails_over_to_another_board() {
     let (other, _) = granting_board(usize::MAX, None);
     let (board, _) = granting_board(1, Some(other.address));
@@ -230,6 +233,7 @@ fn exact_watch_filters_locally_on_older_board() {
 }
 
 #[test]
+#[ignore = "depends on real time: ./tests/run lab"]
 fn lock_retries_unreachable_board_only_during_wait() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = closed.local_addr().unwrap().to_string();

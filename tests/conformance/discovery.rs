@@ -122,7 +122,7 @@ fn start_all(lan: &Lan, count: usize) -> Vec<Board> {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn boards_on_one_lan_discover_each_other_and_receive_byebye() {
     let lan = Lan::new(3);
     let mut boards = start_all(&lan, 3);
@@ -143,7 +143,7 @@ fn boards_on_one_lan_discover_each_other_and_receive_byebye() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn thirty_boards_started_together_discover_each_other() {
     let lan = Lan::new(30);
     let boards = start_all(&lan, 30);
@@ -171,7 +171,7 @@ impl Drop for ChildGuard {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn other_control_points_see_every_board_and_nothing_malformed() {
     let lan = Lan::new(3);
     let dir = tempfile::tempdir().unwrap();
@@ -225,7 +225,7 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn search_by_the_ssdp_client_crate_alone_finds_a_board() {
     let lan = Lan::new(2);
     lan.ip(0, &["route", "add", "default", "via", "192.0.2.2"]);
@@ -244,7 +244,7 @@ fn search_by_the_ssdp_client_crate_alone_finds_a_board() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn board_with_no_multicast_route_finds_and_is_found() {
     let lan = Lan::new(2);
     let mut unnamed = settings(0);
@@ -257,7 +257,7 @@ fn board_with_no_multicast_route_finds_and_is_found() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn late_interface_is_used_and_address_change_is_announced() {
     let lan = Lan::new(2);
     lan.ip(0, &["address", "flush", "dev", "eth0"]);
@@ -290,7 +290,7 @@ fn late_interface_is_used_and_address_change_is_announced() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn board_announces_again_when_the_carrier_returns() {
     let lan = Lan::new(2);
     lan.set_port(0, "down");
@@ -310,7 +310,7 @@ fn board_announces_again_when_the_carrier_returns() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn ipv6_alone_is_enough() {
     let lan = Lan::new(2);
     let boards: Vec<_> = (0..2)
@@ -332,7 +332,7 @@ fn ipv6_alone_is_enough() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn boards_share_one_host_on_loopback() {
     let lan = Lan::new(1);
     let boards: Vec<_> = (0..3)
@@ -371,7 +371,7 @@ fn boards_share_one_host_on_loopback() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn search_on_a_missing_interface_names_it() {
     let lan = Lan::new(1);
     let error = enter(&lan.host(0), || {
@@ -385,7 +385,7 @@ fn search_on_a_missing_interface_names_it() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn probe_reports_what_discovery_depends_on() {
     let lan = Lan::new(2);
     lan.ip(0, &["route", "add", "default", "via", "192.0.2.2"]);

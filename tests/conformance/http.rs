@@ -442,6 +442,7 @@ fn quick_limits() -> Setup {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn header_timeout_closes_the_connection() {
     let served = served_with(quick_limits()).await;
     for text in ["", "P", "POST /rpc HTTP/1.1\r\nHost: loc"] {
@@ -459,6 +460,7 @@ async fn header_timeout_closes_the_connection() {
 /// Without this hint, clients that pool connections send their next request on one that is about to
 /// be closed.
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn keep_alive_timeout_is_announced_and_exceeds_the_header_timeout() {
     let mut setup = quick_limits();
     setup.options.idle_time_max = Duration::from_millis(600);

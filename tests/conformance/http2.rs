@@ -147,6 +147,7 @@ async fn stream_beyond_the_limits_is_refused_and_the_connection_lives() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn call_whose_message_never_arrives_is_ended_but_an_open_stream_is_not() {
     let served = served(|options| options.header_time_max = Duration::from_secs(1)).await;
     run(&served, |at| {
@@ -162,6 +163,7 @@ async fn call_whose_message_never_arrives_is_ended_but_an_open_stream_is_not() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn idle_connection_is_closed_with_goaway() {
     let served = served(|options| options.idle_time_max = Duration::from_millis(900)).await;
     run(&served, |at| {
@@ -175,6 +177,7 @@ async fn idle_connection_is_closed_with_goaway() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn connection_with_an_open_stream_lives_while_it_answers_pings() {
     let served = served(|options| options.idle_time_max = Duration::from_millis(1_800)).await;
     run(&served, |at| {

@@ -214,6 +214,7 @@ async fn feed_matches_the_rpc_methods() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn feed_without_listeners_stops_polling() {
     let served = served().await;
     served.board.state().real_sleep = true;

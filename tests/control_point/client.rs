@@ -16,8 +16,8 @@ use serde_json::Value;
 /// Deadline for any operation of a control point.
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Returns async-upnp-client's program: the one that `./tests/run` installs, or else the one on the
-/// PATH.
+/// Returns async-upnp-client's program: the one that `tests/install.sh` installs, or else the one
+/// on the PATH.
 pub fn upnp_client() -> String {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/upnp-client");
     match installed.exists() {
@@ -26,7 +26,7 @@ pub fn upnp_client() -> String {
     }
 }
 
-/// Returns the path of a program or library that `./tests/run` installs under `target/`.
+/// Returns the path of a program or library that `tests/install.sh` installs under `target/`.
 pub fn installed(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target");
     path.join(name).display().to_string()

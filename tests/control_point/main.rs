@@ -1,7 +1,7 @@
 //! Third-party UPnP control points, JSON-RPC libraries and S3 clients against real boards, over a
 //! bridge and on `lo`. Needs root. Uses the lab of `tests/lan`, so no traffic leaves through the
-//! host's interfaces. `./tests/run` installs the clients and runs these tests against the release
-//! binary. Measurements are printed, and asserted at five times the goal.
+//! host's interfaces. `tests/install.sh` installs the clients. Measurements are printed, and
+//! asserted at five times the goal.
 
 mod action;
 mod client;

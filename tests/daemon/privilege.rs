@@ -81,7 +81,7 @@ fn systemd_unit_is_valid_and_sandboxed() {
             .arg(&copy)
             .env("SYSTEMD_PAGER", "cat")
             .output()
-            .expect("systemd-analyze is there (Debian: systemd); ./tests/run installs it");
+            .expect("systemd-analyze is there (Debian: systemd); tests/install.sh installs it");
         let text = [output.stdout, output.stderr].concat();
         (output.status, String::from_utf8_lossy(&text).into_owned())
     };

@@ -40,7 +40,7 @@ impl Fault {
             .stdin(Stdio::null())
             .stderr(File::create(&path).expect("our file"))
             .spawn()
-            .expect("strace runs; ./tests/run installs it");
+            .expect("strace runs; tests/install.sh installs it");
         until("strace is attached", DEADLINE, || {
             let text = fs::read_to_string(&path).unwrap_or_default();
             text.contains("attached").then_some(()).ok_or(text)

@@ -2,10 +2,9 @@
 //! power cuts under load, syncs that return EIO, and a file system that turns read-only. Every
 //! acknowledged write must survive.
 //!
-//! Each test runs in its own network and mount namespace, which needs root. `./tests/run` installs
-//! strace and e2fsprogs, and runs these tests. A card that fills up
-//! while the board runs is tested in `tests/daemon`. `log_writes` also needs user-mode-linux, and
-//! is started by `log_writes.sh`.
+//! Each test runs in its own network and mount namespace, which needs root. `tests/install.sh`
+//! installs strace and e2fsprogs. A card that fills up while the board runs is tested in
+//! `tests/daemon`. `log_writes` also needs user-mode-linux, and is started by `log_writes.sh`.
 
 mod board;
 mod card;

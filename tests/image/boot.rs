@@ -153,7 +153,9 @@ impl Dhcp {
             .stderr(fs::File::create(lab.directory().join("dnsmasq.log")).expect("a file"));
         let child = lab.hub().run(move || command.spawn());
         Dhcp(
-            child.unwrap_or_else(|error| panic!("dnsmasq runs ({error}); ./tests/run installs it")),
+            child.unwrap_or_else(|error| {
+                panic!("dnsmasq runs ({error}); tests/install.sh installs it")
+            }),
         )
     }
 }

@@ -1,7 +1,7 @@
 //! Boots the image in QEMU on the LAN lab's bridge, alongside native boards. Needs root.
-//! `./tests/run image` installs QEMU and the build tools, and the first test that needs the image
-//! builds it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG boots all of
-//! them.
+//! `./tests/run image --install` installs QEMU and the build tools, and the first test that needs
+//! the image builds it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG
+//! boots all of them.
 
 mod ask;
 mod boards;
@@ -38,5 +38,5 @@ mod update;
 mod update_cut;
 mod usb_disk;
 
-/// The program that Cargo built for this target.
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+/// The program under test.
+const ROUNDEL: &str = roundel_test_support::program!();

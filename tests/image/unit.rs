@@ -34,7 +34,7 @@ fn run_one(architecture: &str, emulator: &str, tests: &str) {
         .env("PROPTEST_CASES", CASES)
         .output()
         .unwrap_or_else(|error| {
-            panic!("{emulator} runs ({error}); ./tests/run installs it");
+            panic!("{emulator} runs ({error}); tests/install.sh installs it");
         });
     let stdout = String::from_utf8_lossy(&output.stdout);
     let from = stdout.find("\nfailures:").unwrap_or(0);

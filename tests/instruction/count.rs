@@ -48,7 +48,7 @@ fn total(path: &Path, times: u32, test: &str) -> u64 {
         .env_clear()
         .env(PATH_VARIABLE, format!("{} {times}", path.name))
         .output()
-        .unwrap_or_else(|error| panic!("valgrind runs ({error}); ./tests/run installs it"));
+        .unwrap_or_else(|error| panic!("valgrind runs ({error}); tests/install.sh installs it"));
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{}: {stderr}", path.name);
     let text = fs::read_to_string(&out).expect("callgrind has written its file");

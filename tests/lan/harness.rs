@@ -53,7 +53,7 @@ fn lab_of_thirty_is_built_quickly_and_cleaned_up() {
 
 #[test]
 fn forty_hosts_all_reach_each_other() {
-    // They need 1,560 ARP entries, which is more than Linux allows by default.
+    // They need 1,560 ARP entries, which is more than Linux allows without tests/neighbours.sh.
     let lab = Lab::new(ROUNDEL, "forty", 40);
     (0..40).for_each(|board| listen(&lab, board));
     for (from, to) in (0..40).flat_map(|from| (0..from).map(move |to| (from, to))) {

@@ -45,5 +45,5 @@ mod waits;
 mod zre;
 mod zre_load;
 
-/// The program that Cargo built for this target.
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+/// The program under test.
+const ROUNDEL: &str = roundel_test_support::program!();

@@ -12,12 +12,12 @@ use roundel_test_support::wait;
 
 use crate::ROUNDEL;
 
-/// Returns the path of async-upnp-client's `upnp-client`, which ./tests/run installs.
+/// Returns the path of async-upnp-client's `upnp-client`, which tests/install.sh installs.
 fn upnp_client() -> String {
     let own = concat!(env!("CARGO_MANIFEST_DIR"), "/target/venv/bin/upnp-client");
     assert!(
         std::path::Path::new(own).exists(),
-        "{own} is missing; ./tests/run installs it"
+        "{own} is missing; tests/install.sh installs it"
     );
     own.to_owned()
 }
@@ -138,7 +138,7 @@ fn tshark_finds_nothing_malformed() {
     capture.args(["-q", "-i", "eth0", "-w", &path, "-f", "udp"]);
     capture.stdout(Stdio::null()).stderr(Stdio::null());
     let capture = host.agent().run(move || capture.spawn());
-    let mut capture = capture.expect("tshark runs; ./tests/run installs it");
+    let mut capture = capture.expect("tshark runs; tests/install.sh installs it");
     wait::until("tshark captures", Duration::from_secs(20), || {
         let length = std::fs::metadata(&file).map(|file| file.len());
         length

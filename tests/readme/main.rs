@@ -79,8 +79,8 @@ const PAGES: [(&str, &str); 40] = [
     page!("contributing"),
     page!("decisions"),
 ];
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
-/// Where `./tests/run` installs async-upnp-client.
+const ROUNDEL: &str = roundel_test_support::program!();
+/// Where `tests/install.sh` installs async-upnp-client.
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/venv/bin");
 const PORTS: [u16; 3] = [38_400, 38_401, 38_402];
 /// Timeout for boards to join or leave, long enough for a busy machine.

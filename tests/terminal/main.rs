@@ -11,5 +11,5 @@ mod pty;
 mod shell;
 mod top;
 
-/// The program that Cargo built for this target.
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
+/// The program under test.
+const ROUNDEL: &str = roundel_test_support::program!();

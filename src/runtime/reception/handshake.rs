@@ -105,6 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "depends on real time: ./tests/run lab"]
     async fn handshakes_above_the_rate_wait_and_sources_take_turns() {
         let handshakes = Arc::new(HandshakeLimiter::default());
         let start = Instant::now();

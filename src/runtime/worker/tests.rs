@@ -136,7 +136,7 @@ async fn worker_starts_on_demand_and_is_reused() {
 }
 
 #[tokio::test]
-#[ignore = "needs root, because a worker is not dumpable: ./tests/run"]
+#[ignore = "needs root, because a worker is not dumpable: ./tests/run lab"]
 async fn worker_has_no_environment_and_only_its_two_pipes() {
     let workers = Workers::default();
     assert_eq!(run(&workers, text("1 + 1", 20_000)).await.unwrap(), "2");
@@ -146,6 +146,7 @@ async fn worker_has_no_environment_and_only_its_two_pipes() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn endless_job_times_out_without_affecting_others() {
     let workers = Workers::default();
     let time = Duration::from_millis(200);
@@ -230,6 +231,7 @@ async fn full_workers_never_wait_for_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn nested_run_ends_at_the_outer_deadline() {
     let workers = Workers::default();
     let mut outer = job("a");
@@ -378,6 +380,7 @@ const MOSTLY_SHORT: &str = "function sum(n) {
 }";
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
     let workers = Workers::default();
     let call = |params: String, time_ms| Job {

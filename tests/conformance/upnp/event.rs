@@ -292,6 +292,7 @@ async fn board_is_not_polled_without_subscribers() {
 }
 
 #[tokio::test]
+#[ignore = "depends on real time: ./tests/run lab"]
 async fn many_changes_are_coalesced_into_few_events_and_polls() {
     let served = served().await;
     let subscriber = Subscriber::new().await;

@@ -5,7 +5,8 @@
 # to the program. A board is a number from 1 to 9, at 10.77.0.N. A disk is a file in that directory.
 
 here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
-export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=$PWD
+tools=$here/../../../target/tools/usr
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin:$tools/sbin:$tools/bin HOME=$PWD
 
 make_root() {
     local program applet
@@ -13,7 +14,7 @@ make_root() {
     mkdir -p root/{bin,sbin,usr,proc,sys,dev,host,run,data,boot}
     ln -s ../bin ../sbin root/usr/
     for program in /bin/{busybox,udevadm,rsync,addpart,partx} /sbin/{e2fsck,mke2fs,sfdisk}; do
-        cp "$program" "root$program"
+        cp "$(type -P "${program##*/}")" "root$program"
     done
     ldd root/{bin,sbin}/* "$ROUNDEL" 2>/dev/null | grep -oP '\s\K/\S+(?= \()' | sort -u | xargs cp --parents -t root
     while read -r applet; do ln -s busybox "root/bin/$applet"; done <"$here/../../../board/common/applets"

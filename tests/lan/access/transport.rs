@@ -107,7 +107,7 @@ fn attempt(
                 curl.args(["-H", &format!("{name}: {value}")]);
             }
             let output = curl.arg(format!("https://{to}{}", head.target)).output();
-            let output = output.expect("curl runs; ./tests/run installs it");
+            let output = output.expect("curl runs; tests/install.sh installs it");
             Some(String::from_utf8_lossy(&output.stdout).into_owned())
         }
         Transport::Udp => {

@@ -105,7 +105,7 @@ fn etcdctl(lab: &Lab, arguments: &[&str]) -> String {
     command.args(["--dial-timeout=20s", "--command-timeout=20s"]);
     command.args(arguments);
     let output = lab.board(CLIENT_HOST).agent().run(move || command.output());
-    let output = output.expect("./tests/run installs etcdctl");
+    let output = output.expect("tests/install.sh installs etcdctl");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 

@@ -25,7 +25,7 @@ use self::netns::Agent;
 use self::switch::{FaultPlan, Switch, open_port};
 
 static LAB_COUNT: AtomicUsize = AtomicUsize::new(0);
-static HOST_SETUP: Once = Once::new();
+static STALE_REMOVAL: Once = Once::new();
 /// Lines of each log shown when a test fails.
 const LOG_LINES_SHOWN: usize = 25;
 /// Free bytes that `/dev/shm` needs for an in-memory lab, because a board keeps 5 % of its disk
@@ -83,7 +83,7 @@ impl Board {
         command.args(arguments);
         let output = self.agent.run(move || command.output());
         let output = output.unwrap_or_else(|error| {
-            panic!("{program} runs ({error}); ./tests/run installs it");
+            panic!("{program} runs ({error}); tests/install.sh installs it");
         });
         let both = [output.stdout, output.stderr].concat();
         String::from_utf8_lossy(&both).into_owned()
@@ -134,10 +134,7 @@ impl Lab {
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
         );
-        HOST_SETUP.call_once(|| {
-            netns::remove_stale();
-            netns::raise_neighbour_limits();
-        });
+        STALE_REMOVAL.call_once(netns::remove_stale);
         let number = LAB_COUNT.fetch_add(1, Ordering::Relaxed);
         let hub = netns::name(number, "hub");
         let namespaces: Vec<_> = (1..=boards)

@@ -40,7 +40,7 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|error| panic!("{program} runs ({error}); ./tests/run installs it"));
+        .unwrap_or_else(|error| panic!("{program} runs ({error}); tests/install.sh installs it"));
     child
         .stdin
         .take()
@@ -53,27 +53,6 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) {
         output.status.success(),
         "{program} {arguments:?}: {errors}{input}"
     );
-}
-
-/// Raises the limits of the kernel's ARP and NDP tables, until the machine restarts.
-///
-/// All namespaces share these tables. Linux's default of 1,024 entries fits one LAN of 32 hosts.
-/// Beyond that, arbitrary pairs of hosts cannot reach each other, in every lab on the machine.
-pub fn raise_neighbour_limits() {
-    for family in ["ipv4", "ipv6"] {
-        for (name, needed) in [("gc_thresh3", 32_768), ("gc_thresh2", 16_384)] {
-            let path = format!("/proc/sys/net/{family}/neigh/default/{name}");
-            let raised =
-                fs::read_to_string(&path).and_then(|text| match text.trim().parse::<u32>() {
-                    Ok(limit) if limit >= needed => Ok(()),
-                    _ => fs::write(&path, needed.to_string()),
-                });
-            if let Err(error) = raised {
-                // A container cannot change them. Small labs work regardless.
-                eprintln!("{path}: {error}. For large labs, set it to {needed} on the host.");
-            }
-        }
-    }
 }
 
 /// Removes the namespaces of test processes that no longer exist, and kills whatever still runs in

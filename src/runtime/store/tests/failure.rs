@@ -137,7 +137,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn puts_stop_before_the_disk_is_full_and_removes_continue() {
     let disk = SmallDisk::mount("24m");
     let mut options = no_thresholds();
@@ -166,7 +166,7 @@ fn puts_stop_before_the_disk_is_full_and_removes_continue() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn full_store_serves_reads_and_recovers_with_space() {
     let disk = SmallDisk::mount("24m");
     let (mut fixture, opened) = Fixture::start(disk.0.path(), no_thresholds());
@@ -207,7 +207,7 @@ fn full_store_serves_reads_and_recovers_with_space() {
 }
 
 #[test]
-#[ignore = "needs root: ./tests/run"]
+#[ignore = "needs root: ./tests/run lab"]
 fn journal_damaged_while_full_requests_a_restart() {
     let disk = SmallDisk::mount("24m");
     let (mut fixture, opened) = Fixture::start(disk.0.path(), no_thresholds());

@@ -479,6 +479,7 @@ fn group_commit_keeps_order_and_needs_fewer_syncs_than_batches() {
 }
 
 #[test]
+#[ignore = "depends on real time: ./tests/run lab"]
 fn deferred_batch_waits_at_most_the_commit_delay() {
     let directory = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::open(directory.path());
