@@ -6,6 +6,6 @@ set -eu
 case "${CARGO_CRATE_NAME:-} $* " in
 # These simulate for longer than they compile.
 "scale "* | "scenario "* | "sim "*) exec "$@" ;;
-*" --test "*) exec "$@" -C opt-level=0 -C debug-assertions=off ;;
+*" --test "*) exec "$@" -C opt-level=0 -C debug-assertions=off -C overflow-checks=on ;;
 *) exec "$@" ;;
 esac
