@@ -114,6 +114,7 @@ export SOURCE_DATE_EPOCH=1
 if [ "${2:-}" = --check ]; then
     # Build scripts still compile their C sources.
     export CFLAGS=-O0 CARGO_TARGET_DIR="$PWD/target/cross/check"
+    export ZIG="$CARGO_ZIGBUILD_ZIG_PATH" CARGO_ZIGBUILD_ZIG_PATH="$PWD/image/lib/zig_check.sh"
     cargo-zigbuild check --locked --bin roundel --target "$triple" --profile board
 elif [ -n "$tests" ]; then
     # Tests unwind; and they are not flashed, so what takes longest is left out.
