@@ -201,6 +201,7 @@ fn editor_warns_before_overwriting_unseen_value() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn binary_value_round_trips() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
@@ -281,6 +282,7 @@ fn items_can_be_searched_and_paginated() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn substring_search_and_bulk_removal() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
@@ -320,6 +322,7 @@ fn substring_search_and_bulk_removal() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn page_is_full_even_with_large_values() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
@@ -342,6 +345,7 @@ fn page_is_full_even_with_large_values() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn similar_keys_are_displayed_distinctly() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);

@@ -163,6 +163,7 @@ fn interrupt_and_cancel_upload(browser: &Browser, board: &Board, local: &Path) {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn files_with_unusual_names_are_uploaded_renamed_and_removed() {
     exclusive(|| {
         let ring = Ring::open("calm-heron");

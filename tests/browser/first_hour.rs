@@ -167,6 +167,7 @@ fn owner_code_reclaims_board_claimed_by_someone_else() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn separately_claimed_board_joins_ring_from_its_page() {
     exclusive(|| {
         set_up_lan();

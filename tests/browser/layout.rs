@@ -149,6 +149,7 @@ pub const LOW_CONTRAST: &str = "
     }).map((it) => `${it.tagName} ${it.textContent.slice(0, 30)}`)";
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn page_fits_all_screen_sizes_in_light_and_dark() {
     exclusive(|| {
         let mut ring = ring_with_files();

@@ -277,6 +277,7 @@ fn join_request_is_accepted_from_page() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn join_request_is_refused_from_page() {
     exclusive(|| {
         let mut ring = claimed_ring_with_newcomer();
@@ -406,6 +407,7 @@ fn startup_problem_shows_banner_with_and_without_scripts() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn removed_board_is_not_offered_as_a_ring_to_join() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "attic"]);

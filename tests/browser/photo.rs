@@ -102,6 +102,7 @@ fn first_screen_of_camera_photos_reads_only_previews_and_fits_a_phone() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn picture_without_a_preview_is_read_whole_and_a_damaged_one_keeps_its_icon() {
     exclusive(|| {
         let (_board, browser) = open_bucket();

@@ -210,6 +210,7 @@ fn suspicion_recovery_and_leave_appear_within_a_second() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn ring_merge_appears_on_page() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);

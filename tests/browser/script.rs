@@ -91,6 +91,7 @@ fn timer_failure_on_other_board_appears_without_reload() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn edit_preserves_settings_and_backup_includes_scripts() {
     exclusive(|| {
         let code = "function wake(params, event) { ring.put('sent/' + event.key, 1) }";

@@ -152,6 +152,7 @@ fn every_action_succeeds_with_valid_arguments() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn strong_keys_support_put_get_list_and_remove() {
     let lab = Lab::new(ROUNDEL, "cp-strong", 3);
     let (node, _other) = ring_of_two(&lab);

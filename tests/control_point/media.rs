@@ -171,6 +171,7 @@ fn private_buckets_stay_hidden_and_the_server_exists_only_while_one_is_public() 
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn next_board_announces_the_server_of_an_open_ring_after_a_failure() {
     let lab = Lab::new(ROUNDEL, "cp-media-takeover", 4);
     let start = |at| Node::start_configured(&lab, at, &format!("n{at}"), "open = true\n");

@@ -411,6 +411,7 @@ fn burn(board: &Daemon) {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn lock_timer_claim_is_released_when_run_cannot_start() {
     keyed(|board| {
         burn(board);

@@ -16,7 +16,7 @@ use crate::crash_point::{self, CrashPoint};
 /// Number of writes in the workload.
 const WRITES: usize = 50;
 /// Number of crash points tried without ROUNDEL_LONG.
-const POINTS_IN_CI: usize = 50;
+const POINTS_IN_CI: usize = 25;
 
 /// Runs the workload under strace. Returns true if it ran to completion.
 fn run_workload(data: &Path, strace: &[&str], model: &mut StoreModel, second_run: bool) -> bool {

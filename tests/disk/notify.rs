@@ -88,6 +88,7 @@ fn dead_disk_is_reported() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn only_board_reports_its_own_dead_disk() {
     in_rings(&[1], |home, card, inbox| {
         card.cut_power();
@@ -148,6 +149,7 @@ fn ring_that_uploads_have_filled_is_reported_by_every_board() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn stopped_backup_is_reported_until_more_than_a_lock_is_written() {
     in_rings(&[2, 3], |home, _, inbox| {
         notify(home, 0, &["expect", "ring:album", "20s"]);

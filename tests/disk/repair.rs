@@ -194,6 +194,7 @@ fn every_crash_point_of_repairing_corrupt_journal_keeps_valid_records() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn every_crash_point_of_repairing_torn_journal_loses_only_torn_write() {
     let counted = |stats: &str| stats.contains("counters");
     let (mut store, points) = isolated(|| {

@@ -32,6 +32,7 @@ fn cargo_install(home: &Path, options: &[&str]) -> Output {
 
 /// An unknown feature stops Cargo after it has chosen the package, and before it builds anything.
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn cargo_install_chooses_the_right_package() {
     let home = tempfile::tempdir().expect("a directory");
     let output = cargo_install(home.path(), &["--features", "none-such"]);

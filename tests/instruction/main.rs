@@ -52,11 +52,12 @@ fn has_counts() -> bool {
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "a release build is counted: ./tests/run instruction"
-)]
 fn hot_paths_cost_the_instructions_that_are_kept() {
+    let is_release = !std::hint::black_box(roundel_base::HAS_ASSERTIONS);
+    assert!(
+        is_release,
+        "a release build is counted: ./tests/run instruction"
+    );
     if count::run_if_child() {
         return;
     }

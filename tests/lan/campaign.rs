@@ -37,6 +37,7 @@ fn hold_fault(duration: Duration) {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn kills_under_load_lose_no_acknowledged_put() {
     let cycles = if wait::is_long() { 200 } else { 20 };
     let lab = Lab::new(ROUNDEL, "kills", 5);
@@ -65,6 +66,7 @@ fn kills_under_load_lose_no_acknowledged_put() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn paused_board_serves_soon_after_resuming() {
     let lab = Lab::new(ROUNDEL, "pauses", 5);
     let nodes = form_five(&lab);
@@ -253,6 +255,7 @@ fn ring_forms_with_80_percent_multicast_loss() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
     let lab = Lab::new(ROUNDEL, "switch", 5);
     let switch = lab.switch(FaultPlan {

@@ -136,9 +136,10 @@ fn no_board_is_declared_offline_while_all_cores_are_busy() {
 }
 
 #[test]
-fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
-    let lab = Lab::new(ROUNDEL, "idle", BOARDS);
-    let nodes = ring::form(&lab, 0..BOARDS);
+fn idle_ring_costs_little_and_writes_nothing() {
+    let boards = if wait::is_long() { BOARDS } else { 5 };
+    let lab = Lab::new(ROUNDEL, "idle", boards);
+    let nodes = ring::form(&lab, 0..boards);
     nodes[0].put("key", "value").expect("the ring is whole");
     let usage = || -> Vec<Usage> { nodes.iter().map(|node| node.usage()).collect() };
     // A board records its first comparison with each of the others, and a round of those takes
@@ -165,15 +166,15 @@ fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
     wait::holds("nobody ends", duration, Duration::from_secs(1), || Ok(()));
     let (after, elapsed) = (usage(), start.elapsed());
     let cpu = |index: usize| (after[index].cpu - before[index].cpu).as_secs_f64();
-    let cpu_max = (0..BOARDS).map(cpu).fold(0.0, f64::max) / elapsed.as_secs_f64() * 100.0;
+    let cpu_max = (0..boards).map(cpu).fold(0.0, f64::max) / elapsed.as_secs_f64() * 100.0;
     let cpu_mean =
-        (0..BOARDS).map(cpu).sum::<f64>() / BOARDS as f64 / elapsed.as_secs_f64() * 100.0;
+        (0..boards).map(cpu).sum::<f64>() / boards as f64 / elapsed.as_secs_f64() * 100.0;
     let most = |of: fn(&Usage) -> u64| after.iter().map(of).max().expect("there are nodes");
     let (rss_max, anon_max) = (most(|it| it.rss_bytes), most(|it| it.anon_bytes));
     let written = |index: usize| after[index].write_bytes - before[index].write_bytes;
-    let written_max = (0..BOARDS).map(written).max().expect("there are nodes");
+    let written_max = (0..boards).map(written).max().expect("there are nodes");
     println!(
-        "an idle node of 30 over {elapsed:?}: {:.1} MB resident at most ({:.1} MB of it no \
+        "an idle node of {boards} over {elapsed:?}: {:.1} MB resident at most ({:.1} MB of it no \
          file's), {cpu_mean:.2} % of a core in the mean and {cpu_max:.2} % at most, \
          {written_max} bytes written at most",
         rss_max as f64 / 1e6,

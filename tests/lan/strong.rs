@@ -286,6 +286,7 @@ fn watch_survives_crash_of_its_board() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn graceful_leader_stop_does_not_interrupt_writes() {
     for boards in [2, 3] {
         let lab = Lab::new(ROUNDEL, &format!("strong-stop-{boards}"), boards);

@@ -29,6 +29,7 @@ fn boto3_gets_the_answers_that_s3_gives() {
 
 /// Freeing takes a minute, so the upload that measures memory shares this ring.
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn huge_chunk_needs_flat_memory_and_unused_space_comes_back() {
     let lab = Site::lab("s3-space");
     let site = Site::start(&lab, "tombstone_age_s = 30");
@@ -61,6 +62,7 @@ fn wait_for_listing(lister: &mut Process, results: &[&str]) {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn listing_of_2500_keys_across_kills_is_whole_or_503() {
     let lab = Site::lab("s3-listing");
     let mut site = Site::start(&lab, "");

@@ -163,6 +163,7 @@ fn lftp_a_mac_and_an_extension_get_what_they_mean() {
 }
 
 #[test]
+#[ignore = "a further variant: ./tests/run --long"]
 fn one_key_holds_hundreds_of_locks_and_moves_a_folder_of_many_pages() {
     let lab = Site::lab("dav-many");
     let files = std::env::var_os("ROUNDEL_LONG").map_or(1_050, |_| 10_050);

@@ -40,6 +40,7 @@ cases! {
     failing_disk_is_read_and_moved,
     new_card_repairs_the_old_disk_with_consent,
     new_card_takes_over_the_store_on_its_disk,
+    #[ignore = "./tests/run --long"]
     dead_disk_is_replaced_with_the_same_card,
     old_copy_that_is_unpacked_over_a_store_is_noticed,
     vanished_blocks_come_back,

@@ -240,6 +240,7 @@ fn lone_write_survives_damage_that_hides_the_partition() {
 }
 
 #[test]
+#[ignore = "simulates every second of a month: ./tests/run --long"]
 fn blocks_of_a_lost_record_stay_for_thirty_days() {
     let mut world = filled(1);
     lose_record(&mut world, 0, &file_key(0));
