@@ -13,7 +13,8 @@ restore() {
     done
 }
 trap restore EXIT
-trap 'exit 130' HUP INT TERM
+# A second signal must not interrupt the clean-up.
+trap "trap '' HUP INT TERM; exit 130" HUP INT TERM
 
 for table in /proc/sys/net/ipv4/neigh/default /proc/sys/net/ipv6/neigh/default; do
     for limit in gc_thresh3=32768 gc_thresh2=16384; do
