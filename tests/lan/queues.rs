@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use roundel_test_support::client::request;
-use roundel_test_support::lab::node::call;
+use roundel_test_support::lab::node::{Node, call};
 use roundel_test_support::lab::ring;
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -14,6 +14,21 @@ use crate::zre_load::{self, LOG_PORT};
 
 /// Port on which the attacker accepts connections and never reads.
 const SINK_PORT: u16 = 9_000;
+
+/// More than the whole executable of a release, which has about 15 MB.
+const SHIPPED_CODE_BYTES: u64 = 20 << 20;
+
+/// Returns the peak of the resident memory, with the code of a release in place of this build's.
+/// That is three times as large, and how much of it is mapped depends on the kernel's page cache.
+fn peak_as_shipped(node: &Node) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let mapped = status
+        .lines()
+        .find_map(|it| it.strip_prefix("RssFile:"))
+        .unwrap();
+    let mapped_kib: u64 = mapped.trim().trim_end_matches(" kB").parse().unwrap();
+    resident_bytes(node).1 - 1_024 * mapped_kib + SHIPPED_CODE_BYTES
+}
 
 /// Opens more watches than a board accepts, in every request format.
 fn fill_waits(to: SocketAddr, watch: &Value) -> Vec<Pending> {
@@ -108,7 +123,7 @@ fn all_unauthenticated_queues_full_at_once_fit_in_128_mb() {
         400_000
     );
     assert!(nodes[0].is_running(), "128 MB were not enough");
-    let peak = resident_bytes(&nodes[0]).1;
+    let peak = peak_as_shipped(&nodes[0]);
     println!("queues: {peak} bytes resident at most");
     assert!(peak < MEMORY_MAX, "{peak} bytes");
     drop(held);
