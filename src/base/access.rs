@@ -116,7 +116,7 @@ pub enum Refusal {
     Stranger,
     /// The client is unauthenticated, and the call needs more than a ring grants to a trusted LAN.
     #[error(
-        "this needs credentials, even on the LAN; use --key FILE, or run it on the board itself"
+        "this needs credentials; run it on the board itself, or use --key FILE if there is a key"
     )]
     Trust,
     /// The client is unauthenticated and outside the LAN that the ring trusts.

@@ -126,10 +126,12 @@ impl Description {
     ///
     /// The document depends only on `node`, `name` and the software version.
     pub fn of_board(node: &Id, name: &Name) -> Self {
+        // Lists of devices show only this. It has at most 63 characters (UDA 2.0 §2.3).
+        let friendly_name = format!("roundel storage ({:.45})", name.as_str());
         let device = |device_type, udn, devices| Device {
             device_type,
-            friendly_name: name.to_string(),
-            model_description: "Finds its neighbours, forms a ring, keeps data".to_owned(),
+            friendly_name: friendly_name.clone(),
+            model_description: "Replicated store of keys and files".to_owned(),
             model_name: "roundel".to_owned(),
             model_number: env!("CARGO_PKG_VERSION").to_owned(),
             udn,
@@ -414,7 +416,7 @@ mod tests {
         for part in [
             "<deviceType>urn:roundel-org:device:RingNode:1</deviceType>",
             "<deviceType>urn:cybergarage-org:device:round:1</deviceType>",
-            "<friendlyName>kitchen</friendlyName>",
+            "<friendlyName>roundel storage (kitchen)</friendlyName>",
             "xmlns=\"urn:schemas-upnp-org:device-1-0\"",
             "<major>1</major>",
             "<presentationURL>/presentation</presentationURL>",

@@ -29,6 +29,7 @@ async fn control_point_finds_every_board_and_reads_a_value_from_each() {
     for location in search(&ring) {
         let device = Device::from_url(location.parse().unwrap()).await.unwrap();
         assert_eq!(device.device_type().to_string(), DEVICE_TYPE);
+        assert!(device.friendly_name().starts_with("roundel storage ("));
         names.insert(device.friendly_name().to_owned());
         assert_describes_every_action(&device).await;
 

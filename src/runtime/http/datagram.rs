@@ -3,7 +3,7 @@
 //! The driver owns the socket. Each datagram must be answered in its own task, because a response
 //! may wait for other boards or for the reply delay of ring messages. In a keyed cluster an
 //! unauthenticated client, whose address may be spoofed, gets no more bytes than it sent: a larger
-//! response is replaced by a 413, then by a bare status, then by nothing. A datagram that exceeds
+//! response is replaced by a 413, then by shorter ones, then by nothing. A datagram that exceeds
 //! the quota of its source is dropped.
 //!
 //! Rate limits alone would reduce a reflection attack, but not prevent it.
@@ -211,8 +211,8 @@ pub async fn answer_datagram<B: Backend>(
     outgoing
 }
 
-/// Encodes a response within the size limit. Falls back to a 413, then to a bare status, then to
-/// nothing.
+/// Encodes a response within the size limit. Falls back to a 413, then to a status with a few words
+/// of advice, then to a bare status, then to nothing.
 fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseLimits) -> Outgoing {
     telemetry::count_http(true, answer.status);
     let (post, later) = (answer.post.clone().map(Box::new), answer.later.clone());
@@ -229,7 +229,14 @@ fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseL
     let (seal, body) = (answer.seal.clone(), answer.body.clone());
     let fits = |bytes: &Vec<u8>| bytes.len() <= bytes_max;
     let without_vts = service.without_vts(&answer);
-    let bytes = Some(emit(answer, limits.is_head))
+    let whole = emit(answer, limits.is_head);
+    let advice = match whole.len() {
+        length @ ..=limit::DATAGRAM_BYTES_MAX if status < 400 => {
+            format!("use TCP, or pad the request to {length} bytes")
+        }
+        _ => "use TCP".to_owned(),
+    };
+    let bytes = Some(whole)
         .filter(fits)
         .or_else(|| Some(emit(without_vts?, limits.is_head)).filter(fits))
         .or_else(|| {
@@ -242,7 +249,9 @@ fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseL
         })
         .or_else(|| {
             let status = if status < 400 { 413 } else { status };
-            Some(emit(Answer::new(status, "", ""), false)).filter(fits)
+            let bodies = [advice, "use TCP".to_owned(), String::new()].into_iter();
+            let mut answers = bodies.map(|it| emit(Answer::new(status, "", it), limits.is_head));
+            answers.find(fits)
         });
     Outgoing {
         answer: bytes.map(Bytes::from),

@@ -19,6 +19,10 @@ use crate::{Backend, Failure, Service};
 
 pub(super) const FEED: &str = "/presentation/events";
 
+/// A control point cannot present credentials.
+const UPNP_REFUSED: &str = "this ring is private, so UPnP clients on other machines cannot use it; \
+    its owner can change that under Access on the web page";
+
 impl<B: Backend> Service<B> {
     /// Checks a request against the rules of a private ring.
     ///
@@ -31,8 +35,10 @@ impl<B: Backend> Service<B> {
             return refuse(401, proxy::NEEDS_CREDENTIALS);
         }
         match self.check_privacy(caller, is_confidential(request)) {
-            Err(denial) if !is_public(request) => refuse(401, denial.to_string()),
-            _ => Ok(()),
+            Err(_) if is_public(request) => Ok(()),
+            Err(_) if request.target.starts_with("/service/") => refuse(401, UPNP_REFUSED),
+            Err(denial) => refuse(401, denial.to_string()),
+            Ok(()) => Ok(()),
         }
     }
 

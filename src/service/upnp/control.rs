@@ -11,7 +11,7 @@ use base64::Engine;
 use serde_json::value::RawValue;
 use ssdp_client::URN;
 
-use roundel_base::access::{Caller, Scope};
+use roundel_base::access::{Access, Caller, Scope};
 use roundel_wire::jsonrpc::{Code, Json, Message, Request as RpcRequest};
 use roundel_wire::soap::{self, Call, SoapError};
 use roundel_wire::xml::XmlError;
@@ -141,7 +141,7 @@ impl<B: Backend> Service<B> {
         let document = to_rpc_request(service, action, &call.arguments)?;
         let outcome = match Message::parse(document.as_bytes()) {
             Ok(Message::Single(Ok(request))) => {
-                self.check_soap_writes(&request)?;
+                self.check_rights(&request, caller)?;
                 self.run_here(&request, &caller.into()).await
             }
             // Only the nesting depth has not been validated yet.
@@ -159,19 +159,39 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// Refuses a request that would change something, unless `soap_writes` is set.
-    fn check_soap_writes(&self, request: &RpcRequest<'_>) -> Result<(), UpnpError> {
-        let changes = self
-            .resolve(&request.method)
-            .is_some_and(|callee| callee.scope() > Scope::Read);
-        match changes && !self.env().entrance.soap_writes {
-            true => refused(
-                code::NOT_AUTHORIZED,
-                "writes over SOAP are disabled on this board; set soap_writes = true, or use \
-                 JSON-RPC",
-            ),
-            false => Ok(()),
-        }
+    /// Refuses a request that would change something, unless the caller may and `soap_writes` is
+    /// set. A control point cannot present a key, so the reason names what its user can do.
+    fn check_rights(&self, request: &RpcRequest<'_>, caller: Caller) -> Result<(), UpnpError> {
+        let callee = self.resolve(&request.method);
+        let needed = callee.map_or(Scope::Read, |callee| callee.scope());
+        let reason = match caller {
+            _ if needed == Scope::Read => return Ok(()),
+            _ if needed <= self.granted_scope(caller) && self.env().entrance.soap_writes => {
+                return Ok(());
+            }
+            _ if needed <= self.granted_scope(caller) => {
+                "writes over SOAP are disabled on this board; set soap_writes = true in its \
+                 configuration file, and restart it"
+            }
+            Caller::Stranger { .. } if needed == Scope::Admin => {
+                "a UPnP client on another machine may not change the ring's boards; run `roundel \
+                 join` or `roundel leave` on the board itself, or use the web page as its owner"
+            }
+            Caller::Stranger { .. } if self.keys().access == Access::Keyed => {
+                "on a confirmed ring, a UPnP client on another machine can only read; to write, \
+                 create a webhook under Access on the web page, and request its URL"
+            }
+            Caller::Stranger { .. } => {
+                "only clients on this board's LAN may write; connect from there"
+            }
+            Caller::Loopback(_) => {
+                "the setting `loopback` does not allow this for local clients; change it, and set \
+                 soap_writes = true"
+            }
+            // The method names the scope that a token lacks.
+            _ => return Ok(()),
+        };
+        refused(code::NOT_AUTHORIZED, reason)
     }
 
     pub(super) fn soap_answer(&self, status: u16, text: String) -> Answer {

@@ -218,3 +218,22 @@ async fn forgeable_source_address_does_not_count_as_local() {
     }
     assert_eq!(harness.writes(), 3);
 }
+
+#[tokio::test]
+async fn get_whose_response_is_larger_succeeds_with_the_advised_padding() {
+    let harness = keyed_harness();
+    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
+    let request = rpc_request(&get(1, "a"));
+    let send = async |bytes: &Bytes| {
+        let answer = send_datagram(&harness, bytes).await.answer.unwrap();
+        String::from_utf8(answer.to_vec()).unwrap()
+    };
+    let refusal = send(&datagram(&request, &[])).await;
+    let (_, advice) = refusal
+        .split_once("use TCP, or pad the request to ")
+        .expect(&refusal);
+    let wanted: usize = advice.trim_end_matches(" bytes").parse().unwrap();
+    let padding = "x".repeat(wanted.saturating_sub(datagram(&request, &[("Pad", "")]).len()));
+    let answer = send(&datagram(&request, &[("Pad", &padding)])).await;
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+}

@@ -221,6 +221,38 @@ async fn soap_changes_nothing_unless_it_is_configured() {
 }
 
 #[tokio::test]
+async fn soap_refusal_names_a_step_that_the_user_of_a_control_point_can_take() {
+    let put = "<Key>a</Key><Value>1</Value><ValueBytes></ValueBytes><Consistency></Consistency>";
+    let (put, leave) = (("Bucket", "Put", put), ("Ring", "Leave", "<Mode></Mode>"));
+    for (access, soap_writes, (service, action, arguments), step) in [
+        (Access::Provisional, false, put, "soap_writes = true"),
+        (Access::Keyed, false, put, "webhook"),
+        (Access::Keyed, true, put, "webhook"),
+        (Access::Open, false, leave, "on the board itself"),
+        (Access::Open, true, leave, "on the board itself"),
+    ] {
+        let harness = harness_with(access, None, move |env| {
+            env.entrance.soap_writes = soap_writes;
+            env.entrance.on_link = std::sync::Arc::new(|_| true);
+        });
+        let kind = format!("urn:roundel-org:service:{service}:1");
+        let body = format!(
+            "<s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\"><s:Body>\
+             <u:{action} xmlns:u=\"{kind}\">{arguments}</u:{action}></s:Body></s:Envelope>"
+        );
+        let named = format!("\"{kind}#{action}\"");
+        let fields = [("Content-Type", "text/xml"), ("SOAPACTION", named.as_str())];
+        let path = format!("/service/{}/control", service.to_lowercase());
+        let answer = harness
+            .handle(&request("POST", &path, &fields, &body))
+            .await;
+        let text = String::from_utf8_lossy(&answer.body);
+        assert!(text.contains(">606<") && text.contains(step), "{text}");
+        assert!(!text.contains("--key") && harness.writes() == 0, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn keyed_cluster_replies_only_to_an_unauthenticated_clients_own_address() {
     let harness = keyed_harness();
     let reply_to_request = |to: &str| {
