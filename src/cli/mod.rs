@@ -76,7 +76,8 @@ board on this machine (127.0.0.1:38400), the ring of `roundel login`, or else se
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable (retry later), 5 \
 unauthorised, 6 condition not met or lock lost.";
 
-/// A replicated store of files and keys for Raspberry Pis that needs no configuration.
+/// A replicated store of files and keys for Raspberry Pis. It needs no configuration: boards find
+/// each other by UPnP, and answer any UPnP control point.
 #[derive(Debug, Parser)]
 #[command(name = "roundel", version, after_help = AFTER_HELP, max_term_width = 100)]
 pub struct Cli {

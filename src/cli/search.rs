@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::client::target;
+use super::client::{rings, target};
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note, table};
 use roundel_base::endpoint::Name;
@@ -38,7 +38,7 @@ pub struct Args {
     pub(super) json: bool,
 }
 
-/// Lists every board that replies, sorted by cluster name.
+/// Lists every board that replies, sorted by cluster name and ring.
 ///
 /// # Errors
 /// Fails if the search cannot be sent, and with "unavailable" if there is no reply.
@@ -47,8 +47,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return run_all(&args, out).await;
     }
     let cluster = args.cluster.as_ref().map(Name::as_str);
-    let mut found = target::discover(&args.interfaces, cluster).await?;
-    found.sort_by(|a, b| (&a.cluster, a.id).cmp(&(&b.cluster, b.id)));
+    let found = target::discover(&args.interfaces, cluster).await?;
     if found.is_empty() {
         return Err(Failure::new(
             Kind::Unavailable,
@@ -56,24 +55,43 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             "start a board with `roundel run`, or check the network with `roundel doctor`",
         ));
     }
+    let rings = rings::group(&found).await;
+    let boards = rings
+        .iter()
+        .flat_map(|ring| ring.boards.iter().map(|it| (it, &ring.key)));
     if args.json {
-        for board in &found {
-            let line = serde_json::to_string(board).expect("a discovered board serializes to JSON");
-            writeln!(out, "{line}")?;
+        for (board, ring) in boards {
+            let line = serde_json::to_string(&Row { board, ring });
+            writeln!(
+                out,
+                "{}",
+                line.expect("a discovered board serializes to JSON")
+            )?;
         }
         return Ok(());
     }
-    let header = ["CLUSTER", "ID", "ADDRESS"].map(str::to_owned).to_vec();
-    let rows = found.iter().map(|board| {
+    let header = ["CLUSTER", "ID", "ADDRESS", "RING"]
+        .map(str::to_owned)
+        .to_vec();
+    let rows = boards.map(|(board, ring)| {
         vec![
             escaped(&board.cluster),
             board.id.short(),
             format!("http://{}", board.address),
+            escaped(&format!("{:.8}", ring.as_deref().unwrap_or("-"))),
         ]
     });
     let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
     write!(out, "{}", table(&rows, out.paint))?;
     Ok(())
+}
+
+/// A board in the output.
+#[derive(Serialize)]
+struct Row<'a> {
+    #[serde(flatten)]
+    board: &'a target::Found,
+    ring: &'a Option<String>,
 }
 
 /// A UPnP device in the output.

@@ -42,6 +42,8 @@ pub(crate) struct Board {
 pub(crate) struct Login {
     /// The board that answered last comes first.
     pub(crate) boards: Vec<Board>,
+    /// The ring's cluster name, once a board has reported it.
+    pub(crate) cluster: Option<String>,
     pub(crate) token: Option<String>,
     /// The token's name, if it was created for this login.
     pub(crate) name: Option<String>,
@@ -142,10 +144,12 @@ impl Login {
                 // A board that has left knows no others.
                 Some((Ok(state), board, client)) if !state.cluster.nodes.is_empty() => {
                     let boards = self.updated(board, &state);
-                    if boards != self.boards {
+                    let cluster = Some(state.cluster.name);
+                    if boards != self.boards || cluster != self.cluster {
                         // The old list still works, so a read-only file is no error.
                         let _ = Login {
                             boards,
+                            cluster,
                             ..self.clone()
                         }
                         .save();

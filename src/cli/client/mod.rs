@@ -16,6 +16,7 @@ pub mod fleet;
 pub(crate) mod item;
 pub(crate) mod login;
 pub mod pages;
+pub(crate) mod rings;
 pub mod rpc;
 pub mod shape;
 pub mod target;

@@ -16,6 +16,12 @@ pub struct NodeRef {
     pub address: Option<String>,
 }
 
+/// Returns whether a result of `get_node_state` says that the board waits to be accepted.
+pub(crate) fn is_waiting_to_join(node_state: &serde_json::value::RawValue) -> bool {
+    let state = serde_json::from_str::<serde_json::Value>(node_state.get());
+    state.is_ok_and(|it| it["waiting_to_join"] == true)
+}
+
 /// The result of `get_node_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeState {

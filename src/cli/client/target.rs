@@ -1,20 +1,20 @@
 //! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the board on this machine,
 //! the stored login, or one found over SSDP.
 //!
-//! The network is only searched if no board responds on this machine. If boards of several clusters
-//! reply, the user has to choose.
+//! The network is only searched if no board responds on this machine. If several rings reply, the
+//! login or the cluster key selects one. Otherwise the user has to choose.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Once;
 use std::time::Duration;
 
-use serde::Serialize;
 use tokio::net::TcpStream;
 
 use super::args::ClientArgs;
 use super::credential::Credential;
 use super::login::{Board, Login};
+pub use super::rings::{Found, choose};
 use super::rpc::Client;
 use super::tls::Tls;
 use crate::failure::{Failure, Kind};
@@ -32,27 +32,18 @@ const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long replies to a search are collected: MX 1, plus a margin for a slow network.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
-/// A board that replied to a search.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Found {
-    /// The board's id.
-    pub id: Id,
-    /// The board's cluster name.
-    pub cluster: String,
-    /// The address on which the board serves.
-    pub address: SocketAddr,
-}
-
 /// Returns a client for the board that the arguments and the environment select.
 ///
 /// # Errors
-/// Fails if a host name does not resolve, no board replies, or boards of several clusters reply.
+/// Fails if a host name does not resolve, no board replies, or several rings do.
 pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     let Some(login) = Login::load(args)? else {
         return connect_anew(args).await;
     };
-    if args.cluster.is_some() || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
-        let address = connect_anew(args).await?.address();
+    let cluster = args.cluster.as_ref().map(|name| name.as_str());
+    let is_other_cluster = cluster.is_some() && cluster != login.cluster.as_deref();
+    if is_other_cluster || args.node.as_ref().is_some_and(|it| !it.is_empty()) {
+        let address = connect_among(args, &login.boards).await?.address();
         return match login.identify(address).await {
             Some(board) => login.client(board),
             None => client(args, address),
@@ -86,6 +77,11 @@ async fn has_local_board() -> bool {
 
 /// Like [`connect`], but ignores the stored login.
 pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
+    connect_among(args, &[]).await
+}
+
+/// Like [`connect_anew`], but a search prefers the `known` boards.
+async fn connect_among(args: &ClientArgs, known: &[Board]) -> Result<Client, Failure> {
     if let Some(node) = args.node.as_deref().filter(|node| !node.is_empty()) {
         let address = resolve(node).await?;
         let client = client_anew(args, address)?;
@@ -112,8 +108,12 @@ pub(crate) async fn connect_anew(args: &ClientArgs) -> Result<Client, Failure> {
         ),
         false => failure,
     })?;
-    let pinned = found.iter().find(|board| args.tls.pins(&board.id));
-    let address = pinned.map_or_else(|| choose(&found), |board| Ok(board.address))?;
+    let is_named =
+        |it: &&Found| args.tls.pins(&it.id) || known.iter().any(|board| board.id == it.id);
+    let address = match found.iter().find(is_named) {
+        Some(board) => board.address,
+        None => super::rings::select(&found, args).await?,
+    };
     client_anew(args, address)
 }
 
@@ -212,39 +212,6 @@ fn split(text: &str) -> Result<(&str, u16), Failure> {
         None => PORT_DEFAULT,
     };
     Ok((host, port))
-}
-
-/// Chooses any of the discovered boards, provided that all belong to one cluster.
-///
-/// # Errors
-/// Fails if no board replied, or boards of several clusters did.
-pub fn choose(found: &[Found]) -> Result<SocketAddr, Failure> {
-    let mut clusters: BTreeMap<&str, SocketAddr> = BTreeMap::new();
-    for board in found {
-        clusters.entry(&board.cluster).or_insert(board.address);
-    }
-    let mut each = clusters.iter();
-    match (each.next(), each.next()) {
-        (None, _) => Err(Failure::new(
-            Kind::Unavailable,
-            "no board was found on this machine or on the LAN",
-            "start a board with `roundel run`, specify one with --node HOST:PORT, or check the \
-             network with `roundel doctor`",
-        )),
-        (Some((_, address)), None) => Ok(*address),
-        _ => {
-            let list = clusters
-                .iter()
-                .map(|(name, address)| format!("{name} (at {address})"))
-                .collect::<Vec<_>>()
-                .join(", ");
-            Err(Failure::new(
-                Kind::Failed,
-                format!("found boards with different cluster names: {list}"),
-                "choose a ring with --cluster NAME, or a board with --node HOST:PORT",
-            ))
-        }
-    }
 }
 
 /// Searches for boards over SSDP on `interfaces`, or as the system routes if that is empty.

@@ -23,7 +23,8 @@ pub(super) fn findings(report: &DiscoveryReport, named: &[String]) -> Vec<Findin
     if let Some(finding) = check_route(report, named) {
         findings.push(finding);
     }
-    findings.extend(check_port(&report.port_holders));
+    let is_blocked = chosen().any(|one| one.links.iter().any(|it| it.error.is_some()));
+    findings.extend(check_port(&report.port_holders, is_blocked));
     findings.extend(check_firewall(&report.firewall));
     findings
 }
@@ -154,8 +155,8 @@ fn check_route(report: &DiscoveryReport, named: &[String]) -> Option<Finding> {
     }
 }
 
-/// Reports other programs on port 1900. Sharing that port is common.
-fn check_port(holders: &[PortHolder]) -> Option<Finding> {
+/// Reports other programs on port 1900. Sharing that port is common, unless SSDP `is_blocked`.
+fn check_port(holders: &[PortHolder], is_blocked: bool) -> Option<Finding> {
     let others = holders
         .iter()
         .filter(|holder| holder.program.as_deref() != Some(OWN_PROGRAM));
@@ -169,6 +170,12 @@ fn check_port(holders: &[PortHolder]) -> Option<Finding> {
     names.dedup();
     if names.is_empty() {
         return None;
+    }
+    if is_blocked {
+        return Some(Finding::bad(
+            format!("port 1900 is held by {}", format_list(names)),
+            "stop that program, or configure it to share the port",
+        ));
     }
     Some(Finding::odd(
         format!("port 1900 is shared with {}", format_list(names)),
@@ -366,8 +373,10 @@ mod tests {
             uid: 7,
             program: program.map(str::to_owned),
         };
-        assert!(check_port(&[holder(Some("roundel"))]).is_none());
-        let found = check_port(&[holder(Some("minidlnad")), holder(None)])
+        assert!(check_port(&[holder(Some("roundel"))], false).is_none());
+        let held = check_port(&[holder(Some("minidlnad"))], true).unwrap();
+        assert!(held.level == Level::Bad && held.found.ends_with("held by minidlnad"));
+        let found = check_port(&[holder(Some("minidlnad")), holder(None)], false)
             .unwrap()
             .found;
         assert!(found.contains("a program of user 7, minidlnad"), "{found}");

@@ -56,6 +56,7 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
             id,
             address: client.address(),
         }],
+        cluster: None,
         name: created.is_some().then_some(name),
         token: created.or(given),
     };

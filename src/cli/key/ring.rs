@@ -1,7 +1,7 @@
 //! `roundel key show`, `rotate`, `revoke`, `accept` and `confirm`: query and change the cluster key
 //! through a board.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::client::args::ClientArgs;
 use crate::client::rpc;
-use crate::client::shape::ClusterState;
+use crate::client::shape::{ClusterState, is_waiting_to_join};
 use crate::client::target;
 use crate::failure::Failure;
 use crate::nodes;
@@ -206,6 +206,7 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     }
     let mut previous_state = None;
     if method == CONFIRM {
+        warn_if_waiting(&mut board).await?;
         let before = board.call(KEY_STATE, &json!({})).await?;
         previous_state = serde_json::from_str::<KeyState>(before.get()).ok();
         // Send the fingerprint, so that a board that joins meanwhile is not confirmed without the
@@ -236,6 +237,21 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         note(&advice);
     }
     Ok(())
+}
+
+/// Warns before a board that waits for a ring is confirmed, and asks if there is a terminal.
+async fn warn_if_waiting(board: &mut rpc::Client) -> Result<(), Failure> {
+    if !is_waiting_to_join(&board.call("get_node_state", &json!({})).await?) {
+        return Ok(());
+    }
+    note(
+        "this board is waiting to join another ring, and stops waiting once it is confirmed; if \
+         that ring is yours, run `roundel key accept` there instead",
+    );
+    match stdin().is_terminal() && stderr().is_terminal() {
+        true => crate::remove::ask("Make it a separate ring?"),
+        false => Ok(()),
+    }
 }
 
 /// Prints the result of a key method, as JSON or as text.
@@ -314,11 +330,7 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
         (None, None) => {}
     }
     if state.window_s > 0 {
-        writeln!(
-            out,
-            "pairing: boards without the cluster key can join for another {} s",
-            state.window_s
-        )?;
+        writeln!(out, "pairing: new boards join by themselves")?;
     }
     if let Some(previous) = &state.previous {
         let kid = escaped(&previous.kid);

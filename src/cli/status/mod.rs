@@ -59,7 +59,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
     let mut evidence: Evidence = serde_json::from_str(results[2].get()).map_err(malformed)?;
     let health = client.call_as("_get_health", &serde_json::json!({})).await;
-    evidence.has_alerts = health.is_ok_and(|it: serde_json::Value| it["alerts"].is_array());
+    let health: serde_json::Value = health.unwrap_or_default();
+    evidence.has_alerts = health["alerts"].is_array();
+    let mut alerts = health["alerts"].as_array().into_iter().flatten();
+    evidence.is_board_waiting = alerts.any(|it| it["kind"] == "board_waiting");
+    evidence.is_waiting = crate::client::shape::is_waiting_to_join(&results[0]);
     evidence.kept = data.iter().flat_map(DataState::kept).collect();
     evidence.verified = data.as_ref().map(DataState::verified);
     for line in status_lines(&node, &cluster, &stats, &files, &evidence, out.paint) {
@@ -118,6 +122,12 @@ struct Evidence {
     /// The board lists the problems of files itself, so their figures are shown without a verdict.
     #[serde(skip)]
     has_alerts: bool,
+    /// This board or another waits to be accepted.
+    #[serde(skip)]
+    is_board_waiting: bool,
+    /// This board waits. To confirm it would make it a separate ring.
+    #[serde(skip)]
+    is_waiting: bool,
 }
 
 fn status_lines(
@@ -138,7 +148,11 @@ fn status_lines(
         format_ms(stats.uptime_ms),
         at.map(|at| format!(", at http://{at}")).unwrap_or_default(),
     )];
-    lines.push(format!("{:<15} {}", "Ring", ring(node, state, paint)));
+    lines.push(format!(
+        "{:<15} {}",
+        "Ring",
+        ring(node, state, evidence, paint)
+    ));
     lines.push(format!(
         "{:<15} {}",
         "Replicated",
@@ -149,7 +163,8 @@ fn status_lines(
     for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
         *severity = Severity::Normal;
     }
-    if files.has_files() && state.cluster.access.as_deref() == Some("provisional") {
+    let is_provisional = state.cluster.access.as_deref() == Some("provisional");
+    if files.has_files() && is_provisional && !evidence.is_waiting {
         let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
         about_files.push((Severity::Warning, text.to_owned()));
     }
@@ -167,8 +182,13 @@ fn status_lines(
     lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
-    lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
-    lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
+    if evidence.is_waiting {
+        let text = "provisional: anyone on this LAN can read and write until this board has joined";
+        lines.push(format!("{:<15} {}", "Access", paint.warn(text)));
+    } else {
+        lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
+        lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
+    }
     lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
     let verified = evidence.verified.iter().map(|it| ("Verified", it));
     let data = verified.chain(evidence.kept.iter().map(|it| ("Kept", it)));
@@ -177,6 +197,12 @@ fn status_lines(
         let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
+    lines.extend(problem_lines(stats, paint));
+    lines
+}
+
+fn problem_lines(stats: &NodeStats, paint: Paint) -> Vec<String> {
+    let mut lines = Vec::new();
     let mut problems = stats.problems.iter();
     match problems.next() {
         None => lines.push(format!("{:<15} {}", "Problems", paint.good("none"))),
@@ -279,7 +305,7 @@ fn describe_state(state: &str) -> String {
     text.to_owned()
 }
 
-fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
+fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Paint) -> String {
     // A board that was out of its ring while the cluster key was replaced finds no neighbours, so
     // add a hint about the key.
     let key = match state.cluster.access.as_deref() {
@@ -322,6 +348,9 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
         escaped(&node.cluster)
     );
     match (offline.is_empty(), state.cluster.settled) {
+        (true, _) if evidence.is_board_waiting => {
+            format!("{all}; {}", paint.warn("a board is waiting to be accepted"))
+        }
         (false, _) => format!(
             "{all}; {}",
             paint.warn(&format!("offline: {}", offline.join(", ")))

@@ -67,6 +67,7 @@ fn lone_keyed_board_hints_at_a_replaced_key() {
         ring(
             &node,
             &serde_json::from_value(cluster).unwrap(),
+            &Evidence::default(),
             Paint::PLAIN,
         )
     };
