@@ -102,6 +102,7 @@
 //! | discovery | `proto/{ssdp,mdns}`, `runtime/discovery/` |
 //! | authenticated and encrypted links | `proto/session/`, `proto/board/link/` |
 //! | cluster keys, pairing, the owner's password | `proto/{keyring,fingerprint,owner}` |
+//! | boards that wait to be accepted; cloned cards | `proto/board/{waiting,identity}` |
 //! | membership: the roster (a CRDT), join, merge, leave | `proto/roster/`, `proto/board/member/` |
 //! | failure detection (SWIM) | `proto/detector/` |
 //! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/` |

@@ -9,6 +9,13 @@ use super::access::Access;
 use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
 
+/// The counter of an overview that is present while another ring has yet to accept the board.
+pub const COUNTER_AWAITS_ADMISSION: &str = "awaits_admission";
+/// The counter that is present as well if that ring has accepted one of the board's members.
+pub const COUNTER_LEFT_BEHIND: &str = "left_behind";
+/// The counter of the boards that wait for this ring to accept them.
+pub const COUNTER_BOARDS_WAITING: &str = "boards_waiting";
+
 /// Identifies a cluster key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyName {
@@ -132,7 +139,7 @@ pub struct KeyView {
     pub previous: Option<KeyName>,
     /// The key that will replace the current one.
     pub next: Option<KeyName>,
-    /// The remaining time of the pairing window.
+    /// Not zero while new boards join by themselves.
     pub window: Duration,
     /// The number of boards in the ring, including this one.
     pub members: usize,

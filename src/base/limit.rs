@@ -293,8 +293,7 @@ pub const SESSIONS_MAX: usize = 4_096;
 /// Size of the replay window: a datagram may be overtaken by this many of its sender's. Older ones
 /// are treated as replays.
 pub const SEQUENCE_WINDOW: u64 = 1_024;
-/// Length of the pairing window. Boards that never had a cluster key agree on one during this time
-/// after their first start. A reboot ends it.
+/// The remaining time of pairing that the API reports while a ring pairs. It does not run out.
 pub const PAIRING_TIME: Duration = Duration::from_secs(600);
 /// The previous cluster key is accepted for this long, for boards that were offline.
 pub const PREVIOUS_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
@@ -308,8 +307,7 @@ pub const FINGERPRINT_MEMBERS_MAX: usize = 128;
 /// man in the middle one chance in a million. A ring whose boards are plugged in one by one uses
 /// one per board.
 pub const FINGERPRINT_DRAWS_MAX: u32 = 32;
-/// Interval after which one more contribution is allowed: 33 tries within [`PAIRING_TIME`], 176 in
-/// a day.
+/// Interval after which one more contribution is allowed: 176 tries in the first day.
 pub const FINGERPRINT_DRAW_TIME: Duration = Duration::from_secs(600);
 /// The highest fingerprint round: more than a board can reach in its lifetime.
 pub const FINGERPRINT_ROUND_MAX: u32 = 1 << 24;

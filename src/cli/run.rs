@@ -91,7 +91,7 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let guessed_clock = args.guessed_clock.clone();
     let owner_code = args.owner_code.clone();
     let address_file = args.address_file.clone();
-    let mut config = configure(args)?;
+    let (mut config, is_locked_down) = configure(args)?;
     config.guessed_clock = guessed_clock;
     config.owner_code = owner_code;
     config.prints_json = json;
@@ -108,7 +108,11 @@ pub fn run(args: Args) -> Result<(), Failure> {
     if stop_with_stdin {
         std::thread::spawn(stop_when_stdin_closes);
     }
-    roundel_node::run_supervised(config, address_file)
+    let options = roundel_node::RunOptions {
+        address_file,
+        needs_approval: !config.pairs && !is_locked_down,
+    };
+    roundel_node::run_with(config, options)
         .map_err(|error| Failure::new(Kind::Node(error.exit_code()), error.to_string(), ""))
 }
 
@@ -120,7 +124,8 @@ fn stop_when_stdin_closes() {
     let _ = nix::sys::signal::raise(nix::sys::signal::Signal::SIGTERM);
 }
 
-fn configure(args: Args) -> Result<Config, Failure> {
+/// Returns the configuration, and whether an error in its file has locked the board down.
+fn configure(args: Args) -> Result<(Config, bool), Failure> {
     let default = match &args.data {
         Some(data) => Some(data.clone()),
         None => default_data_dir(),
@@ -140,12 +145,12 @@ fn configure(args: Args) -> Result<Config, Failure> {
     if args.tolerant {
         let file = args.config.as_deref();
         let result = tolerant::configure(file, args.problems.as_deref(), (flags, default));
-        let mut config = result
+        let (mut config, is_locked_down) = result
             .map_err(|error| Failure::usage(format!("the command line: {error}"), CONFIG_REMEDY))?;
         if let Err(failure) = expand_paths(&mut config) {
             tolerant::fall_back_to_stderr(&mut config, &failure);
         }
-        return Ok(config);
+        return Ok((config, is_locked_down));
     }
     let (file, source) = match &args.config {
         None => (File::default(), "the command line".to_owned()),
@@ -160,7 +165,7 @@ fn configure(args: Args) -> Result<Config, Failure> {
             "specify one with --data DIR",
         ));
     }
-    Ok(config)
+    Ok((config, false))
 }
 
 const CONFIG_REMEDY: &str = "correct the setting and start again; nothing was changed";

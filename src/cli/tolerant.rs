@@ -20,7 +20,7 @@ const LOCKDOWN_REMEDY: &str = "correct it and restart the board; until then it i
     refuses SOAP and unauthenticated writes, and admits no board without the cluster key";
 
 /// Builds a configuration from the usable part of the file. Its problems are the file's errors and
-/// those that start scripts wrote to `scripts`.
+/// those that start scripts wrote to `scripts`. Also returns whether the board is locked down.
 ///
 /// # Errors
 /// [`ConfigError`] for an invalid flag. That is a bug in the start script, which the owner cannot
@@ -29,12 +29,13 @@ pub fn configure(
     file: Option<&Path>,
     scripts: Option<&Path>,
     (flags, data): (Overrides, PathBuf),
-) -> Result<Config, ConfigError> {
+) -> Result<(Config, bool), ConfigError> {
     let mut problems = Vec::new();
     let salvage = file.map(|path| salvage(path, &mut problems));
     let written = salvage.as_ref().map(|it| it.file.clone());
     let mut config = Config::check(&written.unwrap_or_default(), flags, data)?;
-    if salvage.is_some_and(|it| it.is_doubtful) {
+    let is_locked_down = salvage.is_some_and(|it| it.is_doubtful);
+    if is_locked_down {
         config.close();
     }
     if let Some(path) = scripts {
@@ -42,7 +43,7 @@ pub fn configure(
     }
     config.tolerant = true;
     config.problems = bounded(problems);
-    Ok(config)
+    Ok((config, is_locked_down))
 }
 
 /// Falls back to standard error when the configured log cannot start, and records that as a
@@ -139,6 +140,14 @@ fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn configure(
+        file: Option<&Path>,
+        scripts: Option<&Path>,
+        defaults: (Overrides, PathBuf),
+    ) -> Result<Config, ConfigError> {
+        super::configure(file, scripts, defaults).map(|(config, _)| config)
+    }
     use roundel_base::access::Scope;
 
     fn configured(text: Option<&[u8]>, scripts: Option<&str>) -> Config {

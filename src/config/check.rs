@@ -146,6 +146,7 @@ impl Config {
     fn apply_access(&mut self, file: &File) -> Result<(), ConfigError> {
         let is = |written: &file::Written<bool>| written.as_ref().is_some_and(|it| *it.get_ref());
         self.open = is(&file.open);
+        self.pairs = file.pairing.is_none() || is(&file.pairing);
         self.soap_writes = is(&file.soap_writes);
         self.key_file = take(file, "key_file", &file.key_file, |text: &String| path(text))?;
         if let Some(scope) = take(file, "loopback", &file.loopback, |text: &String| {
@@ -427,6 +428,7 @@ mod tests {
              interfaces = [\"eth0\", \"wlan0\", \"eth0\"]\nbind_port = 4000\n\
              bind_addr = \"::1\"\nhosts = [\"Kitchen.lan\"]\nstructure = \"mesh\"\n\
              open = true\nkey_file = \"/k\"\nloopback = \"read\"\nsoap_writes = true\n\
+             pairing = false\n\
              ring_mode = \"partial\"\nconsensus = \"raft\"\nclock = \"vector\"\n\
              detector = \"phi\"\ngrace_time_s = 30\n\
              on_terminate = \"stop\"\nleave_timeout_s = 5\ntombstone_age_s = 60\n\
@@ -442,7 +444,7 @@ mod tests {
             "interfaces": ["eth0", "wlan0"], "port": 4000, "bind_addr": "::1",
             "hosts": ["kitchen.lan"], "open": true, "key_file": "/k", "loopback": "read",
             "soap_writes": true, "structure": "mesh", "ring_mode": "partial",
-            "consensus": "raft", "clock": "vector",
+            "consensus": "raft", "clock": "vector", "pairing": false,
             "detector": "phi",
             "grace_time_s": 30, "on_terminate": "stop",
             "leave_timeout_s": 5, "tombstone_age_s": 60, "reply_delay_mean_ms": 7,

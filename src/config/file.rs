@@ -59,6 +59,11 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
          open = false",
     ),
     (
+        "pairing",
+        "true (new boards join by themselves until the ring is confirmed) or false, for example \
+         pairing = false",
+    ),
+    (
         "key_file",
         "the path of a cluster.key file, for example key_file = \"/etc/roundel/cluster.key\"",
     ),
@@ -196,6 +201,8 @@ pub struct File {
     pub hosts: Written<Vec<String>>,
     /// Whether to run without a cluster key.
     pub open: Written<bool>,
+    /// Whether new boards join by themselves until the ring is confirmed.
+    pub pairing: Written<bool>,
     /// The path of the cluster key file.
     pub key_file: Written<String>,
     /// The access scope of processes on the board itself.

@@ -29,6 +29,7 @@ const ACCESS_SETTINGS: &[&str] = &[
     "key_file",
     "loopback",
     "open",
+    "pairing",
     "soap_writes",
 ];
 

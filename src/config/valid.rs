@@ -93,8 +93,8 @@ pub struct Config {
     pub log: LogConfig,
     /// Whether the board starts even if its cluster key is unusable.
     pub tolerant: bool,
-    /// Whether a board without a cluster key opens the pairing window. Otherwise it generates a key
-    /// that it shares with no other board.
+    /// Whether a board without a cluster key pairs. Otherwise it generates a key that it shares
+    /// with no other board by itself.
     pub pairs: bool,
     /// The problems found while loading this configuration; only with `tolerant`.
     pub problems: Vec<Problem>,
@@ -287,6 +287,7 @@ impl Config {
             "bind_addr": self.bind_addr,
             "hosts": self.hosts,
             "open": self.open,
+            "pairing": self.pairs,
             "key_file": self.key_file.as_ref().map(|path| path.to_string_lossy()),
             "loopback": self.loopback.as_str(),
             "soap_writes": self.soap_writes,

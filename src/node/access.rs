@@ -37,16 +37,26 @@ const KEY_FILE: &str = "cluster.key";
 const KEYRING_REMEDY: &str = "fix this and restart the board; until then it admits no new boards \
     and saves no new cluster key";
 
-/// Determines the source of the board's keys: the configuration, its keyring, a key file, or none,
-/// which opens the pairing window if `pairs`. Also returns the problems that did not stop the
-/// start.
+/// How a board without a confirmed cluster key comes into a ring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Joining {
+    /// It pairs with any other such board.
+    Pairing,
+    /// The owner accepts it.
+    Approval,
+    /// It may be meant to have a key that it cannot read, so it generates none that it would share.
+    Withheld,
+}
+
+/// Determines the source of the board's keys: the configuration, its keyring, a key file, or none.
+/// Also returns the problems that did not stop the start.
 ///
 /// # Errors
 /// [`RunError`] if a file is unusable. With a tolerant configuration, only for disk errors.
 pub(super) fn origin(
     directory: &DataDir,
     config: &Config,
-    pairs: bool,
+    joining: Joining,
 ) -> Result<(Origin, Vec<Problem>), RunError> {
     let own = config.data.join(KEY_FILE);
     let path = match &config.key_file {
@@ -98,11 +108,11 @@ pub(super) fn origin(
     let none = stored.is_none() && given.is_none();
     let origin = Origin {
         open: false,
-        window: match pairs && !withheld {
-            true => keyring::pairing_window(directory, none)?,
+        window: match config.pairs && !withheld {
+            true => limit::PAIRING_TIME,
             false => Duration::ZERO,
         },
-        withheld: withheld || (none && !pairs),
+        withheld: withheld || (none && joining == Joining::Withheld),
         kept_ago: stored
             .as_ref()
             .and_then(|_| age(config, &keyring::path(directory))),
@@ -227,15 +237,19 @@ mod tests {
         }
         let mut config = Config::new(temp.path().to_owned());
         set(&mut config);
+        let joining = match config.pairs {
+            true => Joining::Pairing,
+            false => Joining::Withheld,
+        };
         if !files.is_empty() {
-            let strict = origin(&directory, &config, config.pairs);
+            let strict = origin(&directory, &config, joining);
             config.tolerant = true;
-            let (found, problems) = origin(&directory, &config, config.pairs).unwrap();
+            let (found, problems) = origin(&directory, &config, joining).unwrap();
             assert_eq!(strict.is_err(), !problems.is_empty(), "{problems:?}");
             return (found, problems);
         }
         config.tolerant = true;
-        origin(&directory, &config, config.pairs).unwrap()
+        origin(&directory, &config, joining).unwrap()
     }
 
     fn key() -> ClusterKey {
@@ -346,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn board_that_may_not_pair_opens_no_pairing_window() {
+    fn locked_down_board_does_not_pair() {
         let (origin, _) = found(&[], |config| config.pairs = false);
         assert!(origin.withheld && origin.window.is_zero());
         let (origin, _) = found(&[("keyring", &stored(false))], |config| {

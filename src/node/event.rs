@@ -24,7 +24,8 @@ pub fn log(event: &Event) {
         Event::NodeDown(id) => tracing::warn!(node = %id.short(), "board offline"),
         Event::NodeUp(id) => tracing::info!(node = %id.short(), "board online"),
         Event::ClonedCard { endpoint, yields } => {
-            tracing::warn!(%endpoint, yields, "another board uses a clone of this board's SD card");
+            let board = if *yields { "this" } else { "the other" };
+            tracing::info!(%endpoint, "found a cloned SD card; {board} board takes a new identity");
         }
         Event::Conflict { key, kept, lost } if is_strong(key) => {
             tracing::warn!(

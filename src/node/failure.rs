@@ -83,12 +83,9 @@ pub enum RunError {
          probably worn out. Replace it and restart the board"
     )]
     WornOut(OpenError),
-    /// Another board runs with a clone of this board's SD card.
-    #[error(
-        "another board at {endpoint} has the same identity: one SD card is a clone of the other. \
-         Stop one of the two boards and empty its data directory, including identity.pk8, so that \
-         it starts as a new board"
-    )]
+    /// Another board runs with a clone of this board's SD card. [`run`](crate::run) then continues
+    /// under a new identity, and does not return this.
+    #[error("another board at {endpoint} has the same identity; this one needs a new identity")]
     ClonedCard {
         /// The address of the other board.
         endpoint: SocketAddr,

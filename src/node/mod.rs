@@ -8,6 +8,7 @@
 //! signal causes an orderly leave (or a plain stop, if so configured); a second one stops at once.
 
 mod access;
+mod address;
 mod bind;
 mod environment;
 mod event;
@@ -44,7 +45,7 @@ use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::IncarnationId;
 use roundel_base::rng::seeded;
-use roundel_base::sync::write_lock;
+use roundel_base::sync::{read_lock, write_lock};
 use roundel_config::{Config, default_name};
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
@@ -76,7 +77,7 @@ use roundel_service::web::PRESENTATION_PATH;
 use roundel_wire::description::Description;
 
 pub use failure::RunError;
-pub use process::{run, run_supervised};
+pub use process::{RunOptions, run, run_supervised, run_with};
 
 use failure::system;
 use members::{MdnsElection, Members};
@@ -207,6 +208,8 @@ struct Node {
     members: Members,
     election: MdnsElection,
     election_at: Option<tokio::time::Instant>,
+    /// The earliest time at which a hint makes the board choose its address again.
+    address_check_at: tokio::time::Instant,
     gate: Arc<Mutex<http::Gate>>,
     on_link: access::OnLink,
     issuer: Issuer,
@@ -223,7 +226,7 @@ impl Node {
         process: &mut Process,
         signals: &mut Signals,
     ) -> Result<(), RunError> {
-        let start = Start::new(&config, process.failed_disk.take())?;
+        let start = Start::new(&config, process)?;
         config.problems.extend_from_slice(&start.problems);
         start::log_problems(&config.problems);
         if !process.is_ready {
@@ -258,7 +261,7 @@ impl Node {
             ..start.store_options()
         };
         let (advisors, inbox) = strategy::advisors();
-        let (mut board, clock) = create_board(
+        let (board, clock) = create_board(
             &config,
             &info,
             start.identity,
@@ -266,6 +269,7 @@ impl Node {
             start.keys,
             &advisors,
         )?;
+        let mut board = board.with_hardware(roundel_runtime::identity::hardware(&start.directory));
         if !options.keep_format {
             board.handle_trial_end();
         }
@@ -318,6 +322,8 @@ impl Node {
         if !config.etcd {
             service.disable_etcd();
         }
+        let slot = discovery.clone();
+        service.report_problem_from(Box::new(move || read_lock(&slot).as_ref()?.problem()));
         health.set(Some(service.clone()));
         drop(advisors);
         tokio::spawn(inbox.serve(service.clone()));
@@ -367,6 +373,7 @@ impl Node {
             members,
             election: MdnsElection::default(),
             election_at: None,
+            address_check_at: tokio::time::Instant::now(),
             issuer,
             _stop_http: stop_http,
             config,
@@ -389,7 +396,7 @@ impl Node {
         let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
         let histories = tokio::spawn(node.keep_histories());
         let host = failover::Host {
-            address_file: process.address_file.clone(),
+            address_file: process.options.address_file.clone(),
             has_mdns: node.config.mdns,
             credential: node.owner.changes(),
         };
@@ -400,7 +407,10 @@ impl Node {
         histories.abort();
         notifier.abort();
         health.set(None);
-        node.shut_down().await;
+        // The identity lives on in the clone, so it neither hands over nor says goodbye.
+        if !matches!(result, Err(RunError::ClonedCard { .. })) {
+            node.shut_down().await;
+        }
         // Dropping the node and the service drops the last handles, so the driver closes the store.
         drop(node);
         optional.stop(SHUTDOWN_TIMEOUT).await;

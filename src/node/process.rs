@@ -1,7 +1,8 @@
 //! The process in which a board runs. It outlives the board when the board has to restart.
 //!
 //! A store failure that requires a restart ends the board as a power cut would, but not the
-//! process. The sockets stay bound, so that no client is refused meanwhile and the next board has
+//! process. So does a clone of the SD card, after which the board gets a new identity.
+//! The sockets stay bound, so that no client is refused meanwhile and the next board has
 //! the same port. A board run from a terminal therefore needs no supervisor.
 
 use std::net::SocketAddr;
@@ -21,6 +22,16 @@ use roundel_runtime::udp::Udp;
 /// A second restart within this time means that the disk is unusable.
 const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
+/// The settings that [`Config`] cannot hold, because its fields are fixed.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct RunOptions {
+    /// The file that receives the address at which local programs reach the board.
+    pub address_file: Option<PathBuf>,
+    /// Only the setting `pairing` has turned `Config::pairs` off, so the board asks to be accepted.
+    pub needs_approval: bool,
+}
+
 /// The state that survives a restart of the board.
 #[derive(Default)]
 pub(super) struct Process {
@@ -28,8 +39,9 @@ pub(super) struct Process {
     pub(super) failed_disk: Option<RunError>,
     pub(super) targets: roundel_service::notify::FallbackTargets,
     bound: Option<Bound>,
-    /// The file that receives the address.
-    pub(super) address_file: Option<PathBuf>,
+    pub(super) options: RunOptions,
+    /// The board has yielded its identity to a clone, so the next start generates another.
+    pub(super) has_yielded: bool,
     /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
 }
@@ -50,7 +62,7 @@ impl Process {
             None => bind::bind(config)?,
         };
         let bound = self.bound.insert(bound);
-        if let Some(path) = self.address_file.as_ref().filter(|_| is_first) {
+        if let Some(path) = self.options.address_file.as_ref().filter(|_| is_first) {
             // Written in place, because the directory may be the supervisor's.
             let line = format!("{} {}\n", bound.endpoint.ip(), bound.endpoint.port());
             std::fs::write(path, line).map_err(system("cannot write the --address-file"))?;
@@ -78,7 +90,20 @@ pub fn run(config: Config) -> Result<(), RunError> {
 ///
 /// # Errors
 /// [`RunError`].
-pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Result<(), RunError> {
+pub fn run_supervised(config: Config, address_file: Option<PathBuf>) -> Result<(), RunError> {
+    let options = RunOptions {
+        address_file,
+        ..RunOptions::default()
+    };
+    run_with(config, options)
+}
+
+/// Like [`run`], with further settings.
+///
+/// # Errors
+/// [`RunError`].
+#[doc(hidden)]
+pub fn run_with(mut config: Config, options: RunOptions) -> Result<(), RunError> {
     allocator::give_back_large_blocks();
     if config.tolerant {
         bind::replace_unusable(&mut config);
@@ -86,7 +111,7 @@ pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Resu
     // No signal handler is installed yet, so a signal ends this wait at once.
     bind::wait_for_port(&config);
     let mut process = Process {
-        address_file,
+        options,
         ..Process::default()
     };
     let mut last = None::<Instant>;
@@ -106,12 +131,21 @@ pub fn run_supervised(mut config: Config, address_file: Option<PathBuf>) -> Resu
                 {
                     Ok(Some(error))
                 }
+                Err(RunError::ClonedCard { .. }) => {
+                    process.has_yielded = !signals.received().await;
+                    Ok(None)
+                }
                 result => result.map(|()| None),
             }
         });
         // This drops every task of the board. The store's threads have been joined, and nothing
         // else is worth waiting for.
         runtime.shutdown_background();
+        if process.has_yielded {
+            // The next `ready` line shows the new name and id.
+            process.is_ready = false;
+            continue;
+        }
         let Some(error) = result? else {
             return Ok(());
         };

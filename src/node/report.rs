@@ -1,6 +1,6 @@
 //! Handles the driver's reports and discovery's notices.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -114,6 +114,7 @@ impl Node {
         match notice {
             Notice::Hint(hint) => {
                 self.handle.hint(hint);
+                self.review_address();
                 // The handshake may show that this board has to wait for admission.
                 if self.handle.keys().borrow().access == Access::Provisional {
                     self.election_at
@@ -124,8 +125,7 @@ impl Node {
         }
     }
 
-    /// Applies new interface addresses. The board's own address is the first of discovery's
-    /// addresses with the widest reach.
+    /// Applies new interface addresses.
     pub(super) fn set_addresses(&mut self, addresses: &[InterfaceAddress]) {
         if let Some(mdns) = &self.mdns {
             mdns.set_addresses(addresses.to_vec());
@@ -143,29 +143,6 @@ impl Node {
         let mut gate = lock(&self.gate);
         gate.set_on_link(prefixes);
         drop(gate);
-        let current = self.info.endpoint;
-        if self.config.bind_addr.is_some() {
-            return;
-        }
-        let best = addresses
-            .iter()
-            .min_by_key(|a| (reach_rank(a.address), a.address != current.ip(), a.index));
-        if let Some(best) = best.filter(|best| best.address != current.ip()) {
-            let endpoint = SocketAddr::new(best.address, current.port());
-            self.info.endpoint = endpoint;
-            tracing::info!(%endpoint, interface = %best.name, "advertising this address");
-            self.handle.set_endpoint(endpoint);
-        }
-    }
-}
-
-/// Ranks an address by its reach; lower is better. Boards advertise IPv4 where there is any, and a
-/// link-local address only if they have no other.
-fn reach_rank(address: IpAddr) -> u8 {
-    match address {
-        IpAddr::V4(v4) if !v4.is_link_local() => 0,
-        IpAddr::V6(v6) if !v6.is_unicast_link_local() => 1,
-        IpAddr::V4(_) => 2,
-        IpAddr::V6(_) => 3,
+        self.choose_address(addresses);
     }
 }

@@ -8,7 +8,9 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use super::{RunError, access, system};
+use super::access::{self, Joining};
+use super::process::Process;
+use super::{RunError, system};
 use roundel_base::integrity::BOARD_FILE;
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
@@ -37,12 +39,18 @@ pub(super) struct Start {
 
 impl Start {
     /// Starts in the data directory, or in memory if its disk is not writable. In that case nothing
-    /// is written to the disk afterwards. `failure` is why the disk failed while this process ran;
-    /// the directory may now be an empty mount point, which must not become a new board.
-    pub(super) fn new(config: &Config, failure: Option<RunError>) -> Result<Start, RunError> {
-        let cause = match failure {
+    /// is written to the disk afterwards. If the disk failed while this process ran, the directory
+    /// may now be an empty mount point, which must not become a new board.
+    pub(super) fn new(config: &Config, process: &mut Process) -> Result<Start, RunError> {
+        let joining = match (config.pairs, process.options.needs_approval) {
+            (true, _) => Joining::Pairing,
+            (false, true) => Joining::Approval,
+            (false, false) => Joining::Withheld,
+        };
+        let has_yielded = std::mem::take(&mut process.has_yielded);
+        let cause = match process.failed_disk.take() {
             Some(cause) => cause,
-            None => match Start::in_directory(&config.data, config, config.pairs) {
+            None => match Start::in_directory(&config.data, config, joining, has_yielded) {
                 Err(cause) if cause.is_disk_error() => cause,
                 other => return other,
             },
@@ -56,7 +64,7 @@ impl Start {
             }
         };
         // The board stays in its ring, and its owner can log in to set up another disk.
-        for name in ["keyring", "pairing", "owner"] {
+        for name in ["keyring", "owner"] {
             let (from, to) = (config.data.join(name), memory.join(name));
             let [theirs, mine] =
                 [&from, &to].map(|it| fs::metadata(it).and_then(|it| it.modified()).ok());
@@ -65,8 +73,12 @@ impl Start {
             }
         }
         // A key that a tolerant board cannot read may be on the disk, so it must not pair.
-        let pairs = config.pairs && !config.tolerant;
-        let start = Start::in_directory(&memory, config, pairs).map_err(|error| match error {
+        let joining = match config.tolerant {
+            true => Joining::Withheld,
+            false => joining,
+        };
+        let start = Start::in_directory(&memory, config, joining, has_yielded);
+        let start = start.map_err(|error| match error {
             RunError::DataDir(DataDirError::InUse(_)) => {
                 DataDirError::InUse(config.data.clone()).into()
             }
@@ -94,11 +106,20 @@ impl Start {
         }
     }
 
-    fn in_directory(path: &Path, config: &Config, pairs: bool) -> Result<Start, RunError> {
+    fn in_directory(
+        path: &Path,
+        config: &Config,
+        joining: Joining,
+        has_yielded: bool,
+    ) -> Result<Start, RunError> {
         let directory = DataDir::lock(path)?;
         make_room(&directory.store_path());
         let mut first = false;
         let fresh = Identity::generate().map_err(|_| RunError::NoEntropy)?;
+        if has_yielded {
+            // The old key is not lost: the other board has proved that it holds it.
+            identity_file::replace(&directory, &fresh)?;
+        }
         let document = identity_file::read_or_create(&directory, || {
             first = true;
             fresh
@@ -115,7 +136,7 @@ impl Start {
                 "the counters file was lost; the boot counter skips ahead to avoid reusing a value"
             );
         }
-        let (keys, problems) = access::origin(&directory, config, pairs)?;
+        let (keys, problems) = access::origin(&directory, config, joining)?;
         Ok(Start {
             keys,
             problems,

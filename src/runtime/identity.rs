@@ -1,4 +1,4 @@
-//! The file that holds the board's identity key.
+//! The file that holds the board's identity key, and the hardware on which that is used.
 //!
 //! The contents are opaque here: `security` generates and parses the key.
 
@@ -8,6 +8,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::datadir::{DataDir, write_atomically};
+use roundel_base::id::Id;
+
+const FILE: &str = "identity.pk8";
+/// The serial number of a Raspberry Pi.
+const SERIAL_NUMBER: &str = "/sys/firmware/devicetree/base/serial-number";
 
 /// An upper bound on the size of a PKCS #8 document for a P-256 key.
 const KEY_FILE_BYTES_MAX: u64 = 4_096;
@@ -58,7 +63,7 @@ pub fn read_or_create(
     directory: &DataDir,
     generate: impl FnOnce() -> Vec<u8>,
 ) -> Result<Vec<u8>, IdentityFileError> {
-    let path = directory.path().join("identity.pk8");
+    let path = directory.path().join(FILE);
     match fs::metadata(&path) {
         Ok(metadata) => read(&path, &metadata),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -68,6 +73,32 @@ pub fn read_or_create(
         }
         Err(source) => Err(io_error(&path, source)),
     }
+}
+
+/// Replaces the key atomically.
+///
+/// # Errors
+/// [`IdentityFileError::Io`].
+#[doc(hidden)]
+pub fn replace(directory: &DataDir, document: &[u8]) -> Result<(), IdentityFileError> {
+    let path = directory.path().join(FILE);
+    write_atomically(&path, document).map_err(|source| io_error(&path, source))
+}
+
+/// Returns a digest that changes when the key is used on another machine, or is copied to another
+/// directory. It covers the serial number, or else the first MAC address, and the file's inode.
+#[doc(hidden)]
+pub fn hardware(directory: &DataDir) -> Id {
+    let first_mac = || {
+        let entries = nix::ifaddrs::getifaddrs().ok()?;
+        let links = entries.filter_map(|it| it.address?.as_link_addr().copied());
+        let macs = links.filter_map(|it| Some((it.ifindex(), it.addr()?)));
+        Some(macs.filter(|it| it.1 != [0; 6]).min()?.1.to_vec())
+    };
+    let mut evidence = (fs::read(SERIAL_NUMBER).ok().or_else(first_mac)).unwrap_or_default();
+    let inode = fs::metadata(directory.path().join(FILE)).map_or(0, |it| it.ino());
+    evidence.extend(inode.to_be_bytes());
+    Id::of(&evidence)
 }
 
 fn read(path: &Path, metadata: &fs::Metadata) -> Result<Vec<u8>, IdentityFileError> {

@@ -94,6 +94,12 @@ pub fn list() -> io::Result<Vec<Interface>> {
     Ok(found.into_values().collect())
 }
 
+/// Returns the names of the interfaces that have a default route through a router.
+#[doc(hidden)]
+pub fn with_default_route() -> Vec<String> {
+    Vec::from_iter(crate::gateway::default_routes().into_iter().map(|it| it.0))
+}
+
 /// Strips the label from a name: an address labelled `eth0:1` reports that instead of `eth0`.
 fn strip_label(label: &str) -> &str {
     label.split(':').next().unwrap_or(label)

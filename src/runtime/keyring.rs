@@ -1,10 +1,7 @@
-//! The files that hold cluster keys: the keyring, a key supplied in a file, and the marker of the
-//! pairing window.
+//! The files that hold cluster keys: the keyring, and a key supplied in a file.
 //!
-//! Only the marker is parsed here. `keyring` is replaced atomically (mode 0600) whenever the board
-//! requests it, so a power cut leaves the old or the new one. `pairing` is written once, at the
-//! first start without a key. It records the system's boot id and the uptime at which the window
-//! closes. A reboot closes the window.
+//! Neither is parsed here. `keyring` is replaced atomically (mode 0600) whenever the board requests
+//! it, so a power cut leaves the old or the new one.
 
 use std::fs;
 use std::io;
@@ -94,36 +91,13 @@ pub fn read_text(path: &Path) -> Result<Option<Zeroizing<String>>, KeyringFileEr
     }
 }
 
-/// Returns the remaining time of the pairing window. Opens the window if the board has never had a
-/// key (`fresh`).
+/// Returns the value of `Origin::window` that allows pairing. The cluster key decides the rest.
 ///
 /// # Errors
-/// [`KeyringFileError::Io`].
-pub fn pairing_window(directory: &DataDir, fresh: bool) -> Result<Duration, KeyringFileError> {
-    let path = directory.path().join("pairing");
-    let (boot, uptime_s) = boot_id_and_uptime().map_err(|source| io_error(&path, source))?;
-    let marker = read_text(&path)?;
-    match marker.as_ref().and_then(|text| text.trim().split_once(' ')) {
-        Some((at, until_s)) if at == boot => {
-            let until_s: u64 = until_s.parse().unwrap_or(0);
-            Ok(Duration::from_secs(until_s.saturating_sub(uptime_s)).min(limit::PAIRING_TIME))
-        }
-        None if fresh && marker.is_none() => {
-            let until_s = uptime_s + limit::PAIRING_TIME.as_secs();
-            let text = format!("{boot} {until_s}\n");
-            write_atomically(&path, text.as_bytes()).map_err(|source| io_error(&path, source))?;
-            Ok(limit::PAIRING_TIME)
-        }
-        _ => Ok(Duration::ZERO),
-    }
-}
-
-/// Returns the system's boot id and its uptime in seconds, including time spent suspended.
-fn boot_id_and_uptime() -> io::Result<(String, u64)> {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let uptime = fs::read_to_string("/proc/uptime")?;
-    let seconds = uptime.split('.').next().and_then(|text| text.parse().ok());
-    Ok((id.trim().to_owned(), seconds.unwrap_or(0)))
+/// None.
+#[doc(hidden)]
+pub fn pairing_window(_directory: &DataDir, _fresh: bool) -> Result<Duration, KeyringFileError> {
+    Ok(limit::PAIRING_TIME)
 }
 
 /// Starts a task that writes keyrings in order, off the event loop. If several are queued, only the
@@ -213,24 +187,6 @@ mod tests {
     }
 
     #[test]
-    fn window_opens_once_and_a_reboot_ends_it() {
-        let (_temp, at) = directory();
-        assert_eq!(pairing_window(&at, false).unwrap(), Duration::ZERO);
-        assert_eq!(pairing_window(&at, true).unwrap(), limit::PAIRING_TIME);
-        let again = pairing_window(&at, true).unwrap();
-        assert!(again > Duration::ZERO && again <= limit::PAIRING_TIME);
-        let mark = at.path().join("pairing");
-        let text = fs::read_to_string(&mark).unwrap();
-        let (boot, until) = text.trim().split_once(' ').unwrap();
-        fs::write(&mark, format!("another-boot {until}\n")).unwrap();
-        assert_eq!(pairing_window(&at, true).unwrap(), Duration::ZERO);
-        fs::write(&mark, format!("{boot} 0\n")).unwrap();
-        assert_eq!(pairing_window(&at, true).unwrap(), Duration::ZERO);
-        fs::write(&mark, "").unwrap();
-        assert_eq!(pairing_window(&at, true).unwrap(), Duration::ZERO);
-    }
-
-    #[test]
     fn interrupted_keyring_write_leaves_old_or_new() {
         use roundel_proto::keyring::StoredKeyring;
         use roundel_security::key::{ClusterKey, Keyring};
@@ -258,25 +214,5 @@ mod tests {
                 },
             );
         }
-    }
-
-    #[test]
-    fn interrupted_marker_write_opens_no_second_window() {
-        let (_temp, at) = directory();
-        let mark = at.path().join("pairing");
-        pairing_window(&at, true).unwrap();
-        let whole = fs::read(&mark).unwrap();
-        let boot = String::from_utf8(whole).unwrap();
-        let boot = boot.split_once(' ').unwrap().0.to_owned();
-        let (over, left) = (format!("{boot} 0\n"), format!("{boot} 99999999999\n"));
-        super::super::datadir::interrupt_at_each_step(
-            &mark,
-            Some(over.as_bytes()),
-            left.as_bytes(),
-            |is_new, what| {
-                let window = pairing_window(&at, true).unwrap();
-                assert_eq!(window > Duration::ZERO, is_new, "{what}");
-            },
-        );
     }
 }

@@ -204,13 +204,9 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
         Event::ClonedCard { endpoint, yields } => (
             "cloned_card",
             format!(
-                "A board with this board's identity answers at {endpoint}: one SD card is a clone \
-                 of the other. Stop one of the two{}.",
-                if *yields {
-                    "; this one is stopping"
-                } else {
-                    ""
-                }
+                "The board at {endpoint} has a copy of this board's SD card. {} takes a new \
+                 identity and joins the ring with its data.",
+                if *yields { "This board" } else { "That board" }
             ),
         ),
         Event::Conflict { key, .. } if key.is_own() => (

@@ -224,6 +224,8 @@ pub struct Service<B> {
     ticket: Option<Arc<quota::Ticket>>,
 }
 
+type ProblemSource = Box<dyn Fn() -> Option<String> + Send + Sync>;
+
 struct Shared {
     env: Environment,
     table: Table,
@@ -250,6 +252,8 @@ struct Shared {
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
     is_etcd_disabled: AtomicBool,
+    /// Describes a problem of the network, if there is one.
+    network_problem: std::sync::OnceLock<ProblemSource>,
 }
 
 impl<B: Backend> Service<B> {
@@ -287,6 +291,7 @@ impl<B: Backend> Service<B> {
                 vector,
                 feed: Feed::default(),
                 is_etcd_disabled: AtomicBool::new(false),
+                network_problem: Default::default(),
                 quota: Arc::default(),
                 watches: Default::default(),
                 etcd_watches: Arc::default(),
@@ -298,6 +303,12 @@ impl<B: Backend> Service<B> {
     /// Returns the environment that the service was created with.
     pub fn env(&self) -> &Environment {
         &self.shared.env
+    }
+
+    /// Sets the source of the problem that only the node knows.
+    #[doc(hidden)]
+    pub fn report_problem_from(&self, source: ProblemSource) {
+        self.shared.network_problem.get_or_init(|| source);
     }
 
     /// Returns the imported certificate, for the TLS server.

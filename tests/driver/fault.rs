@@ -194,6 +194,14 @@ impl World {
             .count()
     }
 
+    /// Whether some board has set a record of the key aside.
+    pub fn is_set_aside(&self, key: &str) -> bool {
+        let key = Key::new(key).expect("a key");
+        self.nodes
+            .iter()
+            .any(|it| it.storage.aside.contains_key(&key))
+    }
+
     /// Deletes the tombstones on every running board, as if all replicas had confirmed them.
     pub fn collect_tombstones(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.process.is_some()) {

@@ -132,6 +132,8 @@ pub struct World {
     pub old_release: BTreeSet<usize>,
     /// The service's reply to a forwarded request. With `None` the request is echoed.
     pub forwarded_reply: Option<Bytes>,
+    /// The identities that clones take. Further ones are random.
+    pub spare_identities: Vec<Vec<u8>>,
 }
 
 impl World {
@@ -182,6 +184,7 @@ impl World {
             due: Vec::new(),
             old_release: BTreeSet::new(),
             forwarded_reply: None,
+            spare_identities: Vec::new(),
         }
     }
 }
@@ -292,7 +295,11 @@ impl World {
                     if let Event::OwnerChanged(owner) = &event {
                         node.storage.owner = Some(owner.clone());
                     }
+                    let has_yielded = matches!(event, Event::ClonedCard { yields: true, .. });
                     self.events.push((index, event));
+                    if has_yielded {
+                        self.restart_with_new_identity(index);
+                    }
                 }
                 Output::Program(program) => node.program = program,
                 Output::Due(firing) => self.due.push((index, firing)),

@@ -23,4 +23,6 @@ pub mod task;
 
 pub use self::fault::Captured;
 pub use self::lan::World;
+#[allow(unused_imports, reason = "only the scenarios add boards later")]
+pub use self::node::Node;
 pub use self::storage::MemoryStore;

@@ -36,7 +36,7 @@ pub struct Node {
     pub storage: MemoryStore,
     pub(super) process: Option<Process<Stream>>,
     /// Number of starts on this SD card.
-    pub(super) incarnation: u64,
+    pub incarnation: u64,
     pub full: bool,
     /// The number of blocks of files for which the disk has room. With more, probes call it full.
     pub blocks_max: usize,
@@ -57,6 +57,8 @@ pub struct Node {
     /// The board has no storage for replicas.
     pub diskless: bool,
     pub election: Election,
+    /// The setting `pairing`. A key that was generated without it is like one of an older release.
+    pub pairs: bool,
     /// The board acts as an older release that does not offer protocol version 5, and so does not
     /// encrypt its links.
     pub is_outdated: bool,
@@ -115,6 +117,7 @@ impl Node {
             router_probes: 0,
             diskless: false,
             election: Election::default(),
+            pairs: true,
             is_outdated: false,
             is_first_release: false,
             capacity_bytes: None,
@@ -231,17 +234,15 @@ impl World {
             keys: Origin {
                 kept: node.storage.keyring.clone(),
                 given: self.key.clone(),
-                window: match node.incarnation {
-                    1 => limit::PAIRING_TIME,
-                    _ => Duration::ZERO,
-                },
+                window: limit::PAIRING_TIME * u32::from(node.pairs),
                 ..Origin::default()
             },
             ..defaults
         };
         let signer = Identity::from_pkcs8(&node.pkcs8).expect("it is a key");
         let rng = seeded([index as u8; 32], node.incarnation);
-        let mut board = Board::new(settings, Box::new(signer), now, rng);
+        let hardware = Id::of(&index.to_be_bytes());
+        let mut board = Board::new(settings, Box::new(signer), now, rng).with_hardware(hardware);
         if node.is_outdated {
             board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
         }
@@ -261,6 +262,16 @@ impl World {
         node.process = Some(Process::new(board));
         self.announce(index);
         self.drain_outputs(index);
+    }
+
+    /// Restarts a board that has yielded to its clone, as the node does.
+    pub(super) fn restart_with_new_identity(&mut self, index: usize) {
+        self.kill(index);
+        let generate = || Identity::generate().expect("a key is drawn");
+        let node = &mut self.nodes[index];
+        node.pkcs8 = self.spare_identities.pop().unwrap_or_else(generate);
+        node.id = id_of(&node.pkcs8);
+        self.start(index);
     }
 
     pub fn start_all(&mut self) {

@@ -7,7 +7,6 @@ use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::ring::{self, Bucket};
 use roundel_test_support::wait;
-use serde_json::json;
 
 use crate::ROUNDEL;
 
@@ -157,44 +156,4 @@ fn data_directory_in_use_is_refused_with_advice() {
     assert!(log.contains("in use") && log.contains("--data"), "{log}");
     assert!(first.is_running());
     first.put("key", "value").expect("the first serves on");
-}
-
-#[test]
-fn cloned_card_is_refused_with_advice() {
-    let lab = Lab::new(ROUNDEL, "clone", 4);
-    let mut nodes = ring::form(&lab, 0..3);
-    let mut bucket = Bucket::default();
-    bucket.fill(&nodes, 20);
-    nodes[1].terminate();
-    let data = |name: &str| lab.directory().join(name);
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([data("data2"), data("data4")])
-        .status();
-    assert!(copied.expect("cp runs").success());
-    nodes[1] = Node::start(&lab, 1);
-    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
-    lab.expect_error("clone");
-    let mut clone = Node::spawn(&lab, 3, StartOptions::on(3));
-    let status = clone.wait_exit(Duration::from_secs(30));
-    assert!(!status.success());
-    let log = clone.log();
-    assert!(
-        log.contains("clone") && log.contains("identity.pk8"),
-        "{log}"
-    );
-    assert!(
-        nodes.iter_mut().all(|node| node.is_running()),
-        "the first to run stays"
-    );
-    let stats = nodes[1]
-        .call("get_node_stats", json!({}))
-        .expect("it answers");
-    let problems = stats["problems"].to_string();
-    assert!(
-        problems.contains("clone"),
-        "the first one names it: {problems}"
-    );
-    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
-    bucket.check(&nodes, Duration::from_secs(10));
 }

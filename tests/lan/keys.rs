@@ -29,11 +29,6 @@ pub fn give_key(lab: &Lab, board: usize, key: u8) {
     fs::write(data(lab, board).join("cluster.key"), text).expect("there is room");
 }
 
-/// Makes the board's pairing window look as if it had been opened in an earlier boot.
-fn expire_pairing_window(lab: &Lab, board: usize) {
-    fs::write(data(lab, board).join("pairing"), "another-boot 99999999\n").expect("there is room");
-}
-
 fn state(node: &Node) -> Value {
     node.call("get_key_state", json!({}))
         .expect("keys are told")
@@ -212,10 +207,9 @@ fn run_cli_with_exit_code(lab: &Lab, node: &Node, words: &str) -> (String, Strin
 }
 
 #[test]
-fn board_with_expired_pairing_window_joins_by_code() {
+fn new_board_joins_a_keyed_ring_by_code() {
     let lab = Lab::in_memory(ROUNDEL, "code", 4);
     (0..3).for_each(|board| give_key(&lab, board, 7));
-    expire_pairing_window(&lab, 3);
     let mut nodes = ring::form(&lab, 0..3);
     nodes.push(Node::start(&lab, 3));
     let (output, exit) = run_cli_with_exit_code(&lab, &nodes[1], "key code");
@@ -267,12 +261,11 @@ fn board_with_expired_pairing_window_joins_by_code() {
 }
 
 #[test]
-fn board_with_other_key_or_expired_window_is_not_admitted() {
+fn board_with_another_key_or_none_is_not_admitted() {
     let lab = Lab::in_memory(ROUNDEL, "strange", 4);
     give_key(&lab, 0, 1);
     give_key(&lab, 1, 1);
     give_key(&lab, 2, 2);
-    expire_pairing_window(&lab, 3);
     let nodes = ring::form(&lab, 0..2);
     let others = [Node::start(&lab, 2), Node::start(&lab, 3)];
     let interval = Duration::from_millis(200);

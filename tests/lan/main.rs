@@ -24,6 +24,7 @@ mod forming;
 mod harness;
 mod home;
 mod http2;
+mod joining;
 mod keys;
 mod load;
 mod login;

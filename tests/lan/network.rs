@@ -143,3 +143,54 @@ fn clusters_with_different_names_stay_separate() {
     assert_eq!(red[2].get("colour").as_deref(), Ok("red"));
     assert_eq!(blue[1].get("colour").as_deref(), Ok("blue"));
 }
+
+#[test]
+fn lan_address_returns_after_an_outage_beside_a_vpn() {
+    let lab = Lab::new(ROUNDEL, "vpn", 2);
+    let host = lab.board(0);
+    host.ip(
+        "link add podman0 type veth peer name vethp\naddr add 10.88.0.1/16 dev podman0\n\
+             link set podman0 up\nlink set vethp up\n",
+    );
+    let options = StartOptions {
+        interface: None,
+        ..StartOptions::on(0)
+    };
+    let mut nodes = vec![Node::spawn(&lab, 0, options), Node::start(&lab, 1)];
+    nodes[0].wait_ready();
+    let advertises = |address: &str| {
+        wait::until(address, ring::SETTLE_TIMEOUT, || {
+            let status = host.output(ROUNDEL, &["status", "--node", "127.0.0.1"]);
+            let has_it = status.contains(&format!("at http://{address}:"));
+            has_it.then_some(()).ok_or(status)
+        });
+    };
+    let lan = host.address().to_string();
+    advertises(&lan);
+    host.ip("addr flush dev eth0\n");
+    advertises("10.88.0.1");
+    host.ip(&format!("addr add {lan}/16 dev eth0\n"));
+    advertises(&lan);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
+}
+
+#[test]
+fn program_that_holds_the_ssdp_port_is_a_problem_until_it_stops() {
+    let lab = Lab::new(ROUNDEL, "ssdp-port", 2);
+    let bind = || std::net::UdpSocket::bind("0.0.0.0:1900").unwrap();
+    let holder = lab.board(0).agent().run(bind);
+    let nodes = [0, 1].map(|board| Node::start(&lab, board));
+    let status = || (lab.board(0)).output(ROUNDEL, &["status", "--node", "127.0.0.1"]);
+    assert!(
+        status().contains("exclusive use of UDP port 1900"),
+        "{}",
+        status()
+    );
+    assert!(!nodes[0].log().contains("waiting for a network interface"));
+    drop(holder);
+    wait::until("the ring forms", ring::SETTLE_TIMEOUT, || {
+        let status = status();
+        let is_healthy = status.contains("2 boards") && !status.contains("port 1900");
+        is_healthy.then_some(()).ok_or(status)
+    });
+}

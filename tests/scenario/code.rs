@@ -22,15 +22,14 @@ use crate::key::{current_kid, is_one_ring};
 /// A board tries a code for at most 30 s.
 const ENTER_TIMEOUT: Duration = Duration::from_secs(31);
 
-/// All boards but the last form a ring with the owner's cluster key. The last has no key, and its
-/// pairing window is closed.
+/// All boards but the last form a ring with the owner's cluster key. The last has no key, and
+/// does not pair.
 fn ring_and_newcomer(count: usize) -> World {
     let mut world = World::new(count);
     (0..count - 1).for_each(|index| world.start(index));
     world.run_for(SECOND * 3);
     world.key = None;
-    world.start(count - 1);
-    world.kill(count - 1);
+    world.nodes[count - 1].pairs = false;
     world.start(count - 1);
     world.run_for(SECOND * 5);
     assert_eq!(world.overview(count - 1).members.len(), 1);
@@ -80,7 +79,7 @@ fn error_text(result: &Result<Reply, CallError>) -> String {
 }
 
 #[test]
-fn board_joins_by_code_after_its_pairing_window() {
+fn board_that_does_not_pair_joins_by_code() {
     let mut world = ring_and_newcomer(4);
     let code = make_code(&mut world, 1);
     let start = world.now;
@@ -99,7 +98,7 @@ fn board_joins_by_code_after_its_pairing_window() {
 }
 
 #[test]
-fn board_joins_by_code_during_its_pairing_window() {
+fn board_that_pairs_joins_by_code() {
     let mut world = World::new(3);
     world.start(0);
     world.start(1);
@@ -114,29 +113,17 @@ fn board_joins_by_code_during_its_pairing_window() {
 }
 
 #[test]
-fn unconfirmed_ring_admits_by_code_during_and_after_its_pairing_window() {
-    for wait in [SECOND * 3, limit::PAIRING_TIME + SECOND] {
-        let mut world = World::new(3);
-        world.key = None;
-        world.start(0);
-        world.start(1);
-        world.run_for(wait);
-        assert!(is_one_ring(&mut world, &[0, 1]));
-        // The restart closes the newcomer's own pairing window.
-        world.partition(&[&[0, 1], &[2]]);
-        world.start(2);
-        world.kill(2);
-        world.start(2);
-        world.run_for(SECOND);
-        world.heal();
-        world.announce(2);
-        world.run_for(SECOND * 3);
-        assert!(is_one_ring(&mut world, &[0, 1]));
-        let code = make_code(&mut world, 1);
-        enter_code(&mut world, 2, &code).unwrap();
-        world.run_for(SECOND * 10);
-        assert!(is_one_ring(&mut world, &[0, 1, 2]), "after {wait:?}");
-    }
+fn unconfirmed_ring_admits_by_code() {
+    let mut world = World::new(3);
+    world.key = None;
+    world.nodes[2].pairs = false;
+    world.start_all();
+    world.run_for(SECOND * 4);
+    assert!(is_one_ring(&mut world, &[0, 1]));
+    let code = make_code(&mut world, 1);
+    enter_code(&mut world, 2, &code).unwrap();
+    world.run_for(SECOND * 10);
+    assert!(is_one_ring(&mut world, &[0, 1, 2]));
 }
 
 /// A member with two addresses may be reached at both.

@@ -71,12 +71,13 @@ fn rings_that_meet_while_pairing_merge_under_one_key() {
 }
 
 #[test]
-fn board_that_arrives_after_the_pairing_window_must_be_accepted() {
+fn board_that_arrives_after_the_confirmation_must_be_accepted() {
     let mut world = World::new(3);
     world.key = None;
     world.start(0);
     world.start(1);
-    world.run_for(limit::PAIRING_TIME + SECOND);
+    world.run_for(SECOND * 3);
+    world.request(0, Call::Confirm { seen: None }).unwrap();
     assert!(is_one_ring(&mut world, &[0, 1]));
     world.start(2);
     world.run_for(SECOND * 5);

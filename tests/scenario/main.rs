@@ -10,6 +10,7 @@ mod driver;
 mod absence;
 mod block;
 mod capacity;
+mod clone;
 mod code;
 mod diskless;
 mod file;
@@ -17,6 +18,8 @@ mod fingerprint;
 mod folder;
 mod future_clock;
 mod history;
+mod joining;
+mod joining_campaign;
 mod key;
 mod large;
 mod legacy;
@@ -83,7 +86,7 @@ fn pair_and_outsider() -> World {
 /// Confirms the ring of [`pair_and_outsider`], admits board 2 and waits until it has joined.
 fn admit_outsider(world: &mut World) {
     world.request(0, Call::Confirm { seen: None }).unwrap();
-    world.run_for(limit::PAIRING_TIME);
+    world.run_for(limit::REVOKED_KEY_TIME);
     let id = world.nodes[2].id;
     world.request(0, Call::Accept { id }).unwrap();
     world.heal();

@@ -31,7 +31,7 @@ fn shown(reply: Reply) -> String {
     }
 }
 
-fn count(world: &mut World, at: usize, name: &str, by: i64) -> Result<String, CallError> {
+pub fn count(world: &mut World, at: usize, name: &str, by: i64) -> Result<String, CallError> {
     let call = mutate(name, Mutation::Count(by), Consistency::Quorum);
     world.request(at, call).map(shown)
 }

@@ -4,11 +4,10 @@
 use crate::SECOND;
 use crate::driver::{Captured, World};
 use roundel_base::call::{Call, Event};
-use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::owner::Credential;
 
-fn credential(version: u64, phc: &str) -> Credential {
+pub fn credential(version: u64, phc: &str) -> Credential {
     Credential {
         version,
         phc: phc.to_owned(),
@@ -211,9 +210,10 @@ fn admitting_board_keeps_its_ring_and_its_owner() {
         let (host, guest) = (Setup::of(round % 8), Setup::of(round / 8));
         let mut world = World::new(2);
         world.key = None;
+        world.nodes.iter_mut().for_each(|it| it.pairs = false);
         world.partition(&[&[0], &[1]]);
         world.start_all();
-        world.run_for(limit::PAIRING_TIME + SECOND);
+        world.run_for(SECOND * 4);
         let hosts = host.prepare(&mut world, 0, "host");
         let guests = guest.prepare(&mut world, 1, "guest");
         let ours = cluster(&mut world, 0);
@@ -253,14 +253,14 @@ fn admitting_board_keeps_its_ring_and_its_owner() {
     }
 }
 
-/// Here the new board admits the other: its pairing window is still open, and the other's is
-/// closed.
+/// Here the new board admits the other, which does not pair.
 #[test]
 fn new_board_can_admit_an_older_one() {
     let mut world = World::new(2);
     world.key = None;
+    world.nodes[1].pairs = false;
     world.start(1);
-    world.run_for(limit::PAIRING_TIME + SECOND);
+    world.run_for(SECOND * 4);
     drop(world.put(1, "guest", "1").unwrap());
     world.start(0);
     world.run_for(SECOND * 5);
@@ -328,8 +328,12 @@ fn only_accepted_boards_of_a_paired_group_get_the_key() {
         accept(&mut world, 1);
         world.kill(1);
         world.start(1);
-        // The others keep asking after their window has closed.
-        world.run_for(SECOND * 30 + limit::PAIRING_TIME * (round % 2));
+        if round % 2 == 1 {
+            // The others keep asking after a reboot.
+            (2..4).for_each(|index| world.kill(index));
+            (2..4).for_each(|index| world.start(index));
+        }
+        world.run_for(SECOND * 30);
         assert!(is_one_ring(&mut world, &[0, 1]));
         assert_eq!(world.get(0, "brought").unwrap(), "\"1\"");
         assert_ne!(current_kid(&world, 2), current_kid(&world, 0));

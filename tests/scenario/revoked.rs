@@ -168,10 +168,10 @@ fn thief_with_a_new_identity_cannot_follow_a_rejoining_board() {
     }
 }
 
-/// Boards that started without a key pair with any board within ten minutes. That would include the
+/// Boards that started without a key pair with any board. That would include the
 /// thief, with a new identity and none of the ring's data.
 #[test]
-fn revocation_closes_the_pairing_window_for_a_new_identity() {
+fn revocation_ends_pairing_for_a_new_identity() {
     let mut world = World::new(3);
     world.key = None;
     world.start_all();

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::driver::World;
 use crate::{SECOND, all, formed};
-use roundel_base::call::{
-    Call, CallError, Event, HealthProblem, LeaveMode, MemberView, Reply, WriteOutcome,
-};
+use roundel_base::call::{Call, CallError, Event, LeaveMode, Reply, WriteOutcome};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::member::{Contact, Entry, IncarnationId, Standing};
@@ -268,78 +266,6 @@ fn clusters_of_different_names_stay_apart() {
 }
 
 #[test]
-fn cloned_card_yields_to_the_board_in_the_ring() {
-    let mut world = World::new(4);
-    for index in 0..3 {
-        world.start(index);
-    }
-    world.converge(&[0, 1, 2], SECOND * 2);
-    world.clone_card(1, 3);
-    world.start(3);
-    world.run_for(SECOND * 2);
-    let yields = |index, expected| {
-        move |event: &&(usize, Event)| {
-            event.0 == index
-                && matches!(event.1, Event::ClonedCard { yields, .. } if yields == expected)
-        }
-    };
-    assert!(
-        world.events.iter().any(|e| yields(3, true)(&e)),
-        "the newcomer yields"
-    );
-    assert!(
-        !world.events.iter().any(|e| yields(1, true)(&e)),
-        "the member stays"
-    );
-    let original = world.overview(1);
-    let clone_ip = Some(world.nodes[3].endpoint.ip());
-    let clone = original.members.iter().find_map(|member| member.clone);
-    assert_eq!(
-        clone.map(|clone| clone.ip()),
-        clone_ip,
-        "the first one says where"
-    );
-    let is_reported =
-        |it: &HealthProblem| matches!(it, HealthProblem::Clone(at) if Some(at.ip()) == clone_ip);
-    assert!(original.health.troubles.iter().any(is_reported));
-}
-
-#[test]
-fn cloned_card_yields_even_when_detected_late() {
-    let mut world = World::new(4);
-    for index in 0..3 {
-        world.start(index);
-    }
-    world.converge(&[0, 1, 2], SECOND * 2);
-    world.clone_card(1, 3);
-    world.partition(&[&[1], &[3]]);
-    world.start(3);
-    world.run_for(SECOND * 2);
-    world.heal();
-    world.run_for(SECOND * 15);
-    let met: Vec<(usize, bool)> = world
-        .events
-        .iter()
-        .filter_map(|(index, event)| match event {
-            Event::ClonedCard { yields, .. } => Some((*index, *yields)),
-            _ => None,
-        })
-        .collect();
-    assert!(met.contains(&(3, true)), "the newcomer yields: {met:?}");
-    assert!(!met.contains(&(1, true)), "the member stays: {met:?}");
-    world.kill(3);
-    world.run_for(SECOND * 15);
-    world.put(0, "key", "value").expect("the ring serves");
-    for index in 0..3 {
-        let overview = world.overview(index);
-        let is_it = |member: &&MemberView| member.id == world.nodes[1].id;
-        let endpoint = overview.members.iter().find(is_it).map(|m| m.endpoint);
-        let expected = world.nodes[1].endpoint;
-        assert_eq!(endpoint, Some(Some(expected)), "at board {index}");
-    }
-}
-
-#[test]
 fn lone_board_of_two_refuses_quorum_puts_and_names_the_offline_board() {
     let mut world = formed(2);
     world.put(0, "k", "v").unwrap();
@@ -549,40 +475,4 @@ fn entry_and_contact_of_a_member_may_come_separately() {
     assert!(send_roster(&[entry(known, 2, Standing::Member)], &[]).contains(&known));
     assert!(!send_roster(&[entry(unknown, 1, Standing::Member)], &[]).contains(&unknown));
     assert!(send_roster(&[], &[contact(unknown)]).contains(&unknown));
-}
-
-/// A process runs on for a moment after it has decided to stop.
-#[test]
-fn ring_recovers_whenever_the_yielding_clone_stops() {
-    let step = SECOND / 1000;
-    for has_roster in [false, true] {
-        for steps_after_yielding in 0..30 {
-            let mut world = World::new(4);
-            if !has_roster {
-                world.clone_card(1, 3);
-            }
-            for index in 0..3 {
-                world.start(index);
-            }
-            world.converge(&[0, 1, 2], SECOND * 2);
-            if has_roster {
-                world.clone_card(1, 3);
-            }
-            world.run_for(SECOND);
-            world.start(3);
-            let has_yielded = (0..5000).any(|_| {
-                world.run_for(step);
-                let mut events = world.events.iter();
-                events.any(|it| matches!(it, (3, Event::ClonedCard { yields: true, .. })))
-            });
-            assert!(has_yielded);
-            world.run_for(step * steps_after_yielding);
-            world.kill(3);
-            world.run_for(SECOND * 15);
-            assert!(
-                world.is_converged(&[0, 1, 2]),
-                "has_roster: {has_roster}, stopped after {steps_after_yielding} ms"
-            );
-        }
-    }
 }

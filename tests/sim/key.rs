@@ -11,8 +11,6 @@ use std::time::Duration;
 use roundel_base::access::Access;
 use roundel_base::call::{Call, CallError, CallId, Reply};
 use roundel_base::id::Id;
-use roundel_base::limit;
-use roundel_base::time::Time;
 use roundel_proto::board::Transmit;
 use roundel_proto::keyring::{Keys, StoredKeyring};
 use roundel_security::key::{ClusterKey, Kid};
@@ -41,8 +39,8 @@ const DOWNTIME: (Duration, Duration) = (Duration::from_millis(100), Duration::fr
 pub struct Plan {
     /// Whether boards start without a key.
     pub pairing: bool,
-    /// Remaining time of the pairing window at start.
-    window: Duration,
+    /// Boards without a key pair. Otherwise the owner accepts them.
+    is_automatic: bool,
     /// Duration of an initial partition into two groups.
     partition: Option<Duration>,
     confirm_at: Option<Duration>,
@@ -136,10 +134,7 @@ impl Plan {
         };
         Some(Plan {
             pairing,
-            window: match rng.coin() {
-                true => limit::PAIRING_TIME,
-                false => seconds(rng, 1, 10),
-            },
+            is_automatic: rng.coin() || rng.coin(),
             partition: rng.coin().then(|| seconds(rng, 1, 30)),
             confirm_at: confirm_at.filter(|_| pairing),
             rotate_at: (0..rotations).map(|_| seconds(rng, 6, 198)).collect(),
@@ -194,7 +189,7 @@ impl World {
         if plan.pairing {
             for node in &mut self.nodes {
                 node.card.given = None;
-                node.card.window_until = Some(Time::ZERO + plan.window);
+                node.card.pairs = plan.is_automatic;
             }
             self.keying.stats.pairings += 1;
             if let Some(time) = plan.partition {
@@ -446,8 +441,6 @@ impl World {
         }
         if power == Power::Off {
             node.card.keyring.cut_power(&mut self.keying.rng);
-            // A reboot closes the pairing window.
-            node.card.window_until = None;
         }
     }
 

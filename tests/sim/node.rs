@@ -83,8 +83,8 @@ pub struct Card {
     pub keyring: KeyFile,
     /// The key file in the card's image.
     pub given: Option<ClusterKey>,
-    /// End of the pairing window. A reboot also closes it.
-    pub window_until: Option<Time>,
+    /// The setting `pairing`.
+    pub pairs: bool,
     /// The card replaced a lost one, or its board has left. It may be in no roster and have missed
     /// a key rotation.
     pub may_lack_key: bool,
@@ -102,7 +102,7 @@ impl Card {
             disk: Disk::default(),
             keyring: KeyFile::default(),
             given: Some(ClusterKey::new(0, IMAGE_KEY)),
-            window_until: None,
+            pairs: false,
             may_lack_key: false,
             owner: None,
             forbidden: Vec::new(),
@@ -227,7 +227,6 @@ impl Node {
         }
         // Like the real store, sync the log that a killed process has left in the cache.
         self.card.disk.sync();
-        let window = self.card.window_until;
         let mut life = [0; 16];
         life.copy_from_slice(&rng.seed()[..16]);
         let settings = Settings {
@@ -239,13 +238,14 @@ impl Node {
             keys: Origin {
                 kept: mutant.read_keyring(self.card.keyring.stored.clone()),
                 given: self.card.given.clone(),
-                window: window.map_or(Duration::ZERO, |until| until.since(now.time)),
+                window: roundel_base::limit::PAIRING_TIME * u32::from(self.card.pairs),
                 ..Origin::default()
             },
             ..settings(index, self.endpoint)
         };
         let signer = Box::new(SharedIdentity(self.card.identity.clone()));
         let mut board = Board::new(settings, signer, now, seeded(rng.seed(), 0));
+        board = board.with_hardware(roundel_base::id::Id::of(&index.to_be_bytes()));
         match (self.opened.take(), &self.store) {
             (Some(opened), _) => {
                 board.handle_opened(now, opened.metas, opened.high_water);

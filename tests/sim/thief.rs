@@ -140,7 +140,7 @@ impl World {
         self.log(|| format!("the thief is {}", card.id()));
         self.keying.stats.thieves += 1;
         let spare = self.nodes.len() - 1;
-        card.window_until = None;
+        card.pairs = false;
         self.nodes[spare].insert_card(card, self.mutant);
         self.nodes[spare].retired = false;
         self.nodes[spare].thief = true;

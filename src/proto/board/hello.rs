@@ -14,7 +14,6 @@ use crate::session::link::LinkKeys;
 use crate::session::{
     self, AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
 };
-use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
@@ -81,7 +80,7 @@ impl Board {
                     .map(|roster| roster.cluster().clone()),
                 _ => None,
             },
-            established_ms: self.member.membership.established_ms(self.cx.now.time),
+            established_ms: self.identity_rank(),
             high_water: self.cx.clock.high_water(),
             wall_ms: self.cx.now.wall.0,
             knowledge: self.cx.gossip_digest(),
@@ -132,7 +131,10 @@ impl Board {
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
-        let remote = link.remote;
+        let (remote, is_probe) = (
+            link.remote,
+            link.wanted.is_none() && id.0 & LinkId::INCOMING == 0,
+        );
         let State::Hello(mut handshake) = std::mem::replace(&mut link.state, State::Opening) else {
             return;
         };
@@ -141,11 +143,12 @@ impl Board {
             _ => None,
         };
         let pairing_state = handshake.mine().door;
-        hello
-            .iter()
-            .for_each(|it| self.note_foreign_key(it, remote));
+        if let Some(hello) = &hello {
+            self.note_foreign_key(hello, remote);
+            self.note_closed_ring(hello);
+        }
         let has_room = self.has_room_for_code();
-        let (is_code_link, asks) = (Cell::new(false), Cell::new(false));
+        let is_code_link = Cell::new(false);
         let step = handshake.handle(
             message,
             &HandshakeContext {
@@ -154,16 +157,12 @@ impl Board {
                 admits: &|hello, key| {
                     let member = self.is_from_member(hello, pairing_state);
                     let admission = self.keys.admission(hello, key, pairing_state, member);
-                    asks.set(admission == Some(Admission::Asked));
                     is_code_link.set(has_room && admission == Some(Admission::Code));
                     is_code_link.get()
                         || admission.is_some_and(|admission| admission != Admission::Code)
                 },
             },
         );
-        if asks.get() {
-            self.keys.note_request(pairing_state);
-        }
         if is_code_link.get() {
             self.note_code_link(id);
         }
@@ -182,6 +181,10 @@ impl Board {
         }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
+        }
+        let is_other = hello.as_ref().is_some_and(|it| it.contact.id != self.cx.me);
+        if is_probe && is_other {
+            self.member.rule_out_clone_at(&mut self.cx, remote);
         }
         // Without our acknowledgement an older board sends no values in the clear. Its own
         // acknowledgement still arrives and authenticates it.
@@ -235,6 +238,9 @@ impl Board {
         let endpoint = SocketAddr::new(link.remote.ip(), hello.contact.endpoint.port());
         let pairing_state = handshake.mine().door;
         let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
+        // A clone needs the current key before it gives up the identity that entitles it to that.
+        let lacks_key = peer == self.cx.me && handshake.mine().kids.first() != hello.kids.first();
+        let keys = keys.filter(|_| !lacks_key);
         let kid = keys.as_ref().map(LinkKeys::kid);
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
         let member = self.is_from_member(&hello, pairing_state);
@@ -303,6 +309,13 @@ impl Board {
         let Some(kid) = kid else {
             return self.send_key(id, unconfirmed);
         };
+        if peer == self.cx.me {
+            return self.handle_clone(id, &hello);
+        }
+        if (self.links.session(id)).is_some_and(|it| it.admission == Admission::Accepted) {
+            // The key comes before the roster, in which a confirmation may have removed the board.
+            self.send_key(id, unconfirmed);
+        }
         self.keys.record_joined(&peer, &kid);
         self.check_paired_members(&peer);
         self.send_privacy(id);
@@ -318,13 +331,10 @@ impl Board {
             return;
         };
         let (peer, remote) = (hello.contact.id, link.remote);
-        if peer == self.cx.me {
-            self.handle_clone(id, &hello);
-            return self.links.drop_link(&mut self.cx, id, true);
-        }
         self.member
             .lineage
             .on_link(&mut self.cx, id, &hello.contact);
+        self.integrity.on_link(&mut self.cx, &hello.contact);
         self.links.mark_up(&mut self.cx, id, &hello);
         let clocks = &mut self.cx.peer_clocks;
         clocks.note(self.cx.now.time, peer, WallTime(hello.wall_ms));
@@ -333,29 +343,6 @@ impl Board {
         }
         self.member.on_peer_up(&mut self.cx, remote, hello);
         self.pair.on_reachable(&mut self.cx, &peer);
-    }
-
-    /// Handles a peer with this board's id, which runs from a clone of its SD card.
-    fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
-        let Some(link) = self.links.links.get(&id) else {
-            return;
-        };
-        let State::Hello(handshake) = &link.state else {
-            return;
-        };
-        let (mine, endpoint) = (handshake.mine(), link.remote);
-        // Both ends compare the same two hellos, so exactly one of them yields.
-        let (ours, other) = (mine.contact.life, hello.contact.life);
-        let yields = (mine.established_ms, ours) < (hello.established_ms, other);
-        let event = Event::ClonedCard { endpoint, yields };
-        self.cx.out.events.push_back(event);
-        self.member.membership.has_yielded |= yields;
-        if !yields {
-            let at = SocketAddr::new(endpoint.ip(), hello.contact.endpoint.port());
-            self.cx.counters.clone_seen(self.cx.now.time, at);
-            let member = &mut self.member;
-            member.supersede_clone(&mut self.cx, &hello.contact);
-        }
     }
 
     /// Returns the ids of this board's cluster keys, the current one first.

@@ -245,15 +245,15 @@ impl Board {
         }
     }
 
-    /// Returns whether the peer is revoked, or may be a member only on a revoked board's word. Its
-    /// link can be older than this board's knowledge of the revocation.
+    /// Returns whether the peer is revoked, or is not known to the owner. Its link can be older
+    /// than this board's knowledge of the revocation or the confirmation.
     fn is_excluded(&self, link: &Link) -> bool {
         let (Some(peer), Some(session)) = (link.peer(), &link.session) else {
             return false;
         };
         let is_unverified = match session.admission {
             Admission::Member => !self.cx.is_partial() && self.keys.is_unknown(&peer),
-            Admission::Window => self.keys.revoked().next().is_some(),
+            Admission::Window => !self.keys.is_pairing(),
             Admission::Asked | Admission::Accepted | Admission::Code => false,
         };
         is_unverified || self.keys.is_revoked(&peer)
@@ -261,10 +261,10 @@ impl Board {
 
     /// Closes the links of excluded boards, except `key_link`. With `is_void`, also those of the
     /// boards that were accepted here.
-    fn drop_excluded_links(&mut self, key_link: LinkId, is_void: bool) {
+    pub(super) fn drop_excluded_links(&mut self, key_link: Option<LinkId>, is_void: bool) {
         let was_accepted = |it: &LinkSession| is_void && it.admission == Admission::Accepted;
         let excluded = self.links.links.iter().filter(|(id, link)| {
-            **id != key_link
+            Some(**id) != key_link
                 && (self.is_excluded(link) || link.session.as_ref().is_some_and(was_accepted))
         });
         for id in Vec::from_iter(excluded.map(|(id, _)| *id)) {
@@ -284,14 +284,17 @@ impl Board {
         {
             return;
         }
-        let settled = self.cx.phase == Phase::Joined;
-        let next = self.rotation.is_some();
+        let is_in_use = !self.cx.is_alone() || self.owner.is_some() || self.cx.files.is_raised;
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
+        let next = (self.rotation.as_ref()).is_some_and(|it| it.includes(link.peer()));
         let Some(session) = link.session.as_mut() else {
             return;
         };
+        // A new board must not cost a ring its key, and with it the password and the tokens.
+        let settled =
+            self.cx.phase == Phase::Joined && (is_in_use || session.admission != Admission::Window);
         let kid = self.keys.keyring().current.kid().0;
         let is_new = session.current != Some(kid) || (unconfirmed && self.keys.is_confirmed());
         let next = next && session.keys.is_some();
@@ -340,6 +343,9 @@ impl Board {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
+        if session.admission == Admission::Member && self.keys.is_left_out(&offer, &self.cx.me) {
+            session.admit(Admission::Asked);
+        }
         let (admission, settled) = (session.admission, session.was_in_ring);
         let proved = session.keys.as_ref().map(LinkKeys::kid);
         let settled = settled || admission == Admission::Member && self.cx.phase == Phase::Joined;
@@ -362,13 +368,14 @@ impl Board {
             session.note_key(&outcome);
         }
         let is_void = self.keys.generation() != generation;
-        if is_void || outcome.revokes {
-            self.drop_excluded_links(id, is_void);
+        let excludes = outcome.revokes || confirmed != self.keys.is_confirmed();
+        if is_void || excludes {
+            self.drop_excluded_links(Some(id), is_void);
         }
         if is_void {
             self.clear_credential(id);
         }
-        if outcome.revokes && !outcome.is_next {
+        if excludes && !outcome.is_next && admission == Admission::Member {
             let by = self.links.links.get(&id).and_then(Link::peer);
             self.verify_unknown_members(by);
         }
@@ -389,10 +396,7 @@ impl Board {
             self.key_store.unacked.push_back((id, kid.0));
             self.send_key_acks();
         }
-        if outcome.is_news {
-            return;
-        }
-        if self.close_if_paired(id) && self.key_store.is_idle() {
+        if !outcome.is_news && self.close_if_paired(id) && self.key_store.is_idle() {
             self.reconnect_paired();
         }
     }
@@ -407,6 +411,7 @@ impl Board {
                 self.links.drop_link(&mut self.cx, id, true);
             }
             self.key_store.follows_roster = !self.cx.is_alone();
+            self.waiting = Default::default();
             self.member.yield_cluster(&mut self.cx);
         }
         if admission != Admission::Member {

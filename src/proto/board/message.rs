@@ -71,6 +71,8 @@ impl Board {
                     .on_sync_response(&mut self.cx, from, operation, body);
             }
             Message::Error { kind, text } => self.on_frame_refused(from, kind, &text),
+            // Its log may be outdated, and must not replace this board's before it has noticed.
+            Message::Strong(_) if self.is_rolled_back(&from) => {}
             Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
             Message::File(message) => self.files.handle(&mut self.cx, from, message),
             Message::Integrity(message) => self.handle_integrity_message(from, message),
@@ -129,9 +131,15 @@ impl Board {
                 self.pair.on_damage(&mut self.cx);
                 self.member.lineage.on_loss(&mut self.cx);
             }
+            DataEvent::RolledBack => self.strong.handle_rollback(&mut self.cx),
             _ => {}
         }
         self.integrity.handle_event(&mut self.cx, event);
+    }
+
+    fn is_rolled_back(&self, peer: &Id) -> bool {
+        let contact = self.cx.linked.get(peer).map(|it| &it.contact);
+        contact.is_some_and(|it| self.member.has_lost_start(&self.cx, it))
     }
 
     fn on_frame_refused(&mut self, from: Id, kind: u8, text: &str) {

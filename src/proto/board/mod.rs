@@ -26,8 +26,9 @@
 //! a `context::Notice` for the others. The files next to the parts implement `Board` itself.
 //! `client`, `own`, `survivor` and `storage` dispatch calls and store results, and `message` and
 //! `notice` do so for peer messages and notices.
-//! `hello` runs the link handshake. `key`, `code`, `rotation`, `owner`,
-//! `privacy` and `fingerprint` manage the cluster keys, pairing and access. `routing`, `pointers`
+//! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
+//! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
+//! access. `routing`, `pointers`
 //! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
 //! the output queues, which `output` drains.
 //!
@@ -62,6 +63,7 @@ mod client;
 mod code;
 mod fingerprint;
 mod hello;
+mod identity;
 mod key;
 mod message;
 mod notice;
@@ -77,6 +79,7 @@ mod routing;
 mod storage;
 mod survivor;
 mod tag;
+mod waiting;
 mod walk;
 
 #[cfg(test)]
@@ -93,7 +96,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use self::context::Settings;
-use self::context::{CallPurpose, Context, DataEvent, Phase, Timer};
+use self::context::{BOOTSTRAP_PERIOD, CallPurpose, Context, DataEvent, Phase, Timer};
 #[doc(hidden)]
 pub use self::integrity::has_all_records;
 pub use self::link::LinkEvent;
@@ -134,6 +137,8 @@ pub struct Board {
     /// The newest credential of the owner that this board knows.
     owner: Option<Credential>,
     key_store: key::KeyStore,
+    identity: identity::Identity,
+    waiting: waiting::Waiting,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
     join_code: code::CodeJoin,
@@ -175,6 +180,8 @@ impl Board {
             privacy: privacy::PrivacySync::new(keys.privacy()),
             keys,
             key_store: key::KeyStore::default(),
+            identity: identity::Identity::default(),
+            waiting: waiting::Waiting::default(),
             rotation: None,
             join_code: code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
@@ -219,6 +226,7 @@ impl Board {
             self.cx.clock = Hybrid::restored(stamp);
         }
         let mut metas: BTreeMap<String, Bytes> = metas.into_iter().collect();
+        let former = self.open_identity(&mut metas);
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
@@ -230,6 +238,7 @@ impl Board {
         let vote = metas.remove(META_VOTE);
         let is_vote_lost = damage.is_some() && had_others;
         self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
+        self.strong.disown_log(former);
         if let Some(mark) = metas.remove(META_RECONCILED) {
             self.strong.restore_stray_mark(&mark);
         }
@@ -256,6 +265,7 @@ impl Board {
                     self.cx.roster = None;
                 }
                 self.member.begin(&mut self.cx, roster, damage);
+                former.inspect(|id| self.take_over_own_store(*id));
             }
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
@@ -371,6 +381,10 @@ impl Board {
                 Timer::RingCall(call) => {
                     let ended = self.calls.abort(call);
                     self.on_call_finished(ended);
+                }
+                // The log of a former identity must not get into the ring.
+                Timer::Bootstrap if self.strong.is_disowning_log() => {
+                    self.cx.rearm(now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
                 }
                 Timer::Bootstrap => {
                     let opening = self.links.opening_count();

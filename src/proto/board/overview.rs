@@ -41,11 +41,7 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
-        counters.extend(
-            self.keys
-                .awaits_admission()
-                .then_some(("awaits_admission", 1)),
-        );
+        counters.extend(self.waiting_counters());
         counters.extend(self.pair.counter(&self.cx));
         counters.extend(self.integrity.kept_counter(&self.cx));
         counters.extend(self.integrity.takeover_counter(&self.cx));
@@ -93,11 +89,7 @@ impl Board {
             for_time: self.cx.now.time.since(since),
             boot: contact.map_or(0, |contact| contact.boot),
             giving_up: self.member.removal_status(&self.cx, id),
-            clone: self
-                .cx
-                .counters
-                .clone_at(self.cx.now.time)
-                .filter(|_| *id == self.cx.me),
+            clone: None,
         }
     }
 
@@ -167,12 +159,6 @@ impl Board {
         let refused = self.member.membership.recent_refusal(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
         problems.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));
-        problems.extend(
-            self.cx
-                .counters
-                .clone_at(now.time)
-                .map(HealthProblem::Clone),
-        );
         let roster = self.cx.counters.roster_problem.clone();
         problems.extend(roster.map(HealthProblem::RosterNotStored));
         let keys = self.key_store.problem().map(ToString::to_string);

@@ -55,6 +55,17 @@ enum Purpose {
     Confirm(Vec<Id>),
 }
 
+impl Rotation {
+    /// Returns whether a board that holds the current key gets the next one. Anybody may pair while
+    /// a confirmation runs.
+    pub(super) fn includes(&self, board: Option<Id>) -> bool {
+        match &self.purpose {
+            Purpose::Confirm(members) => board.is_some_and(|id| members.contains(&id)),
+            Purpose::Renew | Purpose::Revoke => true,
+        }
+    }
+}
+
 fn key_name(key: &ClusterKey) -> KeyName {
     KeyName {
         kid: key.kid().to_string(),
@@ -66,15 +77,12 @@ impl Board {
     /// Builds the reply that describes the state of the keys.
     pub(super) fn key_state(&self) -> Reply {
         let keyring = self.keys.keyring();
-        let asking = self
-            .keys
-            .join_requests()
-            .map(|(id, asking)| JoinRequestView {
-                id: *id,
-                name: asking.name.clone(),
-                endpoint: asking.endpoint,
-                ago: self.cx.now.time.since(asking.at),
-            });
+        let asking = self.waiting_boards().map(|(id, asking)| JoinRequestView {
+            id: *id,
+            name: asking.name.clone(),
+            endpoint: asking.endpoint,
+            ago: self.cx.now.time.since(asking.at),
+        });
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
             access: match (self.keys.is_open(), self.keys.is_confirmed()) {
@@ -104,12 +112,7 @@ impl Board {
         if self.keys.is_revoked(&id) {
             return Err(Rejection::BoardRevoked.into());
         }
-        if self
-            .cx
-            .roster
-            .as_ref()
-            .is_some_and(|roster| roster.has(&id))
-        {
+        if self.is_known_member(&id) {
             return Err(Rejection::AlreadyMember.into());
         }
         if let Some(endpoint) = self.keys.accept(id) {
@@ -160,15 +163,12 @@ impl Board {
         if self.rotation.is_some() {
             return Err(Unavailability::RotationInProgress.into());
         }
-        if self.cx.phase != Phase::Joined {
-            // The board is not in a ring with others.
-            self.keys.confirm();
-            self.keys_changed();
-            self.answer_when_stored(call);
-            return Ok(None);
+        let members = self.cx.member_ids();
+        if members.iter().any(|id| *id != self.cx.me) {
+            // Outside its ring, a board shows neither the members nor a fingerprint.
+            self.cx.check_ring()?;
         }
         let kid = self.keys.begin_closed(self.cx.rng.random());
-        let members = self.cx.member_ids();
         self.begin_rotation(call, kid, Purpose::Confirm(members));
         Ok(None)
     }
@@ -249,8 +249,9 @@ impl Board {
         self.cx.detector.remove(self.cx.now.time, &id);
     }
 
-    /// Handles a revocation that this board missed: members that joined meanwhile are not trusted.
-    /// If `by` is a member, they are removed, and those with the current key rejoin by themselves.
+    /// Handles a revocation or a confirmation: members that joined without that knowledge are not
+    /// trusted. If `by` is a member, they are removed, and those with the current key rejoin by
+    /// themselves.
     ///
     /// If `by` comes from another ring, every member of this ring is unknown, and two of them would
     /// remove each other. They get time to prove the current key instead. Links under older keys
@@ -390,6 +391,11 @@ impl Board {
                     .answer(rotation.call, Err(Rejection::MembersChanged.into()));
             }
             self.keys.confirm();
+            if !self.cx.is_partial() {
+                self.keys
+                    .record_members(members.into_iter().chain([self.cx.me]));
+                self.drop_excluded_links(None, false);
+            }
         }
         if self.keys.advance(self.cx.now.time) {
             self.keys_changed();

@@ -152,7 +152,9 @@ impl Board {
             StorePurpose::Lineage(Some(it)) if outcome.is_ok() => {
                 self.member.lineage.on_durable(*it)
             }
+            StorePurpose::Identity(Some(clone)) => self.on_yield_stored(*clone),
             StorePurpose::Collected
+            | StorePurpose::Identity(None)
             | StorePurpose::Lineage(_)
             | StorePurpose::DamageMark
             | StorePurpose::StrongMeta

@@ -6,7 +6,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::pair::{Front, MarkCause, PairState, RouterQuery, RouterReply};
 use roundel_base::time::Now;
-use roundel_wire::peer::Hello;
+use roundel_wire::peer::{Hello, PairingState};
 
 impl Board {
     /// Returns the next query about the router. [`Board::handle_router`] takes the reply.
@@ -61,7 +61,16 @@ impl Board {
             !self.kids().contains(kid) && recent.keys().all(|it| it.kid().0 != *kid)
         };
         let is_peer = |it: [Id; 2]| it == [cx.me, id] || it == [id, cx.me];
+        // A board that pairs has revoked none. An unconfirmed board waits for a confirmed ring, and
+        // for a member that another ring has accepted.
+        let is_own_ring = (hello.cluster.as_ref()).is_some_and(|it| cx.is_own_ring(&it.id));
+        let may_revoke = match hello.door {
+            PairingState::Window => false,
+            PairingState::Shut => self.keys.is_confirmed(),
+            _ => self.keys.is_confirmed() || is_own_ring,
+        };
         if (cx.pair_boards().is_some_and(is_peer) || is_cut_off())
+            && may_revoke
             && hello.cluster_name == cx.settings.cluster_name
             && !self.cx.is_linked(&id)
             && self

@@ -1,8 +1,6 @@
 //! Admission of boards: which links the hellos permit, which boards request to join, and which a
 //! member has admitted.
 
-use std::time::Duration;
-
 use super::Keys;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
@@ -16,7 +14,7 @@ use roundel_wire::peer::{Hello, PairingState};
 pub enum Admission {
     /// The peer holds a key of this ring, or missed a rotation and is in the roster.
     Member,
-    /// Both pairing windows are open.
+    /// Both boards pair.
     Window,
     /// This board is requesting to join the peer's ring.
     Asked,
@@ -40,15 +38,14 @@ pub struct JoinRequest {
 impl Keys {
     /// Returns the pairing state: how this board treats boards that hold none of its keys. `alone`
     /// means that its ring has no other board.
-    pub fn pairing_state(&self, now: Time, alone: bool) -> PairingState {
+    pub fn pairing_state(&self, _now: Time, alone: bool) -> PairingState {
         if self.confirmed {
             PairingState::Shut
         } else if alone && self.codes.is_entered() {
             PairingState::Code
-        } else if self.window_left(now) > Duration::ZERO {
+        } else if self.is_pairing() {
             PairingState::Window
-        } else if (alone || self.is_waiting) && self.accepted.is_empty() && self.revoked.is_empty()
-        {
+        } else if alone && self.accepted.is_empty() && self.revoked.is_empty() {
             PairingState::Asks
         } else {
             PairingState::Closed
@@ -70,10 +67,8 @@ impl Keys {
             return None;
         }
         let replaced = |key: &ClusterKey| Some(key) == self.keyring.previous.as_ref();
-        let is_known = || {
-            let known = self.lineage.known.as_ref();
-            known.is_none_or(|known| known.contains(&id))
-        };
+        let is_valid = |key: &ClusterKey| !self.is_compromised(&key.kid());
+        let is_known = || !self.is_unknown(&id) || key.is_some_and(is_valid);
         if key.is_some_and(|key| !replaced(key)) || (is_member && !self.open && is_known()) {
             return Some(Admission::Member);
         }
@@ -97,16 +92,6 @@ impl Keys {
             ) => Some(Admission::Asked),
             _ => None,
         }
-    }
-
-    /// Records that this board has requested admission in this pairing state.
-    pub(crate) fn note_request(&mut self, state: PairingState) {
-        self.is_waiting |= state == PairingState::Window;
-        self.has_asked = true;
-    }
-
-    pub(crate) fn awaits_admission(&self) -> bool {
-        self.has_asked && !self.confirmed
     }
 
     /// Records a join request from a board that was refused at the hello, if its pairing state asks
@@ -174,7 +159,7 @@ impl Keys {
     pub fn record_joined(&mut self, id: &Id, kid: &Kid) {
         self.accepted.remove(id);
         self.join_requests.remove(id);
-        if self.client_keyring().find(kid).is_some() {
+        if self.is_unknown(id) && self.client_keyring().find(kid).is_some() {
             self.is_dirty |= self.lineage.note_known(id);
         }
     }

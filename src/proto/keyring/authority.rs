@@ -7,11 +7,10 @@
 //!
 //! - takes the key of another ring, from a board of that ring or from a board it had paired with,
 //! - starts with a key file that differs from its stored key, or
-//! - learns of a revocation that it missed.
+//! - learns of a confirmation or a revocation that it missed.
 
 use super::{Admission, Keys, Lineage, OfferSender};
 use roundel_base::keys::Privacy;
-use roundel_base::time::Time;
 use roundel_security::key::{ClusterKey, Kid};
 
 impl Keys {
@@ -60,7 +59,7 @@ impl Keys {
     }
 
     /// Forgets the former ring, after this board has adopted the key of another.
-    pub(super) fn leave_former_ring(&mut self, how: Admission) {
+    pub(super) fn leave_former_ring(&mut self, how: Admission, lineage: &Lineage) {
         self.void_authority();
         self.privacy = Privacy::default();
         self.keyring.next = None;
@@ -68,13 +67,11 @@ impl Keys {
         self.previous_compromised = true;
         if how != Admission::Member {
             self.revoked.clear();
-            self.lineage.known = None;
+            self.lineage.known.clone_from(&lineage.known);
         }
         if how == Admission::Asked {
-            // Either would let in the boards that this one had paired with.
+            // That key would let in the boards that this one had paired with.
             self.keyring.previous = None;
-            self.window_until = Time::ZERO;
-            (self.is_waiting, self.has_asked) = (false, false);
         }
     }
 }

@@ -7,7 +7,7 @@
 //! confirmed lineage          starts the section on where the keys come from
 //! confirmed drawn <16 hex> <public key> <signature>
 //! confirmed past <64 hex>    digests of replaced keys
-//! confirmed known [<64 hex>] after a revocation: one line without an id, then one per board
+//! confirmed known [<64 hex>] the known boards: one line without an id, then one per board
 //! confirmed no
 //! current 0 <64 hex>
 //! previous 0 <64 hex>        at most one; next likewise

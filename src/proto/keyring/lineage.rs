@@ -10,7 +10,8 @@
 //!
 //! Such a board also gives its own key to a member that missed the rotation only if that member
 //! belonged to the ring before the revocation, or has held a valid key since. A board that was
-//! offline may have admitted others with the key that the revoked board holds.
+//! offline may have admitted others with the key that the revoked board holds. The same holds after
+//! a confirmation, because a board that was offline may have paired with others.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +46,8 @@ pub struct Lineage {
     pub drawn: Vec<KeySignature>,
     /// Digests of the earlier keys, oldest first.
     pub past: Vec<[u8; 32]>,
-    /// Set after a revocation: the members at that time, and the boards that have proved a valid
-    /// key since.
+    /// Set after a confirmation or a revocation: the members at that time, and the boards that have
+    /// proved a valid key since.
     pub known: Option<BTreeSet<Id>>,
 }
 

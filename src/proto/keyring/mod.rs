@@ -2,26 +2,27 @@
 //! and to which it gives one.
 //!
 //! ```text
-//! first start, no key ──generates one──▶ provisional, window open ──10 min──▶ window closed
-//! provisional ──another board's key takes precedence──▶ provisional under that key
-//! provisional ──the owner confirms──▶ confirmed ◀── a key from a file
+//! first start, no key ──generates one──▶ provisional ──the owner confirms──▶ confirmed
+//! provisional ──pairs, and the other key takes precedence──▶ provisional under that key
+//! provisional ──another ring accepts this board──▶ as that ring is
+//! a key from a file ──▶ confirmed
 //! ```
 //!
 //! A board without a key generates one, so it always has a ring, even if only of itself. Boards
-//! with open pairing windows and no common key exchange their keys, encrypted, and agree on the one
-//! that takes precedence. The key of a board in a ring beats that of a board in none; then the
-//! higher epoch wins, then the higher key id. Each board passes on the key it adopted. A group of
-//! new boards therefore converges on one key, and so do two rings that meet while their windows are
-//! open.
+//! that hold pairing keys (`pairing`) exchange them, encrypted, whenever they meet, and agree on
+//! the one that takes precedence. The key of a ring that is in use beats that of a new board; then
+//! the higher epoch wins, then the higher key id. Each board passes on the key it adopted, so all
+//! unconfirmed boards converge on one key.
 //!
 //! A member with an older key of the ring receives the current one on its next link. A replaced key
 //! remains valid for [`limit::PREVIOUS_KEY_TIME`], for members only. Of two keys, the one that
 //! comes with more revocations takes precedence, regardless of epoch. A board that knows of any
 //! revocation also checks where a key comes from ([`Lineage`]).
 //!
-//! A board without a common key that arrives after the window is recorded as a join request. It
-//! receives the key once a member admits it, and adopts the key if it is unconfirmed. It leaves
+//! A ring that does not pair records a board without a common key as a join request. That board
+//! receives the key once a member accepts it, and adopts the key if it is unconfirmed. It leaves
 //! behind any boards that it had paired with.
+//!
 //! This module persists nothing itself: [`Keys::poll_persist`] returns the state to store.
 //!
 //! `admission` decides which boards may connect, `offer` which key takes precedence, and
@@ -33,6 +34,7 @@ pub mod code;
 mod file;
 mod lineage;
 mod offer;
+mod pairing;
 #[cfg(test)]
 mod tests;
 
@@ -75,7 +77,7 @@ pub struct Origin {
     pub kept_ago: Option<Duration>,
     /// A key supplied in a key file.
     pub given: Option<ClusterKey>,
-    /// The remaining time of the pairing window.
+    /// Zero forbids pairing. Any other value allows it until the ring is confirmed.
     pub window: Duration,
     /// A key should exist but cannot be read. If the board has no other, it generates one that it
     /// never shares. It persists no key in either case, so that the file takes effect once it is
@@ -86,6 +88,10 @@ pub struct Origin {
 }
 
 impl Origin {
+    fn may_pair(&self) -> bool {
+        !self.window.is_zero()
+    }
+
     /// Returns the initial keyring. `random` becomes the key if there is no other.
     fn initial(&self, random: [u8; 32]) -> StoredKeyring {
         let fresh = |key| StoredKeyring {
@@ -103,7 +109,7 @@ impl Origin {
             (false, None, None) => StoredKeyring {
                 // A board whose key is unreadable trusts nobody rather than everybody.
                 confirmed: self.withheld,
-                ..fresh(ClusterKey::new(0, random))
+                ..fresh(pairing::new_key(0, random, self.may_pair()))
             },
         }
     }
@@ -122,11 +128,8 @@ pub struct Keys {
     /// The key was supplied in a key file.
     from_key_file: bool,
     confirmed: bool,
-    window_until: Time,
-    /// This board requested admission while its window was open, and keeps requesting it.
-    is_waiting: bool,
-    /// This board has requested admission, and was not admitted since.
-    has_asked: bool,
+    /// The configuration allows pairing.
+    may_pair: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
@@ -154,11 +157,11 @@ impl Keys {
     pub fn new(origin: Origin, now: Time, random: [[u8; 32]; 2]) -> Self {
         let before = origin.kept.clone();
         let mut kept = origin.initial(random[0]);
+        let may_pair = origin.may_pair();
         let Origin {
             open,
             kept_ago,
             given,
-            window,
             withheld,
             ..
         } = origin;
@@ -194,11 +197,9 @@ impl Keys {
             key_unreadable: withheld,
             from_key_file: is_given,
             is_dirty: !open && before.as_ref() != Some(&kept),
+            may_pair,
             keyring: kept.keyring,
             confirmed: kept.confirmed,
-            window_until: now + window,
-            is_waiting: false,
-            has_asked: false,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,
@@ -280,28 +281,19 @@ impl Keys {
         &self.secret
     }
 
-    /// Returns the remaining time of the pairing window. A revocation closes the window, because
-    /// the revoked board could otherwise return through it with a key of its own.
-    pub fn window_left(&self, now: Time) -> Duration {
-        match self.confirmed || !self.revoked.is_empty() {
-            true => Duration::ZERO,
-            false => self.window_until.since(now),
-        }
-    }
-
-    /// Records the members at the time of a revocation.
+    /// Records the members at the time of a confirmation or a revocation.
     pub fn record_members(&mut self, members: impl IntoIterator<Item = Id>) {
         let known = self.lineage.known.get_or_insert_default();
         known.extend(members);
         self.is_dirty = true;
     }
 
-    /// Returns whether a board is neither among the members at the last revocation nor has proved a
-    /// valid key since. A board that was offline during the revocation may have admitted it,
-    /// perhaps with the key that the revoked board holds.
+    /// Returns whether a board is neither among the members at the last confirmation or revocation
+    /// nor has proved a valid key since. A board that was offline then may have paired with it, or
+    /// admitted it with the key that the revoked board holds.
     pub fn is_unknown(&self, id: &Id) -> bool {
         let known = self.lineage.known.as_ref();
-        known.is_some_and(|known| !known.contains(id))
+        (self.confirmed || !self.revoked.is_empty()) && known.is_some_and(|it| !it.contains(id))
     }
 
     /// Returns whether the key was imported over a provisional one, and some member may lack it.
@@ -323,7 +315,6 @@ impl Keys {
     /// that admits it.
     pub fn release_key(&mut self) {
         self.confirmed = false;
-        self.window_until = Time::ZERO;
         self.accepted.clear();
         self.revoked.clear();
         self.is_dirty = true;
@@ -351,7 +342,8 @@ impl Keys {
         // The revoked board may learn a key that is generated elsewhere at the same time. Skip an
         // epoch, so that this key wins.
         let step = if self.revoking { 2 } else { 1 };
-        let key = ClusterKey::new(newest.unwrap_or(0).saturating_add(step), random);
+        let epoch = newest.unwrap_or(0).saturating_add(step);
+        let key = pairing::new_key(epoch, random, self.is_pairing() && !self.revoking);
         let kid = key.kid();
         self.unsigned.push(key.clone());
         self.keyring.next = Some(key);

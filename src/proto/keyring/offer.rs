@@ -23,7 +23,7 @@ pub struct OfferSender<'a> {
     pub how: Admission,
     /// The key that authenticates the sender's frames; `None` on a link that only carries keys.
     pub proved: Option<Kid>,
-    /// The receiving board is in a ring.
+    /// The value of `settled` in the receiving board's own offer.
     pub settled: bool,
     /// Returns whether a board is a member of that ring.
     pub is_member: &'a dyn Fn(&Id) -> bool,
@@ -50,7 +50,7 @@ pub struct Offer {
     /// The receiver should accept the key, but not sign with it yet.
     next: bool,
     confirmed: bool,
-    /// The sender is in a ring.
+    /// The sender is in a ring. Between boards that pair: that ring is in use.
     settled: bool,
     revoked: Vec<Id>,
 }
@@ -98,6 +98,15 @@ impl Keys {
             is_next: offer.next,
             revokes: self.revoked.len() > before,
         })
+    }
+
+    /// Returns whether an offer shows that its ring was confirmed without this board. The board may
+    /// count itself as a member, but was accepted as a new one.
+    pub(crate) fn is_left_out(&self, offer: &[u8], me: &Id) -> bool {
+        let Ok((offer, lineage)) = postcard::from_bytes::<(Offer, Lineage)>(offer) else {
+            return false;
+        };
+        offer.confirmed && !self.confirmed && lineage.known.is_some_and(|it| !it.contains(me))
     }
 
     /// Returns whether this key may be accepted from a member.
@@ -196,6 +205,7 @@ impl Keys {
         let is_compromised = self.revoking || closes;
         // Continue a rotation whose next key also supersedes the adopted one.
         let next = self.keyring.next.take();
+        let missed_confirmation = closes && next.as_ref() != Some(&key);
         self.keyring.next = next.filter(|next| supersedes(next, &key));
         self.revoking &= self.keyring.next.is_some();
         self.lineage.take(&key, lineage);
@@ -210,7 +220,10 @@ impl Keys {
             !is_foreign && self.keyring.current.epoch() > replaced.epoch().saturating_add(1);
         self.retire_key(now, replaced, is_compromised || goes_back || is_ended);
         if is_foreign {
-            self.leave_former_ring(sender.how);
+            self.leave_former_ring(sender.how, lineage);
+        } else if missed_confirmation {
+            // Any board may have paired with this one meanwhile, and set its password.
+            self.void_authority();
         }
     }
 

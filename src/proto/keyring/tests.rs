@@ -9,7 +9,7 @@ use roundel_base::time::Time;
 use roundel_security::identity::{Identity, Signer};
 use roundel_security::key::ClusterKey;
 
-/// Returns the keys of a board in its pairing window, generated from this byte.
+/// Returns the keys of a board that pairs, generated from this byte.
 fn pairing(byte: u8) -> Keys {
     let origin = Origin {
         window: Duration::from_secs(600),

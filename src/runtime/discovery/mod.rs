@@ -107,6 +107,8 @@ enum Command {
 struct Shared {
     ssdp: Ssdp,
     addresses: Vec<InterfaceAddress>,
+    /// Another program has bound SSDP's port without sharing it.
+    is_port_taken: bool,
 }
 
 /// A handle to running discovery. If it is dropped without [`Discovery::stop`], `ssdp:byebye` is
@@ -157,6 +159,7 @@ pub fn start(
     let shared = Arc::new(Mutex::new(Shared {
         ssdp: Ssdp::new(machine, rng::seeded(seed, 0)),
         addresses: Vec::new(),
+        is_port_taken: false,
     }));
     let clock = Clock::start();
     let (commands, inbox) = mpsc::channel(16);
@@ -225,6 +228,15 @@ impl Discovery {
     /// Returns the addresses in use.
     pub fn addresses(&self) -> Vec<InterfaceAddress> {
         lock(&self.shared).addresses.clone()
+    }
+
+    /// Describes what keeps discovery from working, with its remedy.
+    #[doc(hidden)]
+    pub fn problem(&self) -> Option<String> {
+        let text = "Another program has exclusive use of UDP port 1900, which boards and UPnP \
+                    clients need to find this board. Stop that program; `roundel doctor` on this \
+                    board names it.";
+        lock(&self.shared).is_port_taken.then(|| text.to_owned())
     }
 
     /// Returns the counters of the SSDP machine.

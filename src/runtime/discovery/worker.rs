@@ -314,7 +314,7 @@ impl Worker {
     /// Opens the missing sockets, and returns the links whose sockets are open.
     fn open_links(&mut self, interfaces: &[Interface]) -> Links {
         let mut links = self.wanted_links(interfaces);
-        let listens = self.settings.listen;
+        let (listens, mut is_port_taken) = (self.settings.listen, false);
         links.retain(|key, link| {
             if self.pairs.contains_key(key) {
                 return true;
@@ -326,6 +326,7 @@ impl Worker {
                     true
                 }
                 Err(error) => {
+                    is_port_taken |= error.kind() == io::ErrorKind::AddrInUse;
                     tracing::debug!(
                         %error,
                         address = %link.address,
@@ -336,6 +337,10 @@ impl Worker {
                 }
             }
         });
+        let was_taken = std::mem::replace(&mut lock(&self.shared).is_port_taken, is_port_taken);
+        if is_port_taken && !was_taken {
+            tracing::warn!("another program has exclusive use of UDP port 1900; waiting for it");
+        }
         for interface in interfaces {
             self.running
                 .entry(interface.index)
@@ -363,12 +368,13 @@ impl Worker {
         shared.ssdp.handle_links(self.clock.now(), links, boot_id);
         let changed = shared.addresses != addresses;
         shared.addresses.clone_from(&addresses);
+        let lacks_interface = addresses.is_empty() && !shared.is_port_taken;
         drop(shared);
-        if addresses.is_empty() && !self.logged_waiting {
+        if lacks_interface && !self.logged_waiting {
             let named = self.settings.interfaces.join(", ");
             tracing::info!(interfaces = named, "waiting for a network interface");
         }
-        self.logged_waiting = addresses.is_empty();
+        self.logged_waiting = lacks_interface;
         if !changed {
             return;
         }

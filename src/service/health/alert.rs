@@ -12,6 +12,8 @@ pub(crate) enum AlertKind {
     /// The ring has lost a board, and with it a replica.
     BoardRemoved,
     BoardReplaced,
+    /// A board waits for the owner to accept it. That may be this one.
+    BoardWaiting,
     /// One board of two waits for the other, or for the owner's word.
     BackupsStopped,
     /// The ring's address has changed, or cannot be used.

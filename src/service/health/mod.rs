@@ -6,6 +6,7 @@
 //! | `board` | converts the problems of the state machine and the store |
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
+//! | `waiting` | boards that wait to be accepted |
 //! | `room` | when the room for files is low |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
 //!
@@ -19,6 +20,7 @@ mod report;
 mod room;
 mod survey;
 mod text;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -27,6 +29,7 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, CheckCall, Dismissal};
+use roundel_base::keys::JoinRequestView;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
@@ -53,6 +56,8 @@ pub(crate) struct HealthState {
     /// The ids of the expiring tokens that clients have used, and whether each was refused.
     token_uses: BTreeMap<String, bool>,
     is_update_dismissed: bool,
+    /// The boards that waited to be accepted at the last survey.
+    waiting: Vec<JoinRequestView>,
     /// The problems of the settings, images and updates of other boards.
     peer_texts: BTreeMap<Id, Vec<String>>,
     /// The keys of the last report's sentences, by their text.
@@ -136,7 +141,9 @@ impl<'a, B: Backend> Health<'a, B> {
         let foreign = report::counter(overview, COUNTER_FOREIGN_STORE)
             .filter(|_| env.installer.machine().is_none())
             .map(|_| data::FOREIGN_STORE.to_owned());
-        env.problem_texts().into_iter().chain(foreign).collect()
+        let network = (self.service.shared.network_problem.get()).and_then(|it| it());
+        let texts = env.problem_texts().into_iter();
+        texts.chain(foreign).chain(network).collect()
     }
 
     fn state(&self) -> MutexGuard<'_, HealthState> {
@@ -153,6 +160,7 @@ impl<'a, B: Backend> Health<'a, B> {
         self.add_peer_problems(&mut report);
         add_removed_boards(&mut report);
         outage::add_alerts(&mut report);
+        waiting::add_alerts(&mut report, &self.state().waiting);
         service.failover().add_alerts(&mut report);
         add_room(&mut report, service.histories().room_advice());
         service.sites().add_alerts(&mut report);

@@ -87,7 +87,7 @@ impl<B: Backend> Health<'_, B> {
             }
         };
         let histories = self.service.histories();
-        tokio::join!(boards, histories.refresh());
+        tokio::join!(boards, histories.refresh(), self.list_waiting(overview));
     }
 
     async fn measure_room(&self, overview: &Overview) {

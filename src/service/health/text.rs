@@ -165,9 +165,8 @@ pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
             )
         }
         HealthProblem::Clone(endpoint) => format!(
-            "Another board with this board's identity answered at {endpoint} and has stopped: its \
-             SD card is a clone of this one. Delete identity.pk8 and the rest of its data \
-             directory, so that it starts with a new identity."
+            "Another board with this board's identity answered at {endpoint}: one SD card is a \
+             clone of the other. One of the two takes a new identity and joins the ring."
         ),
         HealthProblem::RosterNotStored(reason) => {
             format!("The member list could not be saved: {reason}. Check the SD card or disk.")

@@ -177,7 +177,9 @@ pub fn awaits_admission(env: &Environment, overview: &Overview) -> bool {
     let is_outside = |(cluster, id, _): &(Name, Id, _)| {
         *cluster == env.cluster_name && overview.members.iter().all(|it| it.id != *id)
     };
-    overview.counters.contains(&("awaits_admission", 1))
+    overview
+        .counters
+        .contains(&(roundel_base::keys::COUNTER_AWAITS_ADMISSION, 1))
         && (env.discovered)().iter().any(is_outside)
 }
 

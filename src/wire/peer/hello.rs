@@ -21,8 +21,8 @@ pub struct Hello {
     pub cluster_name: Name,
     /// The cluster that the sender belongs to, if any.
     pub cluster: Option<Cluster>,
-    /// Milliseconds that the sender has been in a ring since its start; 0 if it was in none. Of two
-    /// boards with cloned SD cards, the one with the higher number stays.
+    /// Of two boards with cloned SD cards, the one with the higher number keeps the identity
+    /// (`proto/board/identity`). Earlier releases send their time in a ring, in milliseconds.
     pub established_ms: u64,
     /// The highest timestamp that the sender has issued or seen. The receiver issues only higher
     /// ones, because after a power cut it may have lost its own timestamps and its clock may not be
@@ -52,11 +52,11 @@ pub enum PairingState {
     /// The owner has confirmed the key. The board accepts no other key, and gives its own only to
     /// boards that a member admitted.
     Shut,
-    /// The pairing window has closed, and the board belongs to a ring of several.
+    /// The ring is unconfirmed, but does not pair, and has several boards.
     Closed,
     /// The board is alone and accepts the key of a ring that admits it.
     Asks,
-    /// The pairing window is open. Two such boards agree on one key.
+    /// The board pairs. Two such boards agree on one key.
     Window,
     /// The board is alone, and a person entered a one-time code on it. It accepts the key of the
     /// board that generated the code.

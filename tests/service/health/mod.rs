@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use roundel_base::call::{HealthProblem, Reply};
+use roundel_base::keys::{COUNTER_BOARDS_WAITING, JoinRequestView};
 use roundel_base::owner::Credential;
 use roundel_base::problem::Problem;
 use roundel_service::failover::System;
@@ -44,6 +45,26 @@ struct Faults {
     disks: Vec<&'static str>,
     update: &'static str,
     injected: Option<HealthProblem>,
+    is_board_waiting: bool,
+}
+
+impl Faults {
+    fn apply(&self, reply: &mut Reply) {
+        match reply {
+            Reply::Overview(it) => {
+                it.health.troubles.extend(self.injected.clone());
+                let waiting = self.is_board_waiting.then_some((COUNTER_BOARDS_WAITING, 1));
+                it.counters.extend(waiting);
+            }
+            Reply::Keys(it) if self.is_board_waiting => it.asking.push(JoinRequestView {
+                id: roundel_base::id::Id::of(b"attic"),
+                name: "attic".parse().unwrap(),
+                endpoint: "10.0.0.9:38400".parse().unwrap(),
+                ago: SECOND,
+            }),
+            _ => {}
+        }
+    }
 }
 
 thread_local!(static FAULTS: RefCell<Faults> = RefCell::default());
@@ -128,10 +149,8 @@ fn in_ring(size: usize, workload: impl AsyncFnOnce() + Send + 'static) {
                 it.on_call = Rc::new(|board, call| {
                     Box::pin(async move {
                         let mut reply = board.execute(call).await;
-                        if let (FIRST, Ok(Reply::Overview(it))) = (board, &mut reply) {
-                            it.health
-                                .troubles
-                                .extend(FAULTS.with_borrow(|it| it.injected.clone()));
+                        if let (FIRST, Ok(reply)) = (board, &mut reply) {
+                            FAULTS.with_borrow(|it| it.apply(reply));
                         }
                         reply
                     })

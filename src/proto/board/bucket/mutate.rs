@@ -135,7 +135,8 @@ fn is_complete(cx: &Context, read: &Read) -> bool {
 ///
 /// While one board of two is offline, the other's changes have a single replica. If that board
 /// later started from an older copy of its disk, folding its lanes would discard those changes.
-/// They therefore get a separate actor, which no later start uses.
+/// They therefore get a separate actor, which no later start uses. So do the changes of a store on
+/// other hardware, because it may be a clone whose original still runs.
 fn tag_for(cx: &Context, read: &Read, ring: ClusterId) -> BoardTag {
     let is_alone = cx
         .pair_boards()
@@ -149,8 +150,13 @@ fn tag_for(cx: &Context, read: &Read, ring: ClusterId) -> BoardTag {
     };
     match is_alone && lanes() < SEPARATE_LANES_MAX {
         true => BoardTag::new(&cx.me, ClusterId(cx.settings.life.0)),
-        false => BoardTag::new(&cx.me, ring),
+        false => BoardTag::new(&cx.me, cx.moved_to.map_or(ring, |it| salted(ring, &it))),
     }
+}
+
+fn salted(mut ring: ClusterId, salt: &Id) -> ClusterId {
+    (ring.0.iter_mut().zip(salt.as_bytes())).for_each(|(byte, salt)| *byte ^= salt);
+    ring
 }
 
 /// Returns the further boards to query so that this board's `lanes` can be folded, if that is

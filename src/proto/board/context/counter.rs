@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::session::SessionError;
-use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::store::StoreError;
@@ -18,25 +17,9 @@ pub(in crate::board) struct Counters {
     pub(in crate::board) since: Table<Id, Time>,
     pub(in crate::board) alive: BTreeSet<Id>,
     pub(in crate::board) roster_problem: Option<String>,
-    /// The address and time at which a clone of this board's SD card was last seen.
-    pub(in crate::board) clone: Option<(SocketAddr, Time)>,
 }
 
-/// A clone is reported for this long. It stops by itself, but the owner still has to act.
-const CLONE_REPORT_TIME: Duration = Duration::from_secs(3_600);
-
 impl Counters {
-    pub(in crate::board) fn clone_seen(&mut self, now: Time, at: SocketAddr) {
-        self.clone = Some((at, now));
-    }
-
-    pub(in crate::board) fn clone_at(&self, now: Time) -> Option<SocketAddr> {
-        let clone = self
-            .clone
-            .filter(|(_, at)| now.since(*at) < CLONE_REPORT_TIME);
-        clone.map(|(endpoint, _)| endpoint)
-    }
-
     pub(in crate::board) fn count(&mut self, name: &'static str) {
         self.count_many(name, 1);
     }

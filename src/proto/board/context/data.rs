@@ -41,6 +41,9 @@ pub(in crate::board) enum DataEvent {
     DamageKept,
     /// The local records are about to be set aside.
     SettingAside(AsideReason),
+    /// Those records are from this former identity, whose ring had confirmed them up to this
+    /// timestamp.
+    TakenFrom(Id, Stamp),
     /// Records up to this timestamp are being set aside.
     SetAside(Stamp),
     /// After its removal, the local board has given this one a record with this timestamp.

@@ -260,6 +260,8 @@ pub(in crate::board) enum StorePurpose {
     Collected,
     /// The metas that record damage to the store.
     DamageMark,
+    /// The record of the identity, with the address of the clone to which this board yields.
+    Identity(Option<Box<SocketAddr>>),
     /// The checkpoints, with the one that is new.
     Lineage(Option<Box<roundel_base::integrity::Checkpoint>>),
     /// A batch of the consensus machine.
@@ -360,6 +362,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) is_catching_up: bool,
     /// Enough boards were offline to have acknowledged writes without this one.
     pub(in crate::board) was_split: bool,
+    /// The hardware of this start, if the store has run on other hardware before.
+    pub(in crate::board) moved_to: Option<Id>,
     /// The store was emptied after damage, and the board has not synced with enough others yet.
     pub(in crate::board) is_resyncing: bool,
     /// Time at which the board resumed its membership.
@@ -428,6 +432,7 @@ impl Context {
             unsynced: BTreeSet::new(),
             is_catching_up: false,
             was_split: false,
+            moved_to: None,
             is_resyncing: false,
             resumed_at: Time::ZERO,
             roster: None,

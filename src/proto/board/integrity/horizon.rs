@@ -4,7 +4,7 @@
 //! | Event | This board's horizon for X |
 //! |---|---|
 //! | X confirms that it has sent everything, or joins as a new board | [`IN_SYNC`] |
-//! | X goes offline or leaves; this board restarts or fails a write | the newest timestamp |
+//! | X goes offline or leaves; either restarts; this board fails a write | the newest timestamp |
 //! | a board with a later horizon for X has sent everything | that horizon |
 //! | this board's store is damaged | none |
 //!
@@ -21,7 +21,7 @@ use crate::board::context::{AsideReason, Context, Phase, Rule};
 use roundel_base::id::Id;
 use roundel_base::integrity::Probe;
 use roundel_base::limit;
-use roundel_base::member::{Entry, Standing};
+use roundel_base::member::{Contact, Entry, Standing};
 use roundel_base::version::Stamp;
 
 /// The horizon for a board whose writes this one currently receives.
@@ -55,6 +55,16 @@ impl Integrity {
         {
             self.ledger.horizons.insert(*id, cx.clock.high_water());
             self.save(cx);
+        }
+    }
+
+    /// Ends the horizon for a board that is linked in another incarnation, before its clock is
+    /// adopted. It may be a clone, with records that the earlier one never had.
+    pub(in crate::board) fn on_link(&mut self, cx: &mut Context, peer: &Contact) {
+        self.linked_lives.retain(|id, _| cx.is_member(id));
+        let earlier = self.linked_lives.insert(peer.id, peer.life);
+        if earlier.is_some_and(|life| life != peer.life) {
+            self.end_horizon(cx, &peer.id);
         }
     }
 
@@ -246,7 +256,10 @@ impl Integrity {
             .horizons
             .get(board)
             .filter(|_| cx.is_fully_replicated());
-        match horizon {
+        // The horizon may be that of a clone. Only another member has confirmed this very store.
+        let mut members = self.ledger.origin.iter().flat_map(|it| &it.members);
+        let has_confirmed = members.any(|it| it.id != *board && cx.is_online(&it.id));
+        match horizon.filter(|_| has_confirmed) {
             _ if !cx.is_online(id) => Testimony::Unknown,
             Some(until) => Testimony::Until(*until),
             None => Testimony::Nothing,

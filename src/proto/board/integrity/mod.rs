@@ -56,6 +56,7 @@ use roundel_base::id::Id;
 use roundel_base::integrity::{
     CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
 };
+use roundel_base::member::IncarnationId;
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
 
@@ -72,6 +73,8 @@ pub(super) struct Integrity {
     saved: ledger::Saved,
     /// Boards with which this one has been in sync since it started, or its disk last failed.
     synced_since_start: BTreeSet<Id>,
+    /// The incarnation in which each member was last linked.
+    linked_lives: BTreeMap<Id, IncarnationId>,
     reports: report::Reports,
     hang: hang::Hang,
     surveys: BTreeMap<u64, survey::Survey>,
@@ -169,6 +172,7 @@ impl Integrity {
                 self.save(cx);
             }
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
+            DataEvent::TakenFrom(id, confirmed) => self.on_own_store(cx, id, confirmed),
             DataEvent::SetAside(newest) => self.note_aside(cx, newest),
             DataEvent::BroughtBack(id, stamp) => {
                 // The ring may have received and removed what was written just before a partition.

@@ -3,6 +3,9 @@
 //! The board takes its verified blocks before it asks the others for any. Once it is in sync, it
 //! sets aside the records that it still lacks, and judges them as those of the previous board. It
 //! takes nothing else: no definitions, roster, votes, horizons or mark. Every step can be repeated.
+//!
+//! A board that has yielded its identity to a clone has its records judged in the same way. They
+//! are in its own store already (`board/identity`).
 
 use bytes::Bytes;
 
@@ -16,7 +19,7 @@ use roundel_base::id::Id;
 use roundel_base::integrity::{
     BOARD_FILE, COUNTER_FOREIGN_STORE, META_INTEGRITY, ScrubStep, TakeoverStep,
 };
-use roundel_base::member::ClusterId;
+use roundel_base::member::{ClusterId, Standing};
 use roundel_base::object::key;
 use roundel_base::store::{Load, Loaded, META_ROSTER, StoreError};
 use roundel_base::version::Stamp;
@@ -59,7 +62,9 @@ fn identify(rows: &[(Bytes, Bytes)]) -> Option<Source> {
     };
     let boards = Vec::from_iter(roster.holders().map(|it| it.id).filter(is_own));
     let (board, confirmed) = match boards[..] {
-        [board] if ledger.is_some_and(|it| it.undecided.is_none()) => {
+        [board]
+            if ledger.is_some_and(|it| it.undecided.is_none()) && has_others(&roster, &board) =>
+        {
             (board, partition.map_or(IN_SYNC, |it| Stamp(it.since)))
         }
         _ => (Id::ZERO, Stamp(0)),
@@ -71,7 +76,33 @@ fn identify(rows: &[(Bytes, Bytes)]) -> Option<Source> {
     })
 }
 
+/// Returns whether a ring had another full member, which can have confirmed a board's records.
+fn has_others(roster: &Roster, board: &Id) -> bool {
+    let mut others = roster.holders().filter(|it| it.id != *board);
+    others.any(|it| it.standing != Standing::Joining)
+}
+
 impl Integrity {
+    /// Returns the timestamp up to which the ring had confirmed the records that this store has
+    /// from its `former` identity.
+    pub(in crate::board) fn confirmed_until(&self, cx: &Context, former: Id) -> Stamp {
+        let had_others = (cx.roster.as_ref()).is_some_and(|it| has_others(it, &former));
+        match self.ledger.taken_from {
+            // The takeover was interrupted.
+            Some((board, confirmed)) if board == former => confirmed,
+            _ if self.ledger.undecided.is_some() || !had_others => Stamp(0),
+            _ => cx.partition.as_ref().map_or(IN_SYNC, |it| Stamp(it.since)),
+        }
+    }
+
+    /// Makes the ledger that of a new board, which is a witness of nothing and has lost nothing.
+    pub(super) fn on_own_store(&mut self, cx: &mut Context, former: Id, confirmed: Stamp) {
+        self.ledger.taken_from = Some((former, confirmed));
+        self.ledger.horizons.clear();
+        self.ledger.unrepaired = None;
+        self.save(cx);
+    }
+
     /// Returns the counter that reports a previous store which this ring cannot take over.
     pub(in crate::board) fn takeover_counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
         let (source, _) = self.takeover.as_ref()?.progress.as_ref()?;

@@ -27,10 +27,6 @@ impl Member {
         cx.notify(Notice::RingResumed);
         self.partition_at_start(cx);
         self.update_offline(cx);
-        let alone = cx.storage_member_ids() == [cx.me];
-        if alone {
-            self.membership.establish(cx.now);
-        }
         let changes = Changes {
             entries: vec![],
             contacts: vec![cx.my_contact()],

@@ -47,7 +47,6 @@ impl Member {
         cx.phase = Phase::Alone;
         cx.pointers = None;
         self.membership.since = cx.now.time;
-        self.membership.established = None;
         self.membership.joining = None;
         self.reset_detector(cx, cx.detector.me().renewal + 1);
         cx.discard(AsideReason::Returned(until));

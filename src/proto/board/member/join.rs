@@ -235,7 +235,6 @@ impl Member {
         }
         cx.view = None;
         cx.phase = Phase::Joined;
-        self.membership.establish(cx.now);
         self.membership.join_address = None;
         self.membership.refused = None;
         cx.enter_ring(sponsor, ended.is_some());
@@ -344,7 +343,9 @@ impl Member {
         if cx.phase != Phase::Joined || cx.is_diskless() {
             return;
         }
-        let Some(view) = cx.view() else { return };
+        let Some(view) = cx.view() else {
+            return self.join_without_members(cx);
+        };
         let standing = cx.standing_of(&cx.me);
         let joining = standing == Some(Standing::Joining);
         if joining && cx.data.is_taking_blocks {
@@ -384,6 +385,17 @@ impl Member {
         }
     }
 
+    /// Ends the join if no full member is left to complete it. A clone may have asked to join in
+    /// the name of the last one, or a confirmation may have removed it.
+    fn join_without_members(&mut self, cx: &mut Context) {
+        let mine = cx.roster_entry(&cx.me).filter(|_| !cx.is_partial());
+        if let Some(mine) = mine.filter(|it| it.standing == Standing::Joining).cloned() {
+            let standing = Standing::Member;
+            self.change_entry(cx, Entry { standing, ..mine });
+            cx.notify(Notice::CompareReplicas);
+        }
+    }
+
     /// Handles a storage member's confirmation that it has sent everything that this board should
     /// hold.
     pub(in crate::board) fn on_ranges_done(&mut self, cx: &mut Context, from: Id, operation: u64) {
@@ -418,21 +430,11 @@ impl Member {
 
     /// Handles a failed link to an address at which no particular board was expected.
     pub(in crate::board) fn on_connect_failed(&mut self, cx: &mut Context, remote: SocketAddr) {
-        if self.confirm_rollback(cx, remote) {
+        if self.rule_out_clone_at(cx, remote) {
             return;
-        }
-        if self.membership.clone_probe == Some(remote) {
-            self.membership.clone_probe = None;
         }
         if self.membership.join_address == Some(remote) {
             self.join_failed(cx, JoinFailure::Unreachable);
-        }
-        let known = cx.roster_contact(&cx.me);
-        let elsewhere = known.filter(|it| it.endpoint != cx.settings.endpoint);
-        if let Some(clone) = elsewhere.filter(|it| it.endpoint == remote).cloned() {
-            // The clone has stopped, and the others would keep looking for this board at its
-            // address.
-            self.supersede_clone(cx, &clone);
         }
         self.hint_failed(cx, None);
     }

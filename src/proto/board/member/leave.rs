@@ -100,7 +100,6 @@ impl Member {
     pub(in crate::board) fn depart(&mut self, cx: &mut Context, call: Option<CallId>) {
         cx.leaving = Leaving::Done;
         cx.notify(Notice::RingLeft { orderly: true });
-        self.membership.established = None;
         cx.phase = Phase::Departed;
         cx.notify(Notice::HandoffAborted);
         cx.pointers = None;
@@ -214,7 +213,6 @@ impl Member {
         cx.phase = Phase::Departed;
         cx.notify(Notice::RingLeft { orderly: false });
         cx.notify(Notice::HandoffAborted);
-        self.membership.established = None;
         cx.pointers = None;
         cx.notify(Notice::DropLinks);
         Ok(Reply::Left {

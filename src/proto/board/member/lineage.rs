@@ -91,6 +91,11 @@ impl Lineage {
         }
     }
 
+    /// Returns the number of this store's latest checkpoint.
+    pub(in crate::board) fn last_number(&self) -> u64 {
+        self.stored.last_number()
+    }
+
     fn save(&self, cx: &mut Context, reached: Option<Checkpoint>) {
         let (name, value) = (
             META_LINEAGE,

@@ -83,8 +83,6 @@ struct DiscoveredBoard {
 pub(in crate::board) struct Membership {
     discovered: Table<Id, DiscoveredBoard>,
     since: Time,
-    /// The board has been in a ring continuously since this time.
-    established: Option<Time>,
     joining: Option<(Id, Time)>,
     /// Number of redirects during the current join.
     join_hops: u32,
@@ -108,7 +106,7 @@ pub(in crate::board) struct Membership {
     leave_deadline: Time,
     /// This board's previous address, which is probed for a clone first.
     clone_probe: Option<SocketAddr>,
-    /// This board has yielded to a clone and is about to stop. It must not raise its boot count:
+    /// This board has yielded to a clone and is about to restart. It must not raise its boot count:
     /// the failure detectors of its peers would then ignore the board that stays.
     pub(in crate::board) has_yielded: bool,
     absence: Absence,
@@ -124,6 +122,8 @@ pub(in crate::board) struct Membership {
     own_boot: u64,
     /// A later start of this board that was seen at another address, which may now be unused.
     seen_elsewhere: Option<Contact>,
+    /// The last contact that another board had for this one, if that was not of this start.
+    rival_contact: Option<Contact>,
     /// Another board's roster has listed this incarnation.
     is_known: bool,
     /// Number of attempts so far to make unknown members prove the current key.
@@ -149,7 +149,6 @@ impl Default for Membership {
         Membership {
             discovered: Table::new(),
             since: Time::ZERO,
-            established: None,
             joining: None,
             join_hops: 0,
             join_call: None,
@@ -174,6 +173,7 @@ impl Default for Membership {
             had_others: false,
             own_boot: 0,
             seen_elsewhere: None,
+            rival_contact: None,
             is_known: false,
             verify_attempts: 0,
             acknowledged: Table::new(),
@@ -184,16 +184,6 @@ impl Default for Membership {
 }
 
 impl Membership {
-    /// Returns how long this board has been in a ring since it started, or 0 if it is in none.
-    pub(in crate::board) fn established_ms(&self, now: Time) -> u64 {
-        let since = self.established.map(|at| now.since(at));
-        since.map_or(0, |time| (time.as_millis() as u64).max(1))
-    }
-
-    fn establish(&mut self, now: Now) {
-        self.established.get_or_insert(now.time);
-    }
-
     /// Returns the reason if a join request was refused recently.
     pub(in crate::board) fn recent_refusal(&self, now: Time) -> Option<&str> {
         let refused = self.refused.as_ref();
@@ -328,7 +318,6 @@ impl Member {
             };
             let id = roster.cluster().id;
             cx.phase = Phase::Joined;
-            self.membership.establish(cx.now);
             cx.pointers = None;
             cx.out.events.push_back(Event::Founded(id));
             cx.notify(Notice::RingFounded);
@@ -413,7 +402,6 @@ impl Member {
         if newer {
             self.persist_roster(cx);
         }
-        self.membership.establish(cx.now);
     }
 
     /// Handles a finding of the failure detector. A member that went down or came back must be

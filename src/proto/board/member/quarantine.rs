@@ -115,6 +115,12 @@ impl Member {
         cx.discard(AsideReason::Damaged);
     }
 
+    /// Makes a board whose store is that of its former identity join as a new one once it is empty.
+    pub(in crate::board) fn prepare_takeover(&mut self) {
+        self.membership.quarantine = Quarantine::Discarding;
+        self.membership.brings_items = false;
+    }
+
     /// Records that a peer without a ring is quarantined too.
     pub(in crate::board) fn on_quarantined_peer(&mut self, cx: &mut Context, peer: &Id) {
         let belongs = self.belongs(cx, peer) || self.is_alone_in_roster(cx);
@@ -158,7 +164,7 @@ impl Member {
             Quarantine::Discarding if cx.is_discarding => {}
             Quarantine::Discarding => {
                 cx.counters.count("stores_emptied");
-                if cx.roster.is_none() || self.is_alone_in_roster(cx) {
+                if cx.roster_entry(&cx.me).is_none() || self.is_alone_in_roster(cx) {
                     return self.drop_roster(cx);
                 }
                 self.membership.quarantine = Quarantine::No;
@@ -186,7 +192,13 @@ impl Member {
         cx.roster = None;
         cx.view = None;
         cx.pointers = None;
+        cx.partition = None;
+        self.membership.partition = Default::default();
         self.membership.quarantine = Quarantine::No;
+        // Setting the records aside may have taken longer than hints last.
+        for discovered in self.membership.discovered.values_mut() {
+            discovered.last_seen = cx.now.time;
+        }
         // In a ring of its own, this board would report that nobody has its records.
         self.membership.since = cx.now.time + DISCOVERY_WINDOW;
         self.membership.has_met_ring = true;

@@ -77,18 +77,42 @@ impl Member {
     pub(in crate::board) fn note_own_contact(&mut self, cx: &mut Context, seen: &Contact) {
         if seen.life == cx.settings.life {
             self.membership.is_known = true;
-        } else if !self.membership.is_known && self.is_forgotten_start(cx, seen) {
+            return;
+        }
+        self.membership.rival_contact = Some(seen.clone());
+        if !self.membership.is_known && self.is_forgotten_start(cx, seen) {
             self.membership.seen_elsewhere = Some(seen.clone());
         }
     }
 
-    /// Quarantines this board if a later start of it was seen at an address at which nothing
-    /// answers. Returns whether it did.
-    pub(in crate::board) fn confirm_rollback(
+    /// Handles an address at which no clone of this board runs: nothing answers there, or another
+    /// board. Returns whether that proves a rollback.
+    pub(in crate::board) fn rule_out_clone_at(
         &mut self,
         cx: &mut Context,
         remote: SocketAddr,
     ) -> bool {
+        if self.confirm_rollback(cx, remote) {
+            return true;
+        }
+        self.membership.clone_probe.take_if(|at| *at == remote);
+        let rival = self
+            .membership
+            .rival_contact
+            .take_if(|it| it.endpoint == remote);
+        let known = cx.roster_contact(&cx.me).cloned();
+        for clone in known.into_iter().chain(rival) {
+            if clone.endpoint == remote && remote != cx.settings.endpoint {
+                // The others would keep looking for this board at that address.
+                self.supersede_clone(cx, &clone);
+            }
+        }
+        false
+    }
+
+    /// Quarantines this board if a later start of it was seen at an address at which nothing
+    /// answers. Returns whether it did.
+    fn confirm_rollback(&mut self, cx: &mut Context, remote: SocketAddr) -> bool {
         let seen = self
             .membership
             .seen_elsewhere
@@ -134,7 +158,6 @@ impl Member {
         cx.notify(Notice::HandoffAborted);
         cx.notify(Notice::DropLinks);
         cx.phase = Phase::Alone;
-        self.membership.established = None;
         self.membership.joining = None;
         cx.pointers = None;
         self.reset_detector(cx, 0);

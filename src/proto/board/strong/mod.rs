@@ -123,6 +123,8 @@ pub(super) struct Strong {
     retirement: Retirement,
     recovery: Recovery,
     strays: StrayPuts,
+    /// The former identity of this board, while the log that it wrote is being loaded.
+    former: Option<Id>,
     /// The running scan for ordinary items to adopt. It may outlive the leader that started it.
     adoption_scan: Option<CallId>,
     /// Messages from this board to itself.

@@ -11,7 +11,7 @@ const KINDS = {
   mode_adopted: ['circle', 'change'], owner_changed: ['circle', 'change'],
   fingerprint: ['circle', 'change'], departed: ['wedge', 'change'],
   node_suspected: ['diamond', 'warn'], conflict: ['diamond', 'warn'], recovered: ['diamond', 'warn'],
-  node_down: ['cross', 'bad'], cloned_card: ['cross', 'bad'],
+  node_down: ['cross', 'bad'], cloned_card: ['triangle', 'change'],
 };
 
 const log = find('events');

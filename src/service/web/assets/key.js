@@ -16,6 +16,7 @@ let near = [];
 /** Discovery remembers a removed board for a while, but it is no ring to join. */
 const removed = new Set();
 let waiting = false;
+let isAsked = false;
 let changed = () => {};
 
 export function start(onChange) {
@@ -62,13 +63,17 @@ export function fingerprint() {
 /** Whether this board waits until another ring accepts it. */
 export const isWaiting = () => waiting;
 
+/** Whether the last findings tell of a board that waits, which may be this one. */
+export const showsWaiting = () => waiting || isAsked;
+
 /** What the owner has to decide, for the verdict. */
 export function findings(node) {
   const rows = [];
   const session = owner.current();
   near = near.filter((board) => waiting || !removed.has(board.hash));
   const asking = owner.rules() ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
-  waiting = node.waiting_to_join === true && asking.length === 0;
+  isAsked = asking.length > 0;
+  waiting = node.waiting_to_join === true && !isAsked;
   if (session.access === 'open') {
     rows.push(['bad', 'This ring is open: anyone who can reach it can change everything in it. To '
       + 'close it, remove open = true from the configuration of its boards and restart them.']);

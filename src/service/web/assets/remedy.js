@@ -66,6 +66,7 @@ const REMEDIES = {
   backups_stopped: () => [['Continue with this board…', failover.carryOn]],
   ring_address: () => [['Confirm or change the address…', failover.change]],
   board_replaced: remove,
+  board_waiting: () => [],
   board_awaited: remove,
   ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],
   update_failed: () => [show('boards'), dismiss('update')],

@@ -37,7 +37,8 @@ export async function complete(health) {
  */
 function alertsOf({ alerts }) {
   const rank = (/** @type {{kind: string}} */ it) => Number(it.kind !== router.subpath());
-  return [...alerts].sort((a, b) => rank(a) - rank(b))
+  // The page's own rows have the buttons for each waiting board.
+  return alerts.filter((it) => it.kind !== 'board_waiting' || !key.showsWaiting()).sort((a, b) => rank(a) - rank(b))
     .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, actions: actionsOf(it) }));
 }
 

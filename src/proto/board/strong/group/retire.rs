@@ -4,6 +4,8 @@
 //! voter offers the keys of its own log in batches. Until the last batch is accepted it keeps that
 //! log on disk, and so cannot vote. The surviving ring records where each offered log ended, which
 //! tells it whose keys are the newest.
+//!
+//! The log of a board that has yielded its identity to a clone is retired in the same way.
 
 use std::time::Duration;
 
@@ -22,6 +24,8 @@ use crate::board::context::Context;
 use crate::board::strong::Strong;
 use crate::board::strong::client::{ReplyKind, Submission};
 use crate::board::strong::storage::{Metadata, Voter};
+use crate::consensus::DurableState;
+use crate::consensus::state::State;
 
 /// The timeout of an offer, and the delay before the first one and after a failed one.
 const OFFER_INTERVAL: Duration = Duration::from_secs(5);
@@ -205,6 +209,43 @@ impl Retirement {
 }
 
 impl Strong {
+    /// Records that the log which is being loaded belongs to a `former` identity of this board.
+    pub(in crate::board) fn disown_log(&mut self, former: Option<Id>) {
+        self.former = former.filter(|_| !self.loader.is_loaded());
+    }
+
+    pub(in crate::board) fn is_disowning_log(&self) -> bool {
+        self.former.is_some()
+    }
+
+    /// Retires the log of a former identity as that of a ring of its own.
+    pub(in crate::board::strong) fn retire_former_log(
+        &mut self,
+        cx: &mut Context,
+        log: (DurableState, State),
+        former: Id,
+    ) {
+        let voters = &log.0.entries.voters().0.now;
+        let commits_alone =
+            voters.len() <= 2 && voters.first().is_some_and(|it| it.board == former);
+        let ring = ClusterId(std::array::from_fn(|at| cx.me.as_bytes()[at]));
+        let Some(header) = self.storage.header.clone() else {
+            return;
+        };
+        // A log that was retired before is still on its way into the ring.
+        let is_retired = self.storage.meta.ring != Some(header.ring);
+        let ring = if is_retired { header.ring } else { ring };
+        let voter = Voter::start(cx, log, header.epoch, []);
+        match RetiredKeys::from_log(voter, ring, header.epoch) {
+            Some(keys) if commits_alone || is_retired => {
+                self.storage.reassign_log(cx, ring);
+                self.retirement.start(cx.now.time, keys);
+            }
+            // Every committed entry is in the log of another voter too.
+            _ => self.storage.clear(cx),
+        }
+    }
+
     /// Resets the metadata and retires the log if they belong to another ring than this board does.
     pub(in crate::board::strong) fn follow_ring(&mut self, cx: &mut Context) {
         let Some(ring) = cx.ring_id().filter(|_| self.loader.is_loaded()) else {

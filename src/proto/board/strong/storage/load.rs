@@ -150,6 +150,20 @@ impl Strong {
         }
     }
 
+    /// Stops voting after a rollback, and loads the log again as that of a damaged store. The
+    /// check-in does not suffice: it ends while this board has no links.
+    pub(in crate::board) fn handle_rollback(&mut self, cx: &mut Context) {
+        if self.storage.header.is_none() && self.loader.is_loaded() {
+            return;
+        }
+        self.step_down(cx);
+        self.voter = None;
+        let mark = vec![self.storage.mark_damaged()];
+        store(cx, mark, StorePurpose::StrongMeta);
+        self.loader.reload_later(cx.now.time);
+        self.process(cx);
+    }
+
     /// Handles a page of rows from the store.
     pub(in crate::board) fn handle_rows(
         &mut self,
@@ -164,7 +178,10 @@ impl Strong {
         let is_current = self.storage.reconcile_epoch();
         match if is_current { loaded } else { Err(Damaged) } {
             Ok(None) => {}
-            Ok(Some(log)) => self.restore_voter(cx, log),
+            Ok(Some(log)) => match self.former {
+                Some(former) => self.retire_former_log(cx, log, former),
+                None => self.restore_voter(cx, log),
+            },
             Err(error) => {
                 tracing::debug!(
                     target: LOG_TARGET,
@@ -173,6 +190,11 @@ impl Strong {
                 );
                 self.storage.clear(cx);
             }
+        }
+        if self.former.take().is_some() {
+            // What the former identity has granted or seen does not bind this board.
+            self.storage.meta = Default::default();
+            self.storage.save_meta(cx, StorePurpose::StrongMeta);
         }
         self.process(cx);
     }

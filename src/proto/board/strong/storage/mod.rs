@@ -108,6 +108,12 @@ impl Storage {
         }
     }
 
+    /// Makes the stored log that of another ring, so that it never votes again.
+    pub(super) fn reassign_log(&mut self, cx: &mut Context, ring: ClusterId) {
+        self.header.iter_mut().for_each(|it| it.ring = ring);
+        store(cx, vec![self.header_change()], StorePurpose::StrongMeta);
+    }
+
     /// Deletes the log and the keys, and writes the metadata.
     pub(super) fn clear(&mut self, cx: &mut Context) {
         self.reset();

@@ -1,0 +1,194 @@
+//! Two running boards with one identity, because one SD card is a clone of the other.
+//!
+//! ```text
+//! meet ──▶ the lower rank yields ──marks its store──▶ restarts with a new identity
+//!      ──▶ sets its records aside ──▶ joins as a new board ──▶ restores what the ring lacks
+//! ```
+//!
+//! The rank is evidence, most important first:
+//!
+//! 1. the store has moved to other hardware less often, so it is the original;
+//! 2. it is not in quarantine, so no peer has found it outdated;
+//! 3. it has the later checkpoint (`member/lineage`), so it is the store that the ring knows;
+//! 4. the board is in a ring with others.
+//!
+//! A card that is only moved meets no second board, and keeps its identity. Whichever board yields,
+//! it keeps its cluster key, its blocks and its definitions, and `integrity` judges its records as
+//! those of a previous store. An outdated original is resynchronised like a restored card.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::Board;
+use super::context::{AsideReason, DataEvent, Notice, StorePurpose};
+use super::link::State;
+use super::outbox::LinkId;
+use crate::roster::Roster;
+use roundel_base::call::Event;
+use roundel_base::endpoint::SocketAddr;
+use roundel_base::id::Id;
+use roundel_base::integrity::META_LINEAGE;
+use roundel_base::pair::{META_LOCKED_OUT, META_MARK, META_WRITTEN};
+use roundel_base::store::{Batch, Change, META_DAMAGE, META_ROSTER};
+use roundel_base::version::Stamp;
+use roundel_wire::peer::Hello;
+
+/// Meta name of the [`Record`].
+const META_IDENTITY: &str = "identity";
+/// The metas that describe a member, and do not apply to the new board.
+const MEMBER_METAS: [&str; 5] = [
+    META_DAMAGE,
+    META_LINEAGE,
+    META_LOCKED_OUT,
+    META_MARK,
+    META_WRITTEN,
+];
+
+/// What a store knows about the identity under which it runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    /// The hardware of the last start.
+    hardware: Option<Id>,
+    /// How often this identity has started on other hardware than before.
+    moves: u16,
+    /// The newest timestamp at the last move. A clone shares no later record with its original.
+    moved_at: Option<Stamp>,
+    /// The identity that this store has yielded to its clone, until it has joined under another.
+    yielded: Option<Id>,
+}
+
+/// The evidence by which this board keeps or yields its identity.
+#[derive(Debug, Default)]
+pub(super) struct Identity {
+    hardware: Option<Id>,
+    record: Record,
+}
+
+impl Board {
+    /// Sets a digest of the hardware on which this board runs, which tells an SD card from its
+    /// clone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_hardware(mut self, hardware: Id) -> Self {
+        self.identity.hardware = Some(hardware);
+        self
+    }
+
+    /// Restores and updates the record. If the store belongs to an identity that this board has
+    /// yielded, returns that, and removes the metas that went with it.
+    pub(super) fn open_identity(&mut self, metas: &mut BTreeMap<String, Bytes>) -> Option<Id> {
+        let stored = metas.get(META_IDENTITY);
+        let stored: Record =
+            (stored.and_then(|it| postcard::from_bytes(it).ok())).unwrap_or_default();
+        let former = stored.yielded.filter(|_| {
+            let roster = metas.get(META_ROSTER).map(|it| Roster::from_bytes(it));
+            matches!(roster, Some(Ok((roster, _))) if roster.entry(&self.cx.me).is_none())
+        });
+        let hardware = self.identity.hardware.or(stored.hardware);
+        let has_moved = stored.hardware.is_some() && stored.hardware != hardware;
+        self.identity.record = Record {
+            hardware,
+            moves: match stored.yielded.is_some_and(|id| id != self.cx.me) {
+                true => 0,
+                false => stored.moves.saturating_add(has_moved.into()),
+            },
+            moved_at: match has_moved && former.is_none() {
+                true => Some(self.cx.clock.high_water()),
+                false => stored
+                    .moved_at
+                    .filter(|_| stored.yielded.is_none() || former.is_some()),
+            },
+            yielded: former,
+        };
+        self.cx.moved_to = hardware.filter(|_| self.identity.record.moves > 0);
+        let outdated = former.iter().flat_map(|_| MEMBER_METAS);
+        let outdated = outdated.filter(|name| metas.remove(*name).is_some());
+        let removals = Vec::from_iter(outdated.map(|name| Change::Meta { name, value: None }));
+        if self.identity.record != stored || !removals.is_empty() {
+            self.store_identity(removals, None);
+        }
+        former
+    }
+
+    /// Begins to take over the store that this board had under its `former` identity.
+    pub(super) fn take_over_own_store(&mut self, former: Id) {
+        let confirmed = self.integrity.confirmed_until(&self.cx, former);
+        // A peer that has confirmed later records may have been a clone too.
+        let confirmed = confirmed.min(self.identity.record.moved_at.unwrap_or(confirmed));
+        self.member.prepare_takeover();
+        self.cx.discard(AsideReason::Damaged);
+        let event = DataEvent::TakenFrom(former, confirmed);
+        self.cx.notify(Notice::Data(event));
+    }
+
+    /// Returns the number that this board's hello compares with that of a clone.
+    pub(super) fn identity_rank(&self) -> u64 {
+        if self.member.membership.has_yielded {
+            return 0;
+        }
+        let is_current = !self.member.membership.is_quarantined() && !self.cx.is_resyncing;
+        let checkpoint = self.member.lineage.last_number().min(u32::MAX.into());
+        let stays = u16::MAX - self.identity.record.moves;
+        u64::from(stays) << 34
+            | u64::from(is_current) << 33
+            | checkpoint << 1
+            | u64::from(!self.cx.is_alone())
+    }
+
+    /// Handles a link to a peer with this board's id, and closes it.
+    pub(super) fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
+        let Some(link) = self.links.links.get(&id) else {
+            return;
+        };
+        let State::Hello(handshake) = &link.state else {
+            return;
+        };
+        let (mine, theirs) = (handshake.mine(), &hello.contact);
+        let endpoint = SocketAddr::new(link.remote.ip(), theirs.endpoint.port());
+        // Both ends compare the same two hellos, so exactly one of them yields.
+        let yields = (mine.established_ms, mine.contact.life) < (hello.established_ms, theirs.life);
+        // Ranks may change between two links. So only one board's links count, and it opens one at
+        // a time.
+        let is_opener = mine.contact.life > theirs.life;
+        let counts = is_opener == (id.0 & LinkId::INCOMING == 0);
+        self.links.drop_link(&mut self.cx, id, true);
+        if self.member.membership.has_yielded {
+            return;
+        }
+        if !counts && is_opener {
+            self.links.open_link(&mut self.cx, endpoint, None);
+        } else if counts && !yields {
+            let event = Event::ClonedCard { endpoint, yields };
+            self.cx.out.events.push_back(event);
+            self.member.supersede_clone(&mut self.cx, theirs);
+        } else if counts && self.is_keyring_settled() {
+            self.member.membership.has_yielded = true;
+            self.identity.record.yielded = Some(self.cx.me);
+            self.store_identity(Vec::new(), Some(Box::new(endpoint)));
+        }
+    }
+
+    /// Asks the node for a new identity, once the store is marked. If that write has failed, the
+    /// new board offers all its records to the ring instead of judging them.
+    pub(super) fn on_yield_stored(&mut self, endpoint: SocketAddr) {
+        let yields = true;
+        let event = Event::ClonedCard { endpoint, yields };
+        self.cx.out.events.push_back(event);
+    }
+
+    fn store_identity(&mut self, mut changes: Vec<Change>, clone: Option<Box<SocketAddr>>) {
+        let record = postcard::to_allocvec(&self.identity.record).ok();
+        changes.push(Change::Meta {
+            name: META_IDENTITY,
+            value: record.map(Bytes::from),
+        });
+        let batch = Batch {
+            changes,
+            high_water: None,
+            patient: clone.is_none(),
+        };
+        self.cx.store(batch, StorePurpose::Identity(clone));
+    }
+}

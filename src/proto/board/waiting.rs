@@ -1,0 +1,83 @@
+//! Boards that wait for the owner to accept them, as both sides see it.
+//!
+//! A waiting board connects to each board of the other ring whenever discovery reports it. Both
+//! sides learn of each other from those hellos, and forget each other when they stop. A hello is
+//! not authenticated, so this only feeds reports.
+
+use std::time::Duration;
+
+use super::Board;
+use crate::keyring::JoinRequest;
+use roundel_base::id::Id;
+use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
+use roundel_base::limit;
+use roundel_base::table::Table;
+use roundel_base::time::Time;
+use roundel_wire::peer::{Hello, PairingState};
+
+/// A board is forgotten when it has sent no hello for this many of discovery's searches.
+const SEARCHES_MISSED_MAX: u32 = 3;
+
+/// The boards that have a key of their own and do not pair, with the time of their last hello.
+#[derive(Debug, Default)]
+pub(super) struct Waiting(Table<Id, Time>);
+
+impl Board {
+    /// Records the sender of a hello if it belongs to a ring that would have to accept this board.
+    pub(super) fn note_closed_ring(&mut self, hello: &Hello) {
+        let (id, current) = (hello.contact.id, self.keys.keyring().current.kid().0);
+        if hello.cluster_name != self.cx.settings.cluster_name || id == self.cx.me {
+            return;
+        }
+        let is_closed = matches!(hello.door, PairingState::Closed | PairingState::Shut);
+        if !is_closed || hello.kids.first() == Some(&current) || !self.asks_to_join() {
+            self.waiting.0.remove(&id);
+            return;
+        }
+        let boards = &mut self.waiting.0;
+        if boards.len() >= limit::JOIN_REQUESTS_MAX && !boards.contains_key(&id) {
+            let oldest = boards.iter().min_by_key(|it| *it.1).map(|it| *it.0);
+            oldest.and_then(|id| boards.remove(&id));
+        }
+        boards.insert(id, self.cx.now.time);
+    }
+
+    /// Returns the boards that wait for this ring to accept them.
+    pub(super) fn waiting_boards(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+        let requests = self.keys.join_requests();
+        requests.filter(|(id, request)| self.is_recent(request.at) && !self.is_known_member(id))
+    }
+
+    /// Returns whether a board is a member that gets the cluster key without being accepted.
+    pub(super) fn is_known_member(&self, id: &Id) -> bool {
+        self.cx.is_member(id) && !self.keys.is_unknown(id)
+    }
+
+    /// Returns the counters by which an overview reports who waits.
+    pub(super) fn waiting_counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let closed = self.waiting.0.iter().filter(|(id, at)| {
+            self.asks_to_join() && self.is_recent(**at) && !self.cx.is_online(id)
+        });
+        let is_left_behind = closed.clone().any(|(id, _)| self.cx.is_member(id));
+        let counters = [
+            (COUNTER_AWAITS_ADMISSION, u64::from(closed.count() > 0)),
+            (COUNTER_LEFT_BEHIND, u64::from(is_left_behind)),
+            (COUNTER_BOARDS_WAITING, self.waiting_boards().count() as u64),
+        ];
+        counters.into_iter().filter(|(_, count)| *count > 0)
+    }
+
+    fn asks_to_join(&self) -> bool {
+        matches!(
+            self.pairing_state(),
+            PairingState::Window | PairingState::Asks
+        )
+    }
+
+    fn is_recent(&self, at: Time) -> bool {
+        // Discovery searches less often in a large ring.
+        let boards = self.cx.roster.iter().flat_map(|it| it.members()).count();
+        let interval = Duration::from_secs(boards as u64).max(limit::SSDP_SEARCH_INTERVAL_MIN);
+        self.cx.now.time.since(at) < interval * SEARCHES_MISSED_MAX
+    }
+}

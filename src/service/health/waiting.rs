@@ -1,0 +1,97 @@
+//! Reports a board that waits to be accepted, on that board and in the ring that it asks.
+
+use roundel_base::call::{Call, Overview, Reply};
+use roundel_base::keys::{
+    COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND, JoinRequestView,
+};
+use roundel_base::pair::COUNTER_LOCKED_OUT;
+
+use super::Health;
+use super::alert::{Alert, AlertKind, Subject};
+use super::board::{own_name, prefix_of};
+use super::report::{Report, counter};
+use crate::Backend;
+
+/// The number of boards that the alert lists; the rest are only counted.
+const NAMED_MAX: usize = 4;
+/// The alerts that follow from a member that seems offline, because another ring has accepted it.
+const OUTAGE_KINDS: [AlertKind; 6] = [
+    AlertKind::BackupsStopped,
+    AlertKind::BoardOffline,
+    AlertKind::BoardRemoved,
+    AlertKind::Membership,
+    AlertKind::ReplicasMissing,
+    AlertKind::StrongKeys,
+];
+
+impl<B: Backend> Health<'_, B> {
+    /// Fetches the boards that wait for this ring.
+    pub(super) async fn list_waiting(&self, overview: &Overview) {
+        let mut boards = Vec::new();
+        if counter(overview, COUNTER_BOARDS_WAITING).is_some()
+            && let Ok(Reply::Keys(view)) = self.service.board.call(Call::KeyState).await
+        {
+            boards = view.asking;
+        }
+        self.state().waiting = boards;
+    }
+}
+
+/// Adds the alerts of both sides. `boards` wait for this ring.
+pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
+    let has = |name| counter(&report.overview, name).is_some();
+    if has(COUNTER_AWAITS_ADMISSION) && !has(COUNTER_LOCKED_OUT) {
+        if has(COUNTER_LEFT_BEHIND) {
+            report.alerts.retain(|it| !OUTAGE_KINDS.contains(&it.kind));
+        }
+        let (me, text) = (own_name(&report.overview), describe_own(&report.overview));
+        let key = prefix_of(&me) + "waiting";
+        let alert = Alert::new(AlertKind::BoardWaiting, Subject::Board(me), key, text);
+        report.alerts.insert(0, alert);
+    }
+    if !boards.is_empty() {
+        // The partner of an accepted board is here, and needs no plugging in.
+        let is_waiting = |text: &str| boards.iter().any(|it| text.contains(&it.id.short()));
+        (report.alerts).retain(|it| it.kind != AlertKind::BoardAwaited || !is_waiting(&it.text));
+        let (key, text) = ("waiting".to_owned(), describe(boards));
+        let alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
+        report.alerts.push(alert);
+    }
+}
+
+/// Describes this board and those that it has paired with, which the owner should accept together.
+fn describe_own(overview: &Overview) -> String {
+    let others = overview.members.iter();
+    let others = others.filter(|it| it.alive && it.id != overview.id);
+    let ids = Vec::from_iter([overview.id].into_iter().chain(others.map(|it| it.id)));
+    let what = match ids.len() {
+        1 => "it with its data, choose Accept".to_owned(),
+        count => format!("all {count} new boards with their data, choose Accept all"),
+    };
+    let ids = Vec::from_iter(ids.iter().map(|id| id.short())).join(" ");
+    format!(
+        "A board is waiting: this one, {}, has found a ring on this network. To add {what} on the \
+         web page of that ring, or run `roundel key accept {ids}` on one of its boards.",
+        own_name(overview)
+    )
+}
+
+/// The command has ids, because a board chooses its own name.
+fn describe(boards: &[JoinRequestView]) -> String {
+    let named = &boards[..boards.len().min(NAMED_MAX)];
+    let ids = Vec::from_iter(named.iter().map(|it| it.id.short())).join(" ");
+    let name =
+        |it: &JoinRequestView| format!("{} ({}) at {}", it.name, it.id.short(), it.endpoint.ip());
+    let mut names = Vec::from_iter(named.iter().map(name)).join(", ");
+    if boards.len() > named.len() {
+        names += &format!(" and {} more", boards.len() - named.len());
+    }
+    let (headline, they_are) = match boards.len() {
+        1 => ("A board is".to_owned(), "it is"),
+        count => (format!("{count} boards are"), "they are"),
+    };
+    format!(
+        "{headline} waiting to join this ring: {names}. If {they_are} yours, choose Accept on the \
+         web page, or run `roundel key accept {ids}`. Otherwise choose Refuse."
+    )
+}

@@ -1,0 +1,173 @@
+//! Boards that are plugged in at any time, cloned cards, and a laptop beside several rings.
+
+use std::time::Duration;
+
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::{namespace, process, wait};
+use serde_json::json;
+
+use crate::ROUNDEL;
+use crate::keys::give_key;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs a script on a host, in the lab's directory.
+fn shell(lab: &Lab, host: usize, script: &str) -> Result<String, String> {
+    let mut shell = process::command("sh");
+    shell.args([
+        "-ec",
+        &format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {script}"),
+    ]);
+    shell
+        .current_dir(lab.directory())
+        .env_remove("ROUNDEL_NODE");
+    shell.env("XDG_CONFIG_HOME", lab.directory());
+    let output = lab.board(host).agent().run(move || shell.output().unwrap());
+    match output.status.success() {
+        true => Ok(namespace::text(&output)),
+        false => Err(namespace::text(&output)),
+    }
+}
+
+fn store(lab: &Lab, node: &Node, name: &str) {
+    let script = format!("echo {name} >{name}; roundel cp {name} ring:box/; roundel put {name} 1");
+    wait::until("the ring takes a file", TIMEOUT, || {
+        shell(lab, node.index(), &script)
+    });
+}
+
+fn assert_has_all(lab: &Lab, nodes: &[Node], names: &[&str]) {
+    for (node, name) in nodes
+        .iter()
+        .flat_map(|node| names.iter().map(move |it| (node, it)))
+    {
+        let script = format!("roundel cp ring:box/{name} - | cmp - {name}; roundel get {name}");
+        wait::until(name, TIMEOUT, || shell(lab, node.index(), &script));
+    }
+}
+
+/// Waits until `status` on a board has the text, and returns it.
+fn wait_status(lab: &Lab, board: usize, text: &str) -> String {
+    wait::until(text, TIMEOUT, || {
+        let status = shell(lab, board, "roundel status")?;
+        status.contains(text).then(|| status.clone()).ok_or(status)
+    })
+}
+
+#[test]
+fn boards_that_were_tried_alone_form_one_ring_with_the_data_of_both() {
+    let lab = Lab::new(ROUNDEL, "late", 2);
+    for (board, name) in ["first", "second"].into_iter().enumerate() {
+        store(&lab, &Node::start(&lab, board), name);
+    }
+    let nodes = ring::form(&lab, 0..2);
+    assert_has_all(&lab, &nodes, &["first", "second"]);
+    wait_status(&lab, 0, "Problems        none");
+}
+
+#[test]
+fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run() {
+    let lab = Lab::new(ROUNDEL, "waiting", 3);
+    store(&lab, &ring::form(&lab, 1..3)[0], "brought");
+    // The first board is on a LAN that it shares with strangers.
+    let mut nodes = vec![Node::start_configured(&lab, 0, "n1", "pairing = false\n")];
+    nodes.extend([1, 2].map(|board| Node::start(&lab, board)));
+    wait_status(&lab, 0, "2 boards are waiting");
+    nodes[0].call("confirm_cluster", json!({})).unwrap();
+    let status = wait_status(&lab, 0, "2 boards are waiting");
+    let command = status
+        .split('`')
+        .find(|it| it.starts_with("roundel key accept"));
+    for board in [1, 2] {
+        let status = wait_status(&lab, board, "all 2 new boards");
+        assert!(nodes[1..].iter().all(|it| status.contains(&it.id[..8])));
+        let is_misleading = status.contains("revoked") || status.contains("key confirm");
+        assert!(!is_misleading, "{status}");
+    }
+    shell(&lab, 0, command.unwrap()).unwrap();
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    assert_has_all(&lab, &nodes, &["brought"]);
+    for board in 0..3 {
+        wait_status(&lab, board, "Problems        none");
+    }
+}
+
+/// Clones the first card of a ring. The board that starts first gets a newer file. No process may
+/// exit, so a supervisor would have nothing to do.
+fn clone_joins(count: usize, is_clone_first: bool) {
+    let lab = Lab::new(ROUNDEL, &format!("clone{count}{is_clone_first}"), count + 1);
+    let mut nodes = ring::form(&lab, 0..count);
+    nodes[0].call("confirm_cluster", json!({})).unwrap();
+    store(&lab, &nodes[0], "old");
+    let id = nodes.remove(0).id.clone();
+    shell(&lab, 0, &format!("cp -a data1 data{}", count + 1)).unwrap();
+    let (first, second) = if is_clone_first {
+        (count, 0)
+    } else {
+        (0, count)
+    };
+    nodes.push(Node::start(&lab, first));
+    store(&lab, &nodes[count - 1], "newer");
+    nodes.push(Node::start(&lab, second));
+    let node = nodes.iter_mut().find(|it| it.index() == count).unwrap();
+    node.id = wait::until("a new identity", TIMEOUT, || {
+        let state = node
+            .call("get_node_state", json!({}))
+            .map_err(|it| it.message)?;
+        let hash = state["hash"].as_str().filter(|it| *it != id);
+        hash.map(str::to_owned).ok_or(state.to_string())
+    });
+    ring::wait_for_ring(&nodes, TIMEOUT);
+    assert_has_all(&lab, &nodes, &["old", "newer"]);
+    assert!(nodes.iter_mut().all(|it| it.is_running()));
+    if (count, is_clone_first) != (1, true) {
+        wait_status(&lab, count, "Problems        none");
+    }
+}
+
+#[test]
+fn clone_of_a_single_board_joins_with_its_newer_file() {
+    clone_joins(1, true);
+}
+
+#[test]
+fn clone_joins_a_ring_of_two_beside_its_original() {
+    clone_joins(2, false);
+}
+
+#[test]
+#[ignore = "a further variant: ./tests/run --long"]
+fn clone_joins_rings_of_one_to_three_in_either_order() {
+    for (count, is_clone_first) in [(1, false), (2, true), (3, false), (3, true)] {
+        clone_joins(count, is_clone_first);
+    }
+}
+
+#[test]
+fn laptop_beside_two_rings_chooses_by_its_key_or_login_and_otherwise_refuses() {
+    let lab = Lab::new(ROUNDEL, "choice", 4);
+    (0..2).for_each(|board| give_key(&lab, board, 1));
+    let nodes = ring::form(&lab, 0..2);
+    let test_board = Node::start(&lab, 2);
+    let refusal = shell(&lab, 3, "roundel put photo 1").unwrap_err();
+    assert!(
+        refusal.contains("2 rings") && refusal.contains("with 2 boards"),
+        "{refusal}"
+    );
+    assert!(
+        refusal.contains(&test_board.endpoint().to_string()),
+        "{refusal}"
+    );
+    let script = "
+        roundel search | awk 'NR > 1 { print $4 }' | uniq -c >rings
+        awk '{ print $1 }' rings | sort | xargs | grep -x '1 2'
+        roundel login --key data1/cluster.key
+        roundel put photo 2 --cluster lab";
+    shell(&lab, 3, script).unwrap();
+    assert_eq!(nodes[1].call("get", json!(["photo"])).unwrap()["value"], 2);
+    drop(nodes);
+    let refusal = shell(&lab, 3, "roundel put photo 3 --cluster lab").unwrap_err();
+    assert!(refusal.contains("that you logged in to"), "{refusal}");
+    assert_eq!(test_board.get("photo").unwrap_err().code, -32004);
+}

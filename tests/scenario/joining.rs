@@ -1,0 +1,201 @@
+//! The rule of joining: boards pair until their ring is confirmed, and wait for the owner after
+//! that.
+
+use roundel_base::call::{Call, Reply};
+use roundel_base::id::Id;
+use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
+use roundel_base::pair::COUNTER_LOCKED_OUT;
+
+use crate::driver::World;
+use crate::key::{current_kid, is_one_ring};
+use crate::owner::credential;
+use crate::{SECOND, all, file};
+
+fn unconfigured(count: usize) -> World {
+    let mut world = World::new(count);
+    world.key = None;
+    world
+}
+
+/// Runs for this many of discovery's searches.
+pub fn run_searches(world: &mut World, count: usize) {
+    for _ in 0..count {
+        (0..world.nodes.len()).for_each(|index| world.announce(index));
+        world.run_for(SECOND * 20);
+    }
+}
+
+fn reboot(world: &mut World, boards: &[usize]) {
+    boards.iter().for_each(|index| world.kill(*index));
+    boards.iter().for_each(|index| world.start(*index));
+    run_searches(world, 1);
+}
+
+fn confirm(world: &mut World, at: usize) {
+    world.request(at, Call::Confirm { seen: None }).unwrap();
+}
+
+/// Returns the boards that wait for the ring of a board.
+pub fn waiting(world: &mut World, at: usize) -> Vec<Id> {
+    match world.request(at, Call::KeyState) {
+        Ok(Reply::Keys(view)) => view.asking.iter().map(|it| it.id).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Boards 0 and 1 as a confirmed ring, and boards 2 and 3 as a rebooted pair with a key.
+fn ring_and_new_pair() -> World {
+    let mut world = unconfigured(4);
+    world.partition(&[&[0, 1], &[2, 3]]);
+    world.start_all();
+    world.run_for(SECOND * 4);
+    confirm(&mut world, 0);
+    drop(world.put(2, "brought", "1").unwrap());
+    world.heal();
+    reboot(&mut world, &[2, 3]);
+    world
+}
+
+#[test]
+fn boards_that_were_tried_alone_join_with_their_keys_and_files() {
+    for _ in 0..4 {
+        let mut world = unconfigured(3);
+        for index in 0..3 {
+            world.start(index);
+            world.run_for(SECOND * 2);
+            drop(world.put(index, &format!("key{index}"), "1").unwrap());
+            drop(world.put(index, &format!("strong/{index}"), "1").unwrap());
+            file::put(
+                &mut world,
+                index,
+                &format!("file{index}"),
+                (index as u64, 100),
+            )
+            .unwrap();
+            world.kill(index);
+        }
+        reboot(&mut world, &[0, 1]);
+        reboot(&mut world, &[0, 1]);
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        let kid = current_kid(&world, 0);
+        reboot(&mut world, &[2]);
+        assert!(is_one_ring(&mut world, &all(3)));
+        assert_eq!(world.overview(2).health.troubles, []);
+        for index in 0..3 {
+            assert_eq!(world.get(2, &format!("key{index}")).unwrap(), "\"1\"");
+            assert_eq!(world.get(2, &format!("strong/{index}")).unwrap(), "\"1\"");
+            assert_eq!(
+                file::get(&mut world, 0, &format!("file{index}")),
+                Ok(index as u64)
+            );
+        }
+        confirm(&mut world, 2);
+        assert_ne!(current_kid(&world, 2), kid);
+    }
+}
+
+#[test]
+fn new_board_does_not_cost_a_ring_its_key_or_its_password() {
+    for _ in 0..8 {
+        let mut world = unconfigured(2);
+        world.partition(&[&[0], &[1]]);
+        world.start_all();
+        world.run_for(SECOND * 2);
+        world.set_owner(0, &credential(1, "owner"));
+        let kid = current_kid(&world, 0);
+        world.heal();
+        run_searches(&mut world, 1);
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        assert_eq!(current_kid(&world, 1), kid);
+        let owner = world.nodes[0].storage.owner.as_ref();
+        assert_eq!(owner.map(|it| it.phc.as_str()), Some("owner"));
+    }
+}
+
+#[test]
+fn ring_whose_pairing_had_ended_before_an_update_admits_no_board_by_itself() {
+    let mut world = unconfigured(3);
+    world.nodes[0].pairs = false;
+    world.start(0);
+    world.run_for(SECOND * 2);
+    // The update: the key stays, and the default setting applies.
+    world.nodes[0].pairs = true;
+    reboot(&mut world, &[0, 1]);
+    assert_eq!(waiting(&mut world, 0), [world.nodes[1].id]);
+    let id = world.nodes[1].id;
+    world.request(0, Call::Accept { id }).unwrap();
+    world.converge(&[0, 1], SECOND * 10);
+    // The accepted board does not reopen the ring, before or after a reboot.
+    for boards in [&[2][..], &[1, 2]] {
+        reboot(&mut world, boards);
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        assert_eq!(waiting(&mut world, 1), [world.nodes[2].id]);
+        assert_eq!(world.counter(2, COUNTER_AWAITS_ADMISSION), 1);
+    }
+}
+
+#[test]
+fn rebooted_pair_is_reported_on_both_sides_and_accepted_in_one_step() {
+    let mut world = ring_and_new_pair();
+    for index in 0..2 {
+        assert_eq!(world.counter(index, COUNTER_BOARDS_WAITING), 2);
+        assert_eq!(world.counter(index + 2, COUNTER_AWAITS_ADMISSION), 1);
+    }
+    for id in waiting(&mut world, 0) {
+        world.request(0, Call::Accept { id }).unwrap();
+    }
+    world.converge(&all(4), SECOND * 10);
+    assert_eq!(world.get(1, "brought").unwrap(), "\"1\"");
+    for index in 0..4 {
+        assert_eq!(world.counter(index, COUNTER_BOARDS_WAITING), 0);
+        assert_eq!(world.counter(index, COUNTER_AWAITS_ADMISSION), 0);
+    }
+}
+
+#[test]
+fn board_whose_peer_was_accepted_waits_and_is_not_locked_out() {
+    let mut world = ring_and_new_pair();
+    let id = world.nodes[2].id;
+    world.request(0, Call::Accept { id }).unwrap();
+    run_searches(&mut world, 2);
+    assert!(is_one_ring(&mut world, &[0, 1, 2]));
+    assert_eq!(world.counter(3, COUNTER_LOCKED_OUT), 0);
+    assert_eq!(world.counter(3, COUNTER_LEFT_BEHIND), 1);
+    assert_eq!(waiting(&mut world, 2), [world.nodes[3].id]);
+}
+
+#[test]
+fn reports_end_when_the_other_side_is_unplugged() {
+    let mut world = ring_and_new_pair();
+    run_searches(&mut world, 5);
+    assert_eq!(world.counter(0, COUNTER_BOARDS_WAITING), 2);
+    world.partition(&[&[0, 1], &[2, 3]]);
+    run_searches(&mut world, 3);
+    assert_eq!(world.counter(0, COUNTER_BOARDS_WAITING), 0);
+    assert_eq!(world.counter(2, COUNTER_AWAITS_ADMISSION), 0);
+}
+
+/// Which ring survives the pairing depends on ids that are random in each round.
+#[test]
+fn board_that_missed_the_confirmation_brings_no_other_board_and_no_password() {
+    for round in 0..12 {
+        let mut world = unconfigured(3);
+        reboot(&mut world, &[0, 1]);
+        world.partition(&[&[0], &[1, 2]]);
+        reboot(&mut world, &[2]);
+        world.set_owner(2, &credential(7, "stranger"));
+        confirm(&mut world, 0);
+        run_searches(&mut world, 2 * (round % 2));
+        world.heal();
+        run_searches(&mut world, 3);
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        assert_ne!(current_kid(&world, 2), current_kid(&world, 0));
+        assert_eq!(world.counter(2, COUNTER_LOCKED_OUT), 0);
+        let id = world.nodes[2].id;
+        assert_eq!(waiting(&mut world, 0), [id]);
+        world.request(0, Call::Accept { id }).unwrap();
+        run_searches(&mut world, 2);
+        assert!(is_one_ring(&mut world, &all(3)));
+        assert!(world.nodes.iter().all(|it| it.storage.owner.is_none()));
+    }
+}

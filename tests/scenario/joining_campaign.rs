@@ -1,0 +1,303 @@
+//! Boards start, reboot, are cloned, split and confirmed in an order that is drawn from a seed.
+//!
+//! No board may ever hold a confirmed ring's key that the owner has not seen or accepted. Once the
+//! network is whole, the unconfirmed boards must be one ring, and no acknowledged write is lost.
+//!
+//! `ROUNDEL_SEEDS` sets the number of seeds and `ROUNDEL_FIRST_SEED` the first. `ROUNDEL_LONG=1`
+//! runs 10,000.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::catch_unwind;
+use std::time::Duration;
+
+use roundel_base::call::{Call, Consistency};
+use roundel_base::id::Id;
+use roundel_base::item::{Key, Value};
+use roundel_base::rng::{Rng, RngExt, seeded};
+use roundel_security::hex;
+use roundel_security::key::Kid;
+
+use crate::SECOND;
+use crate::driver::World;
+use crate::joining::waiting;
+use crate::key::current_kid;
+
+const BOARDS: usize = 5;
+const STEPS: usize = 24;
+const SEEDS: u64 = 20;
+const SEEDS_LONG: u64 = 10_000;
+/// Seeds that have found a fault.
+const SAVED_SEEDS: [u64; 3] = [2_807, 3_242, 3_399];
+/// The searches of discovery within which the boards must have found their rings.
+const SEARCHES_MAX: usize = 6;
+
+struct Home {
+    world: World,
+    rng: Rng,
+    /// The boards that have a card, with the identities that the card has had.
+    cards: BTreeMap<usize, BTreeSet<Id>>,
+    /// The boards that the owner has seen at a confirmation, or has accepted.
+    approved: BTreeSet<Id>,
+    acknowledged: Vec<String>,
+}
+
+impl Home {
+    fn new(seed: u64) -> Self {
+        let lines = include_str!("../sim/identity.txt").lines().cycle();
+        let lines = lines.skip(seed as usize % 48).take(BOARDS + STEPS);
+        let mut keys = Vec::from_iter(lines.map(|it| hex::decode::<138>(it).unwrap().to_vec()));
+        let spare_identities = keys.split_off(BOARDS);
+        let mut world = World::with_keys(&keys);
+        (world.key, world.spare_identities) = (None, spare_identities);
+        let mut rng = seeded([9; 32], seed);
+        for node in &mut world.nodes {
+            // This seeds the board's keys and ring ids.
+            node.incarnation = rng.random_range(0..1 << 32);
+            node.store_delay = Duration::from_millis(rng.random_range(1..30));
+        }
+        Home {
+            world,
+            rng,
+            cards: BTreeMap::new(),
+            approved: BTreeSet::new(),
+            acknowledged: Vec::new(),
+        }
+    }
+
+    fn step(&mut self, number: usize) {
+        let (at, other) = (
+            self.rng.random_range(0..BOARDS),
+            self.rng.random_range(0..BOARDS),
+        );
+        let world = &mut self.world;
+        let done = match self.rng.random_range(0..20) {
+            0..10 if !self.cards.contains_key(&at) && self.cards.contains_key(&other) => {
+                world.clone_card(other, at);
+                self.cards.insert(at, self.cards[&other].clone());
+                format!("clone {other} to")
+            }
+            _ if !world.is_running(at) => {
+                world.start(at);
+                self.cards.entry(at).or_default();
+                "start".into()
+            }
+            0..3 => {
+                world.kill(at);
+                world.start(at);
+                "reboot".into()
+            }
+            3..5 => {
+                world.kill(at);
+                "switch off".into()
+            }
+            5..8 => {
+                let (one, two): (Vec<_>, Vec<_>) = (0..BOARDS).partition(|_| self.rng.random());
+                world.heal();
+                world.partition(&[&one, &two]);
+                format!("split {one:?} from {two:?}; not")
+            }
+            8..10 => {
+                world.heal();
+                world.announce(at);
+                "heal, and announce".into()
+            }
+            10 => format!("confirm ({})", self.confirm(at)),
+            _ => {
+                let key = format!("key{number}");
+                let put = Call::Put {
+                    key: Key::new(&key).unwrap(),
+                    value: Value::Json("1".into()),
+                    consistency: Consistency::Quorum,
+                };
+                let is_done = succeeds(world, at, put);
+                self.acknowledged.extend(is_done.then(|| key.clone()));
+                format!("put {key} ({is_done})")
+            }
+        };
+        println!("{:?}: {done} {at}", self.world.now);
+        let most = [10, 500, 6_000][self.rng.random_range(0..3)];
+        let pause = Duration::from_millis(self.rng.random_range(0..most));
+        self.run_for(pause);
+    }
+
+    fn confirm(&mut self, at: usize) -> bool {
+        let shown = self.world.overview(at).members;
+        let was_confirmed = self.is_confirmed(at);
+        let is_done = succeeds(&mut self.world, at, Call::Confirm { seen: None });
+        if is_done && !was_confirmed {
+            self.approved.extend(shown.iter().map(|it| it.id));
+            self.approved.insert(self.world.nodes[at].id);
+        }
+        is_done
+    }
+
+    fn is_confirmed(&self, at: usize) -> bool {
+        self.world.board(at).keys().is_confirmed()
+    }
+
+    /// Runs, and then checks who holds a confirmed ring's key.
+    fn run_for(&mut self, time: Duration) {
+        for (at, ids) in &mut self.cards {
+            ids.insert(self.world.nodes[*at].id);
+        }
+        self.world.run_for(time);
+        let stored = |at: &usize| self.world.nodes[*at].storage.keyring.as_ref();
+        let confirmed = self
+            .cards
+            .keys()
+            .filter_map(stored)
+            .filter(|it| it.confirmed);
+        let secret = Vec::from_iter(confirmed.map(|it| it.keyring.current.kid()));
+        for (at, ids) in &self.cards {
+            let mut keys = stored(at).into_iter().flat_map(|it| it.keyring.keys());
+            let has_secret = keys.any(|it| secret.contains(&it.kid()));
+            let is_approved = !ids.is_disjoint(&self.approved)
+                || self.approved.contains(&self.world.nodes[*at].id);
+            assert!(
+                !has_secret || is_approved,
+                "board {at} has a confirmed ring's key"
+            );
+        }
+    }
+
+    /// Returns the boards by their confirmed key. All unconfirmed boards count as one ring.
+    fn rings(&self) -> BTreeMap<Option<Kid>, Vec<usize>> {
+        let mut rings = BTreeMap::<_, Vec<usize>>::new();
+        for &at in self.cards.keys() {
+            let key = self.is_confirmed(at).then(|| current_kid(&self.world, at));
+            rings.entry(key).or_default().push(at);
+        }
+        rings
+    }
+
+    /// Returns what is wrong with the rings on a whole network.
+    fn fault(&mut self) -> Option<String> {
+        let rings = self.rings();
+        let ids = BTreeSet::from_iter(self.cards.keys().map(|at| self.world.nodes[*at].id));
+        if ids.len() < self.cards.len() {
+            return Some("two boards have one identity".into());
+        }
+        for boards in rings.values() {
+            let ids = BTreeSet::from_iter(boards.iter().map(|at| self.world.nodes[*at].id));
+            for at in boards {
+                let members = self.world.overview(*at).members.into_iter();
+                let mut online = BTreeSet::from_iter(members.filter(|it| it.alive).map(|it| it.id));
+                // A board that waits for a confirmed ring may be in none meanwhile.
+                online.extend((rings.len() > 1).then_some(self.world.nodes[*at].id));
+                if online != ids {
+                    return Some(format!(
+                        "{at} is not in one ring with {boards:?}: {rings:?}"
+                    ));
+                }
+            }
+        }
+        let new = rings.get(&None).map_or(0, Vec::len);
+        for at in rings.iter().filter(|it| it.0.is_some()).flat_map(|it| it.1) {
+            if waiting(&mut self.world, *at).len() < new {
+                return Some(format!("{at} does not list all waiting boards: {rings:?}"));
+            }
+        }
+        // A ring that has lost boards to another may lack a quorum, but must keep its replicas.
+        let is_kept = |world: &mut World, key: &str| match rings.len() {
+            1 => rings
+                .values()
+                .flatten()
+                .all(|at| world.get(*at, key).is_ok()),
+            _ => world.replicas_of(key) > 0 || world.is_set_aside(key),
+        };
+        let lost = self
+            .acknowledged
+            .iter()
+            .find(|key| !is_kept(&mut self.world, key));
+        lost.map(|key| format!("{key} is lost: {rings:?}"))
+    }
+
+    /// Describes the boards, for a failed seed.
+    fn describe(&mut self) -> String {
+        let mut text = String::new();
+        for (at, ids) in &self.cards {
+            let it = self.world.overview(*at);
+            let members = Vec::from_iter(
+                it.members
+                    .iter()
+                    .map(|it| (it.id.short(), it.standing, it.alive)),
+            );
+            let (ring, problems) = (it.cluster.map(|it| it.id), it.health.troubles);
+            text += &format!(
+                "{at}: {} of {ids:?} in {ring:?} with {members:?}\n  {problems:?}\n  {:?}\n",
+                it.id.short(),
+                it.counters
+            );
+        }
+        text
+    }
+
+    fn settle(&mut self) {
+        for search in 1.. {
+            (0..BOARDS).for_each(|at| self.world.announce(at));
+            self.run_for(SECOND * 20);
+            match self.fault() {
+                None => return,
+                Some(fault) => assert!(search < SEARCHES_MAX, "{fault}\n{}", self.describe()),
+            }
+        }
+    }
+
+    /// Accepts all waiting boards in one step, if exactly one ring is confirmed.
+    fn accept_all(&mut self) {
+        let rings = Vec::from_iter(self.rings());
+        let [(None, new), (Some(_), ring)] = &rings[..] else {
+            return;
+        };
+        println!("{:?}: accept {new:?} at {}", self.world.now, ring[0]);
+        for id in waiting(&mut self.world, ring[0]) {
+            self.approved.insert(id);
+            self.world.request(ring[0], Call::Accept { id }).unwrap();
+        }
+        self.settle();
+        assert_eq!(self.rings().len(), 1);
+    }
+}
+
+/// Sends a call, which gets no reply if the board restarts with a new identity.
+fn succeeds(world: &mut World, at: usize, call: Call) -> bool {
+    let id = world.call(at, call);
+    let reply = (0..6_000).find_map(|_| {
+        world.run_for(Duration::from_millis(1));
+        world.reply(id)
+    });
+    reply.is_some_and(|it| it.is_ok())
+}
+
+fn run(seed: u64) {
+    println!("seed {seed}");
+    let mut home = Home::new(seed);
+    (0..STEPS).for_each(|number| home.step(number));
+    home.world.heal();
+    for at in Vec::from_iter(home.cards.keys().copied()) {
+        if !home.world.is_running(at) {
+            home.world.start(at);
+        }
+    }
+    home.settle();
+    home.accept_all();
+}
+
+#[test]
+fn unconfirmed_boards_become_one_ring_and_only_approved_ones_get_a_confirmed_key() {
+    let number = |name| std::env::var(name).ok()?.parse().ok();
+    let count = std::env::var_os("ROUNDEL_LONG").map_or(SEEDS, |_| SEEDS_LONG);
+    let (first, count) = (
+        number("ROUNDEL_FIRST_SEED").unwrap_or(0),
+        number("ROUNDEL_SEEDS").unwrap_or(count),
+    );
+    let saved = SAVED_SEEDS
+        .into_iter()
+        .filter(|_| number("ROUNDEL_SEEDS").is_none());
+    let seeds = (first..first + count).chain(saved);
+    let failed = Vec::from_iter(seeds.filter(|seed| catch_unwind(|| run(*seed)).is_err()));
+    assert!(
+        failed.is_empty(),
+        "replay with ROUNDEL_SEEDS=1 ROUNDEL_FIRST_SEED=N: {failed:?}"
+    );
+}
