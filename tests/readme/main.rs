@@ -147,6 +147,12 @@ impl Boards {
     fn start(directory: &Path) -> Boards {
         let start = |port: &u16| {
             let launch = Launch::new(ROUNDEL, directory.join(port.to_string()));
+            // The page about UPnP asks for this setting on the last board.
+            let config = (*port == PORTS[2]).then(|| directory.join("upnp.toml"));
+            config
+                .iter()
+                .for_each(|it| fs::write(it, "soap_writes = true\n").unwrap());
+            let launch = launch.optional("--config", config);
             launch.interface("lo").port(*port).spawn(TIMEOUT)
         };
         Boards(PORTS.iter().map(start).collect())
