@@ -312,8 +312,6 @@ fn the_image_is_reproducible() {
 
 #[test]
 fn image_boots_joins_ring_and_recovers_from_power_cut() {
-    // Build first: boards pair only for ten minutes after their first start, and a build on a busy
-    // machine takes longer.
     let image = image();
     let lab = Lab::new(ROUNDEL, "image", 3);
     let _dhcp = Dhcp::start_with_dns(&lab);

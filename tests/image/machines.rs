@@ -13,7 +13,6 @@ use crate::guest::{self, Guest, Machine};
 use crate::lone::wait_output;
 
 fn boots_and_joins(board: &'static str) {
-    // Build first, because boards pair only for ten minutes after they start.
     let out = tempfile::tempdir().expect("a directory");
     let image = guest::build(board, &[], out.path());
     let lab = Lab::new(ROUNDEL, board, 2);

@@ -19,6 +19,7 @@ mod guest;
 mod hang;
 mod home;
 mod install;
+mod joining;
 mod link_local;
 mod listeners;
 mod lone;
