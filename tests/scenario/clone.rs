@@ -125,7 +125,10 @@ fn old_copy_in_place_of_either_board_of_two_rolls_back_no_strong_key() {
         let mut world = cloned(2);
         world.start(0);
         run_searches(&mut world, 1);
+        world.kill(replaced);
         world.clone_card(replaced, 2);
+        world.start(replaced);
+        run_searches(&mut world, 1);
         drop(world.put(0, "strong/old", "2").unwrap());
         world.run_for(SECOND * 20);
         world.kill(replaced);

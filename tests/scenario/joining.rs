@@ -1,7 +1,7 @@
 //! The rule of joining: boards pair until their ring is confirmed, and wait for the owner after
 //! that.
 
-use roundel_base::call::{Call, Reply};
+use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 use roundel_base::pair::COUNTER_LOCKED_OUT;
@@ -198,4 +198,26 @@ fn board_that_missed_the_confirmation_brings_no_other_board_and_no_password() {
         assert!(is_one_ring(&mut world, &all(3)));
         assert!(world.nodes.iter().all(|it| it.storage.owner.is_none()));
     }
+}
+
+#[test]
+fn board_that_left_with_only_strong_keys_waits_for_its_ring() {
+    let mut world = crate::formed(2);
+    for key in ["strong/changed", "strong/removed"] {
+        drop(world.put(0, key, "1").unwrap());
+    }
+    let leave = Call::Leave(LeaveMode::Orderly);
+    world.request_within(1, leave, SECOND * 10).unwrap();
+    world.kill(1);
+    drop(world.put(0, "strong/changed", "2").unwrap());
+    world.remove(0, "strong/removed").unwrap();
+    world.partition(&[&[0], &[1]]);
+    world.start(1);
+    world.run_for(SECOND * 20);
+    assert!(world.get(1, "strong/changed").is_err());
+    world.heal();
+    run_searches(&mut world, 2);
+    assert!(world.is_converged(&[0, 1]));
+    assert_eq!(world.get(1, "strong/changed").as_deref(), Ok("\"2\""));
+    assert!(world.get(1, "strong/removed").is_err());
 }

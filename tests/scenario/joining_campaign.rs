@@ -27,7 +27,7 @@ const STEPS: usize = 24;
 const SEEDS: u64 = 20;
 const SEEDS_LONG: u64 = 10_000;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 3] = [2_807, 3_242, 3_399];
+const SAVED_SEEDS: [u64; 4] = [1_680, 2_807, 3_242, 3_399];
 /// The searches of discovery within which the boards must have found their rings.
 const SEARCHES_MAX: usize = 6;
 

@@ -17,7 +17,7 @@ pub struct ClientArgs {
     /// Search for boards only on this network interface. Can be repeated.
     #[arg(long = "interface", value_name = "IF")]
     pub interfaces: Vec<String>,
-    /// When searching for boards, use only those with this cluster name.
+    /// Without --node, use only boards with this cluster name.
     #[arg(long, value_name = "NAME")]
     pub cluster: Option<Name>,
     /// Use TLS, and accept only the board with this id (64 hex digits, or sha256//BASE64). Without

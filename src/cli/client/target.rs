@@ -16,6 +16,7 @@ use super::credential::Credential;
 use super::login::{Board, Login};
 pub use super::rings::{Found, choose};
 use super::rpc::Client;
+use super::shape::ClusterState;
 use super::tls::Tls;
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
@@ -50,7 +51,7 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
         };
     }
     // On a board, a command such as `leave` means that board.
-    if has_local_board().await {
+    if has_local_board(args).await {
         return client(args, LOCAL);
     }
     match login.connect(&login.boards).await {
@@ -68,11 +69,16 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     }
 }
 
-async fn has_local_board() -> bool {
-    matches!(
-        tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(LOCAL)).await,
-        Ok(Ok(_))
-    )
+/// Returns whether a board runs on this machine, unless it is of another cluster than `--cluster`.
+async fn has_local_board(args: &ClientArgs) -> bool {
+    let connected = tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(LOCAL)).await;
+    let (Ok(Ok(_)), Some(wanted)) = (&connected, &args.cluster) else {
+        return matches!(connected, Ok(Ok(_)));
+    };
+    let mut local = Client::new(LOCAL);
+    let no_params = serde_json::json!({});
+    let state = local.call_as::<ClusterState, _>("get_cluster_state", &no_params);
+    !(state.await).is_ok_and(|it| it.cluster.name != wanted.as_str())
 }
 
 /// Like [`connect`], but ignores the stored login.
@@ -92,7 +98,7 @@ async fn connect_among(args: &ClientArgs, known: &[Board]) -> Result<Client, Fai
         }
         return Ok(client);
     }
-    if has_local_board().await {
+    if has_local_board(args).await {
         return client_anew(args, LOCAL);
     }
     let cluster = args.cluster.as_ref().map(|name| name.as_str());

@@ -304,7 +304,7 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
             out,
             "The cluster key is not confirmed, so anyone on the LAN can read and write. Check that \
              every board shows the same fingerprint and number of boards, then run `roundel key \
-             confirm`."
+             confirm`. If `status` says that this board is waiting, accept it instead."
         )?;
     }
     // After a revocation, the only other key at hand may be the one that was ended.

@@ -2,7 +2,7 @@
 
 use super::Board;
 use super::bucket::Form;
-use super::context::{DataEvent, Notice};
+use super::context::{AsideReason, DataEvent, Notice};
 use roundel_base::call::Reply;
 
 impl Board {
@@ -83,6 +83,12 @@ impl Board {
             Notice::Discard(reason) => {
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
+                let has_left = matches!(reason, AsideReason::Left | AsideReason::Removed);
+                if has_left && self.strong.is_founded() {
+                    // Strong keys are outdated like records, so the board waits for its ring.
+                    let event = DataEvent::SetAside(self.cx.clock.high_water());
+                    self.integrity.handle_event(&mut self.cx, event);
+                }
                 self.repair.discard_items(&mut self.cx, reason);
             }
             Notice::Data(event) => self.handle_data_event(event),

@@ -234,6 +234,9 @@ fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseL
         length @ ..=limit::DATAGRAM_BYTES_MAX if status < 400 => {
             format!("use TCP, or pad the request to {length} bytes")
         }
+        length @ ..=limit::DATAGRAM_BYTES_MAX => {
+            format!("for the reason, pad to {length} bytes")
+        }
         _ => "use TCP".to_owned(),
     };
     let bytes = Some(whole)

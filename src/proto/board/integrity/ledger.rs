@@ -80,7 +80,7 @@ pub fn has_all_records(ledger: &[u8]) -> bool {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) ring: ClusterId,
-    /// The other storage members.
+    /// The other storage members with which the store had been in sync.
     pub(super) members: Vec<Entry>,
     pub(super) partition: Option<PartitionRecord>,
 }
@@ -110,9 +110,12 @@ impl Integrity {
         let ledger = &mut self.ledger;
         if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
             ledger.was_taken_for_new = false;
+            // A member that is known only from a roster may have met only a clone of this store.
+            let has_met = |id: &Id| cx.is_partial() || ledger.horizons.contains_key(id);
+            let is_witness = |it: &&Entry| it.id != cx.me && has_met(&it.id);
             ledger.origin = cx.roster.as_ref().map(|roster| Origin {
                 ring: roster.cluster().id,
-                members: Vec::from_iter(roster.holders().filter(|it| it.id != cx.me).cloned()),
+                members: Vec::from_iter(roster.holders().filter(is_witness).cloned()),
                 partition: cx.partition.clone(),
             });
         } else if let (Some(origin), Some(now)) = (&mut ledger.origin, &cx.partition) {

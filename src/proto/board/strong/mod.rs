@@ -305,6 +305,11 @@ impl Strong {
         self.voter.as_ref()?.group.leader()
     }
 
+    /// Returns whether this board's ring has used strong keys.
+    pub(super) fn is_founded(&self) -> bool {
+        self.storage.meta.is_founded
+    }
+
     fn is_unused(&self) -> bool {
         self.voter.is_none() && self.client.is_idle() && !self.storage.meta.is_founded
     }
