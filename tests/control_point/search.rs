@@ -148,7 +148,7 @@ fn search_lists_every_device_and_fetches_only_from_responding_host() {
     assert_eq!(victim.load(Ordering::SeqCst), 0, "nothing was led there");
     let board = devices
         .iter()
-        .find(|device| device["name"] == node.name.as_str());
+        .find(|device| device["name"] == format!("roundel storage ({})", node.name));
     let board = board.expect("the board is listed by its name");
     assert_eq!(board["type"], "urn:roundel-org:device:RingNode:1");
     let output = lab
