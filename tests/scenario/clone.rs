@@ -237,3 +237,32 @@ fn clones_of_both_boards_that_ran_as_a_ring_of_their_own_keep_their_writes() {
         assert_eq!(file::get(&mut world, 3, key), Ok(at as u64));
     }
 }
+
+#[test]
+fn clone_from_before_the_ring_was_formed_reports_no_loss() {
+    for (original, apart_ms) in (0..2).flat_map(|it| [0, 50, 5_000].map(|ms| (it, ms))) {
+        let mut world = World::new(3);
+        world.key = None;
+        for index in 0..2 {
+            world.start(index);
+            world.run_for(SECOND * 5);
+            drop(world.put(index, &format!("key{index}"), "1").unwrap());
+            world.kill(index);
+        }
+        world.clone_card(original, 2);
+        (0..2).for_each(|index| world.start(index));
+        run_searches(&mut world, 2);
+        // The clone meets the other board first.
+        world.partition(&[&[original], &[1 - original, 2]]);
+        world.start(2);
+        world.run_for(Duration::from_millis(apart_ms));
+        world.heal();
+        run_searches(&mut world, 3);
+        assert!(world.is_converged(&all(3)));
+        let troubles = format!("{:?}", world.overview(2).health.troubles);
+        assert!(
+            !troubles.contains("RecordsLost"),
+            "{original}, {apart_ms}: {troubles}"
+        );
+    }
+}

@@ -99,7 +99,8 @@ impl Integrity {
     pub(super) fn on_own_store(&mut self, cx: &mut Context, former: Id, confirmed: Stamp) {
         self.ledger.taken_from = Some((former, confirmed));
         self.ledger.horizons.clear();
-        self.ledger.unrepaired = None;
+        // An outdated clone may have taken itself for a rolled-back card before it yielded.
+        (self.ledger.unrepaired, self.ledger.has_lost) = (None, false);
         self.save(cx);
     }
 
