@@ -40,11 +40,11 @@ const KEYRING_REMEDY: &str = "fix this and restart the board; until then it admi
 /// How a board without a confirmed cluster key comes into a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Joining {
-    /// It pairs with any other such board.
+    /// The board joins any unconfirmed ring of its cluster name by itself.
     Pairing,
-    /// The owner accepts it.
+    /// The board waits until the owner accepts it.
     Approval,
-    /// It may be meant to have a key that it cannot read, so it generates none that it would share.
+    /// The configured cluster key may be unreadable, so the board shares no generated one.
     Withheld,
 }
 

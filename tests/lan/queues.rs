@@ -19,7 +19,7 @@ const SINK_PORT: u16 = 9_000;
 const SHIPPED_CODE_BYTES: u64 = 20 << 20;
 
 /// Returns the peak of the resident memory, with the code of a release in place of this build's.
-/// That is three times as large, and how much of it is mapped depends on the kernel's page cache.
+/// The test binary is three times as large, and the page cache decides how much of it is mapped.
 fn peak_as_shipped(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
     let mapped = status

@@ -46,7 +46,7 @@ const MEMBER_METAS: [&str; 5] = [
     META_WRITTEN,
 ];
 
-/// What a store knows about the identity under which it runs.
+/// The stored history of a board's identity: its hardware, its moves and a pending change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     /// The hardware of the last start.

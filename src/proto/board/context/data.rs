@@ -41,8 +41,8 @@ pub(in crate::board) enum DataEvent {
     DamageKept,
     /// The local records are about to be set aside.
     SettingAside(AsideReason),
-    /// Those records are from this former identity, whose ring had confirmed them up to this
-    /// timestamp.
+    /// The records that are set aside belong to a former identity of this board. Its ring had
+    /// confirmed them up to the timestamp.
     TakenFrom(Id, Stamp),
     /// Records up to this timestamp are being set aside.
     SetAside(Stamp),
