@@ -43,7 +43,7 @@ pub fn exclusive<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 /// ephemeral range, so a client could otherwise take one as its source port.
 pub fn reserve_board_ports() {
     let list = "/proc/sys/net/ipv4/ip_local_reserved_ports";
-    std::fs::write(list, "38400-38431,55551").expect("root may configure its own namespace");
+    std::fs::write(list, "38400-38431,38480,55551").expect("root may configure its own namespace");
 }
 
 /// Runs a program that must succeed.

@@ -27,6 +27,11 @@ use crate::{Backend, Failure};
 pub(super) const INVITATION_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 /// The time in which a new ticket reaches the server, so that its invitation works at once.
 const TICKET_DELAY: Duration = Duration::from_secs(1);
+/// The inviting boards open their port only after the invitation is stored, so a connection that
+/// fails is repeated for this long.
+const JOIN_RETRY_TIME: Duration = Duration::from_secs(3);
+/// The pause between those attempts.
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
 /// The cluster name of a ring whose owner has chosen none.
 const CLUSTER_DEFAULT: &str = "roundel";
 /// The name that such a ring suggests for itself.
@@ -196,7 +201,14 @@ impl<B: Backend> Sites<'_, B> {
         let dialer = self.dialer();
         let dialer =
             dialer.ok_or_else(|| unavailable("the board is starting; try again".into()))?;
-        let state = match dialer.greet(to.clone(), greeting).await {
+        let deadline = self.host.now().time + JOIN_RETRY_TIME;
+        let verdict = loop {
+            match dialer.greet(to.clone(), greeting.clone()).await {
+                Err(_) if self.host.now().time < deadline => self.host.sleep(JOIN_PAUSE).await,
+                verdict => break verdict,
+            }
+        };
+        let state = match verdict {
             Ok(Verdict::Accepted) => return Ok(()),
             Ok(Verdict::Used) => "was already used by another ring",
             Ok(Verdict::Expired) => "has expired",

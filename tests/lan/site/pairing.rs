@@ -47,6 +47,29 @@ fn site_port_is_open_only_for_invited_sites_and_an_invitation_works_once() {
 }
 
 #[test]
+fn invitation_works_if_the_port_opens_just_after_it_is_used() {
+    let internet = Internet::new(ROUNDEL, "site-late");
+    let labs = ["site-late-home", "site-late-aunt"].map(|test| Home::lab(test, 1));
+    let home = Home::start(&internet, &labs[0], "home", 1);
+    let aunt = Home::start(&internet, &labs[1], "aunt", 2);
+    home.forward_site_port();
+    let invitation = home.invite("aunt");
+    let refuse_first = format!(
+        "add table ip late; add chain ip late input {{ type filter hook input priority 0; }}; \
+         add rule ip late input tcp dport {SITE_PORT} numgen inc mod 1000000 0 counter \
+         reject with tcp reset"
+    );
+    let board = home.nodes[0].board();
+    board.output("nft", &[&refuse_first]);
+    aunt.accept(&home, &invitation);
+    assert!(
+        board
+            .output("nft", &["list ruleset"])
+            .contains("packets 1 ")
+    );
+}
+
+#[test]
 fn status_names_the_port_to_forward_when_a_link_cannot_be_made() {
     let internet = Internet::new(ROUNDEL, "site-status");
     let labs = ["site-status-home", "site-status-aunt"].map(|test| Home::lab(test, 1));
