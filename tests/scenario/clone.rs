@@ -266,3 +266,20 @@ fn clone_from_before_the_ring_was_formed_reports_no_loss() {
         );
     }
 }
+
+#[test]
+fn clone_whose_own_store_was_damaged_still_reports_the_loss() {
+    let mut world = cloned(1);
+    world.start(1);
+    run_searches(&mut world, 1);
+    let earlier = world.nodes[1].storage.clone();
+    drop(world.put(1, "lost", "1").unwrap());
+    world.kill(1);
+    world.damage(1, earlier);
+    world.start(1);
+    world.start(0);
+    run_searches(&mut world, 3);
+    assert_eq!(yielded(&world), [1]);
+    let troubles = format!("{:?}", world.overview(1).health.troubles);
+    assert!(troubles.contains("RecordsLost"), "{troubles}");
+}

@@ -258,10 +258,13 @@ impl Board {
                 let known: Vec<Id> = entries.map(|entry| entry.id).collect();
                 self.integrity.open(&mut self.cx, &metas, &known);
                 self.pair.open(&mut self.cx, &metas, roster.as_ref());
-                if damage.is_some() {
+                if let Some(mark) = &damage {
                     // Recorded before `member` can clear the mark.
                     self.cx.roster.clone_from(&roster);
                     self.handle_data_event(DataEvent::Damaged);
+                    if member::is_corruption(mark) {
+                        self.integrity.note_corruption(&mut self.cx);
+                    }
                     self.cx.roster = None;
                 }
                 self.member.begin(&mut self.cx, roster, damage);

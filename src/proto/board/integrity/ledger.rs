@@ -61,12 +61,15 @@ pub(super) struct Ledger {
     /// The undecided records are those of this board's store, which its ring had confirmed up to
     /// this timestamp.
     pub(super) taken_from: Option<(Id, Stamp)>,
+    /// The store itself found the damage behind `unrepaired` or `has_lost`. Otherwise it was only
+    /// older than its ring expected.
+    pub(super) was_corrupt: bool,
 }
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last three fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 3]].concat()).ok()
+        // The last four fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 4]].concat()).ok()
     }
 }
 

@@ -19,6 +19,7 @@ impl Integrity {
     pub(super) fn on_damage(&mut self, cx: &mut Context) {
         self.note_origin(cx);
         let ledger = &mut self.ledger;
+        ledger.was_corrupt &= ledger.unrepaired.is_some() || ledger.has_lost;
         // The mark stays across restarts until the board is resynchronised.
         ledger.damage_count += u64::from(ledger.unrepaired.is_none());
         ledger.unrepaired.get_or_insert(cx.clock.high_water());
@@ -27,6 +28,12 @@ impl Integrity {
             ledger.horizons.clear();
         }
         self.scrub.widen(cx, &mut ledger.scrub);
+        self.save(cx);
+    }
+
+    /// Records that the damage which was just reported is no mere rollback.
+    pub(in crate::board) fn note_corruption(&mut self, cx: &mut Context) {
+        self.ledger.was_corrupt = true;
         self.save(cx);
     }
 

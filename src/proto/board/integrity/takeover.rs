@@ -100,7 +100,8 @@ impl Integrity {
         self.ledger.taken_from = Some((former, confirmed));
         self.ledger.horizons.clear();
         // An outdated clone may have taken itself for a rolled-back card before it yielded.
-        (self.ledger.unrepaired, self.ledger.has_lost) = (None, false);
+        let may_have_lost = self.ledger.unrepaired.take().is_some() || self.ledger.has_lost;
+        self.ledger.has_lost = may_have_lost && self.ledger.was_corrupt;
         self.save(cx);
     }
 

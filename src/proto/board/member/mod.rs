@@ -27,6 +27,8 @@ mod quarantine;
 mod removal;
 mod rollback;
 
+pub(super) use rollback::is_corruption;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -16,6 +16,11 @@ use super::*;
 /// The damage mark of a store that was rolled back.
 const DAMAGE_ROLLBACK: &[u8] = b"it was put back from a copy";
 
+/// Returns whether a damage mark may have been set by the store itself.
+pub(in crate::board) fn is_corruption(mark: &[u8]) -> bool {
+    mark != DAMAGE_ROLLBACK
+}
+
 impl Member {
     /// Records that a board has acknowledged storing a write with this timestamp.
     pub(in crate::board) fn note_acknowledged(&mut self, by: &Id, stamp: Stamp) {
