@@ -2,6 +2,7 @@
 //!
 //! No board may ever hold a confirmed ring's key that the owner has not seen or accepted. Once the
 //! network is whole, the unconfirmed boards must be one ring, and no acknowledged write is lost.
+//! A board with an outdated store first waits the grace time for a ring that has yet to accept it.
 //!
 //! `ROUNDEL_SEEDS` sets the number of seeds and `ROUNDEL_FIRST_SEED` the first. `ROUNDEL_LONG=1`
 //! runs 10,000.
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use roundel_base::call::{Call, Consistency};
+use roundel_base::call::{Call, Consistency, HealthProblem};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::rng::{Rng, RngExt, seeded};
@@ -27,7 +28,7 @@ const STEPS: usize = 24;
 const SEEDS: u64 = 20;
 const SEEDS_LONG: u64 = 10_000;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 4] = [1_680, 2_807, 3_242, 3_399];
+const SAVED_SEEDS: [u64; 5] = [1_680, 2_807, 3_242, 3_399, 9_379];
 /// The searches of discovery within which the boards must have found their rings.
 const SEARCHES_MAX: usize = 6;
 
@@ -170,6 +171,21 @@ impl Home {
         rings
     }
 
+    /// Returns the unconfirmed boards that report waiting for their former ring, beside a confirmed
+    /// one.
+    fn outdated(&mut self) -> Vec<usize> {
+        let mut rings = self.rings();
+        let boards = rings.remove(&None).filter(|_| !rings.is_empty());
+        let waits = |it: &_| {
+            matches!(
+                it,
+                HealthProblem::AwaitsRing { .. } | HealthProblem::InDoubt
+            )
+        };
+        let reports = |at: &usize| self.world.overview(*at).health.troubles.iter().any(waits);
+        boards.into_iter().flatten().filter(reports).collect()
+    }
+
     /// Returns what is wrong with the rings on a whole network.
     fn fault(&mut self) -> Option<String> {
         let rings = self.rings();
@@ -177,13 +193,13 @@ impl Home {
         if ids.len() < self.cards.len() {
             return Some("two boards have one identity".into());
         }
-        for boards in rings.values() {
+        let outdated = self.outdated();
+        for mut boards in rings.values().cloned() {
+            boards.retain(|at| !outdated.contains(at));
             let ids = BTreeSet::from_iter(boards.iter().map(|at| self.world.nodes[*at].id));
-            for at in boards {
+            for at in &boards {
                 let members = self.world.overview(*at).members.into_iter();
-                let mut online = BTreeSet::from_iter(members.filter(|it| it.alive).map(|it| it.id));
-                // A board that waits for a confirmed ring may be in none meanwhile.
-                online.extend((rings.len() > 1).then_some(self.world.nodes[*at].id));
+                let online = BTreeSet::from_iter(members.filter(|it| it.alive).map(|it| it.id));
                 if online != ids {
                     return Some(format!(
                         "{at} is not in one ring with {boards:?}: {rings:?}"
@@ -280,6 +296,12 @@ fn run(seed: u64) {
         }
     }
     home.settle();
+    // With the other seeds, the owner accepts those boards while they wait.
+    if seed % 2 == 1 && !home.outdated().is_empty() {
+        home.run_for(home.world.grace_time);
+        home.settle();
+        assert_eq!(home.outdated(), [0; 0], "{}", home.describe());
+    }
     home.accept_all();
 }
 
