@@ -50,3 +50,24 @@ fn older_release_is_reported_once_strong_keys_exist() {
     let named = HealthProblem::StrongKeysPassedOver(vec![name]);
     assert_eq!(problems(&mut world, false), [named]);
 }
+
+/// With the clone's contact, the original would count as rolled back, and its votes be ignored.
+#[test]
+fn older_link_keeps_its_own_contact_when_the_link_to_a_clone_closes() {
+    let mut world = World::new(3);
+    (0..2).for_each(|at| world.start(at));
+    world.converge(&[0, 1], SECOND * 10);
+    world.clone_card(0, 2);
+    world.partition(&[&[0], &[2]]);
+    let id = world.nodes[0].id;
+    let linked = |world: &World| world.board(1).cx.linked.get(&id).cloned().unwrap();
+    let original = linked(&world).contact.life;
+    world.start(2);
+    assert!((0..10_000).any(|_| {
+        world.run_for(SECOND / 10_000);
+        linked(&world).contact.life != original
+    }));
+    let link = linked(&world).link;
+    world.with_board(1, |it, _| it.links.drop_link(&mut it.cx, link, true));
+    assert_eq!(linked(&world).contact.life, original);
+}

@@ -68,6 +68,8 @@ pub(super) struct Link {
     /// Set once the handshake is complete.
     pub(super) session: Option<LinkSession>,
     last_used: Time,
+    /// The peer's description, once a newer link is the active one. That may lead to a clone.
+    standby: Option<LinkedPeer>,
 }
 
 impl Link {
@@ -154,6 +156,7 @@ impl Links {
             wanted: None,
             state: State::Opening,
             session: None,
+            standby: None,
             last_used: cx.now.time,
         };
         self.links.insert(id, link);
@@ -246,10 +249,11 @@ impl Links {
             last_used: cx.now.time,
         };
         if let Some(other) = cx.linked.insert(peer, linked) {
+            report_possible_clone(cx, &other, &hello.contact);
             if let Some(older) = self.links.get_mut(&other.link) {
                 older.last_used = older.last_used.max(other.last_used);
+                older.standby = Some(other);
             }
-            report_possible_clone(cx, &other, &hello.contact);
         }
         self.note_route(cx, id, remote, &hello.contact);
         if let Some(waiting) = self.waiting.remove(&peer) {
@@ -318,6 +322,7 @@ impl Links {
             wanted,
             state: State::Opening,
             session: None,
+            standby: None,
             last_used: cx.now.time,
         };
         self.links.insert(id, link);
@@ -387,18 +392,12 @@ impl Links {
             return cx.notify(Notice::ConnectFailed(link.remote));
         };
         if cx.link_to(&peer) == Some(id) {
-            let closed = cx.linked.remove(&peer);
-            let other = self
-                .links
-                .iter()
-                .find(|(_, l)| matches!(l.state, State::Up(p) if p == peer));
-            if let (Some((id, other)), Some(closed)) = (other, closed) {
-                let linked = LinkedPeer {
-                    link: *id,
-                    remote: other.remote,
-                    last_used: other.last_used,
-                    ..closed
-                };
+            cx.linked.remove(&peer);
+            let is_up = |link: &&Link| matches!(link.state, State::Up(id) if id == peer);
+            if let Some(other) = self.links.values().find(is_up)
+                && let Some(mut linked) = other.standby.clone()
+            {
+                linked.last_used = other.last_used;
                 cx.linked.insert(peer, linked);
             }
         }
