@@ -3,6 +3,7 @@
 
 use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
+use roundel_base::integrity::CheckCall;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 use roundel_base::pair::COUNTER_LOCKED_OUT;
 
@@ -220,4 +221,23 @@ fn board_that_left_with_only_strong_keys_waits_for_its_ring() {
     assert!(world.is_converged(&[0, 1]));
     assert_eq!(world.get(1, "strong/changed").as_deref(), Ok("\"2\""));
     assert!(world.get(1, "strong/removed").is_err());
+}
+
+#[test]
+fn board_that_resumes_with_outdated_strong_keys_reports_them() {
+    let mut world = crate::formed(2);
+    drop(world.put(0, "strong/removed", "1").unwrap());
+    let leave = Call::Leave(LeaveMode::Orderly);
+    world.request_within(1, leave, SECOND * 10).unwrap();
+    world.kill(1);
+    world.remove(0, "strong/removed").unwrap();
+    world.partition(&[&[0], &[1]]);
+    world.start(1);
+    world.run_for(SECOND);
+    world.request(1, Call::Check(CheckCall::Resume)).unwrap();
+    world.run_for(SECOND * 10);
+    world.heal();
+    run_searches(&mut world, 2);
+    let troubles = format!("{:?}", world.overview(0).health.troubles);
+    assert!(troubles.contains("Restored(1)"), "{troubles}");
 }

@@ -48,7 +48,7 @@ pub(in crate::board) enum DataEvent {
     SetAside(Stamp),
     /// After its removal, the local board has given this one a record with this timestamp.
     BroughtBack(Id, Stamp),
-    /// This many removed files are about to come back.
+    /// This many files or strong keys, which another board may have removed, are about to return.
     Revived(u64),
     /// A handoff has given this board all local items that it should hold.
     SentAll(Id),

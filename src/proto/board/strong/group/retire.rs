@@ -20,7 +20,7 @@ use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Body, ClientOp};
 
 use super::apply_whole_log;
-use crate::board::context::Context;
+use crate::board::context::{Context, DataEvent, Notice};
 use crate::board::strong::Strong;
 use crate::board::strong::client::{ReplyKind, Submission};
 use crate::board::strong::storage::{Metadata, Voter};
@@ -80,6 +80,15 @@ impl RetiredKeys {
             after: self.after.clone(),
             until: last.filter(|_| items.len() < self.items.len()),
             items,
+        }
+    }
+
+    /// Reports the keys as restored if this board has stopped waiting for their ring, which may
+    /// have removed them.
+    fn report_if_outdated(&self, cx: &mut Context) {
+        let is_former = cx.data.former_ring.is_some_and(|it| it.0 == self.ring);
+        if cx.data.awaits_ring || is_former {
+            cx.notify(Notice::Data(DataEvent::Revived(self.items.len() as u64)));
         }
     }
 
@@ -266,7 +275,10 @@ impl Strong {
         self.leader = None;
         let voter = self.voter.take();
         match voter.and_then(|voter| RetiredKeys::from_log(*voter, old.ring, old.epoch)) {
-            Some(keys) => self.retirement.start(cx.now.time, keys),
+            Some(keys) => {
+                keys.report_if_outdated(cx);
+                self.retirement.start(cx.now.time, keys);
+            }
             None => self.storage.clear(cx),
         }
     }
