@@ -170,5 +170,7 @@ fn laptop_beside_two_rings_chooses_by_its_key_or_login_and_otherwise_refuses() {
     let refusal = shell(&lab, 3, "roundel put photo 3 --cluster lab").unwrap_err();
     assert!(refusal.contains("that you logged in to"), "{refusal}");
     assert!(shell(&lab, 2, "roundel put photo 4 --cluster other").is_err());
+    let refusal = shell(&lab, 2, "roundel doctor --cluster other").unwrap_err();
+    assert!(refusal.contains("no board was found"), "{refusal}");
     assert_eq!(test_board.get("photo").unwrap_err().code, -32004);
 }

@@ -111,6 +111,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let node = args.client.node.as_deref().filter(|node| !node.is_empty());
     let address = match node {
         Some(node) => target::resolve(node).await?,
+        None if args.client.cluster.is_some() => target::connect(&args.client).await?.address(),
         None => ([127, 0, 0, 1], PORT_DEFAULT).into(),
     };
     let mut client = target::client(&args.client, address)?;
