@@ -2,7 +2,7 @@
 //!
 //! No board may ever hold a confirmed ring's key that the owner has not seen or accepted. Once the
 //! network is whole, the unconfirmed boards must be one ring, and no acknowledged write is lost.
-//! A board with an outdated store first waits the grace time for a ring that has yet to accept it.
+//! A board with an outdated store first waits the grace time for a former ring with another key.
 //!
 //! `ROUNDEL_SEEDS` sets the number of seeds and `ROUNDEL_FIRST_SEED` the first. `ROUNDEL_LONG=1`
 //! runs 10,000.
@@ -28,7 +28,7 @@ const STEPS: usize = 24;
 const SEEDS: u64 = 20;
 const SEEDS_LONG: u64 = 10_000;
 /// Seeds that have found a fault.
-const SAVED_SEEDS: [u64; 5] = [1_680, 2_807, 3_242, 3_399, 9_379];
+const SAVED_SEEDS: [u64; 6] = [1_025, 1_680, 2_807, 3_242, 3_399, 9_379];
 /// The searches of discovery within which the boards must have found their rings.
 const SEARCHES_MAX: usize = 6;
 
@@ -171,11 +171,9 @@ impl Home {
         rings
     }
 
-    /// Returns the unconfirmed boards that report waiting for their former ring, beside a confirmed
-    /// one.
+    /// Returns the boards that report waiting for their former ring, if that may have another key.
     fn outdated(&mut self) -> Vec<usize> {
-        let mut rings = self.rings();
-        let boards = rings.remove(&None).filter(|_| !rings.is_empty());
+        let boards = (self.rings().len() > 1).then(|| self.cards.keys().copied());
         let waits = |it: &_| {
             matches!(
                 it,
