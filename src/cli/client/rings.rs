@@ -84,7 +84,15 @@ pub(crate) async fn group(found: &[Found]) -> Vec<Ring> {
 /// # Errors
 /// Fails if no board was found, or if several rings remain.
 pub(crate) async fn select(found: &[Found], args: &ClientArgs) -> Result<SocketAddr, Failure> {
-    if found.len() <= 1 {
+    if let Some(name) = args.cluster.as_ref().filter(|_| found.is_empty()) {
+        let name = name.to_string();
+        let what = format!(
+            "no board was found with the cluster name {}",
+            escaped(&name)
+        );
+        let next = "list all boards and their cluster names with `roundel search`";
+        return Err(Failure::new(Kind::Unavailable, what, next));
+    } else if found.len() <= 1 {
         return choose(found);
     }
     let mut rings = candidates(found, args).await?;
