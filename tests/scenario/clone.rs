@@ -50,6 +50,13 @@ fn assert_has_all(world: &mut World, names: &[&str], case: &str) {
     }
 }
 
+fn assert_no_loss(world: &mut World, case: &str) {
+    for at in 0..world.nodes.len() {
+        let troubles = format!("{:?}", world.overview(at).health.troubles);
+        assert!(!troubles.contains("RecordsLost"), "{case}: {troubles}");
+    }
+}
+
 fn yielded(world: &World) -> Vec<usize> {
     let events = world.events.iter();
     let yields = events.filter(|it| matches!(it.1, Event::ClonedCard { yields: true, .. }));
@@ -259,11 +266,31 @@ fn clone_from_before_the_ring_was_formed_reports_no_loss() {
         world.heal();
         run_searches(&mut world, 3);
         assert!(world.is_converged(&all(3)));
-        let troubles = format!("{:?}", world.overview(2).health.troubles);
-        assert!(
-            !troubles.contains("RecordsLost"),
-            "{original}, {apart_ms}: {troubles}"
-        );
+        assert_no_loss(&mut world, &format!("{original}, {apart_ms}"));
+    }
+}
+
+#[test]
+fn original_that_ran_without_its_cable_while_the_clone_served_reports_no_loss() {
+    // The original meets its ring before the clone, or both at once.
+    for apart_s in [0, 1, 10, 60] {
+        let mut world = cloned(2);
+        world.partition(&[&[0], &[1, 2]]);
+        [0, 2].into_iter().for_each(|index| world.start(index));
+        run_searches(&mut world, 1);
+        let files = [(0, "original"), (2, "clone")];
+        for (at, name) in files {
+            file::put(&mut world, at, name, (at as u64, 100)).unwrap();
+        }
+        world.partition(&[&[0, 1], &[2]]);
+        world.run_for(SECOND * apart_s);
+        world.heal();
+        run_searches(&mut world, 3);
+        assert_has_all(&mut world, &["old"], &apart_s.to_string());
+        for (at, name) in files {
+            assert_eq!(file::get(&mut world, 1, name), Ok(at as u64));
+        }
+        assert_no_loss(&mut world, &apart_s.to_string());
     }
 }
 

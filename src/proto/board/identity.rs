@@ -154,6 +154,7 @@ impl Board {
         let is_opener = mine.contact.life > theirs.life;
         let counts = is_opener == (id.0 & LinkId::INCOMING == 0);
         self.links.drop_link(&mut self.cx, id, true);
+        self.handle_data_event(DataEvent::MetClone);
         if self.member.membership.has_yielded {
             return;
         }

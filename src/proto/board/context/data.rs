@@ -35,6 +35,8 @@ pub(in crate::board) enum DataEvent {
     Damaged,
     /// Follows `Damaged` if another copy of the store has run in its place.
     RolledBack,
+    /// Another running board has the identity of this one.
+    MetClone,
     /// The store may have lost records since it last met the current store of this board.
     LostSince(Id),
     /// The damaged store is served as it is, without a verdict on its records.

@@ -61,9 +61,20 @@ pub(super) struct Ledger {
     /// The undecided records are those of this board's store, which its ring had confirmed up to
     /// this timestamp.
     pub(super) taken_from: Option<(Id, Stamp)>,
-    /// The store itself found the damage behind `unrepaired` or `has_lost`. Otherwise it was only
-    /// older than its ring expected.
-    pub(super) was_corrupt: bool,
+    /// The cause of `unrepaired` or `has_lost`.
+    pub(super) cause: Cause,
+}
+
+/// The reason why a store lacks records that it once had.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Cause {
+    /// The store has found damage, or an older release has recorded no cause.
+    #[default]
+    Damage,
+    /// The store is only older than its ring expects.
+    Rollback,
+    /// As `Rollback`, and the copy that ran in its place has been met.
+    Clone,
 }
 
 impl Ledger {

@@ -4,11 +4,15 @@
 //! that resynchronised it had everything: one that stayed up and in sync until this board stopped,
 //! or two that lost nothing, since every acknowledged write reached one of them.
 //!
+//! A rollback that a clone explains is no loss, on either board: both stores exist, and the ring
+//! gets the records of both (`board/identity`).
+//!
 //! After a loss no block is freed for 30 days, so that `roundel extract` can still recover the
 //! content of files whose records are gone.
 
 use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
+use super::ledger::Cause;
 use super::{Backoff, Integrity, KEEP_HOURS};
 use crate::board::context::{Context, Notice, Rule};
 use roundel_base::id::Id;
@@ -19,7 +23,9 @@ impl Integrity {
     pub(super) fn on_damage(&mut self, cx: &mut Context) {
         self.note_origin(cx);
         let ledger = &mut self.ledger;
-        ledger.was_corrupt &= ledger.unrepaired.is_some() || ledger.has_lost;
+        if ledger.unrepaired.is_none() && !ledger.has_lost {
+            ledger.cause = Cause::Rollback;
+        }
         // The mark stays across restarts until the board is resynchronised.
         ledger.damage_count += u64::from(ledger.unrepaired.is_none());
         ledger.unrepaired.get_or_insert(cx.clock.high_water());
@@ -33,8 +39,26 @@ impl Integrity {
 
     /// Records that the damage which was just reported is no mere rollback.
     pub(in crate::board) fn note_corruption(&mut self, cx: &mut Context) {
-        self.ledger.was_corrupt = true;
+        self.ledger.cause = Cause::Damage;
         self.save(cx);
+    }
+
+    /// Withdraws the report of a rollback, whether the clone was met before or after it.
+    fn explain_by_clone(&mut self, cx: &mut Context) {
+        let ledger = &mut self.ledger;
+        if self.has_met_clone && ledger.cause == Cause::Rollback {
+            ledger.cause = Cause::Clone;
+            ledger.damage_count = ledger.damage_count.saturating_sub(1);
+            ledger.has_lost = false;
+            self.save(cx);
+        }
+    }
+
+    /// Records that the store lacks records which no other board has.
+    pub(super) fn note_loss(&mut self) {
+        if self.ledger.cause != Cause::Clone {
+            (self.ledger.has_lost, self.ledger.is_loss_dismissed) = (true, false);
+        }
     }
 
     pub(in crate::board) fn handle_disk_event(&mut self, cx: &mut Context, event: DiskEvent) {
@@ -55,6 +79,7 @@ impl Integrity {
     }
 
     pub(super) fn judge_loss(&mut self, cx: &mut Context) {
+        self.explain_by_clone(cx);
         let Some(newest) = self.ledger.unrepaired else {
             return;
         };
@@ -81,8 +106,9 @@ impl Integrity {
             return;
         }
         self.ledger.unrepaired = None;
-        self.ledger.has_lost |= !is_repaired;
-        self.ledger.is_loss_dismissed &= is_repaired;
+        if !is_repaired {
+            self.note_loss();
+        }
         self.reminder = Backoff::default();
         self.audit.request(cx);
         self.save(cx);

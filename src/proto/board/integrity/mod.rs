@@ -75,6 +75,8 @@ pub(super) struct Integrity {
     synced_since_start: BTreeSet<Id>,
     /// The incarnation in which each member was last linked.
     linked_lives: BTreeMap<Id, IncarnationId>,
+    /// Another board has had this one's identity since it started.
+    has_met_clone: bool,
     reports: report::Reports,
     hang: hang::Hang,
     surveys: BTreeMap<u64, survey::Survey>,
@@ -163,12 +165,13 @@ impl Integrity {
                 self.ledger.was_taken_for_new |= self.ledger.origin.is_some();
                 self.save(cx);
             }
+            DataEvent::MetClone => self.has_met_clone = true,
             DataEvent::LostSince(id) => {
                 self.ledger.horizons.insert(id, horizon::VOID);
                 self.save(cx);
             }
             DataEvent::DamageKept => {
-                (self.ledger.has_lost, self.ledger.is_loss_dismissed) = (true, false);
+                self.note_loss();
                 self.save(cx);
             }
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),

@@ -99,9 +99,9 @@ impl Integrity {
     pub(super) fn on_own_store(&mut self, cx: &mut Context, former: Id, confirmed: Stamp) {
         self.ledger.taken_from = Some((former, confirmed));
         self.ledger.horizons.clear();
-        // An outdated clone may have taken itself for a rolled-back card before it yielded.
-        let may_have_lost = self.ledger.unrepaired.take().is_some() || self.ledger.has_lost;
-        self.ledger.has_lost = may_have_lost && self.ledger.was_corrupt;
+        if self.ledger.unrepaired.take().is_some() {
+            self.note_loss();
+        }
         self.save(cx);
     }
 

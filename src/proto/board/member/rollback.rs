@@ -18,7 +18,7 @@ const DAMAGE_ROLLBACK: &[u8] = b"it was put back from a copy";
 
 /// Returns whether a damage mark may have been set by the store itself.
 pub(in crate::board) fn is_corruption(mark: &[u8]) -> bool {
-    mark != DAMAGE_ROLLBACK
+    mark != DAMAGE_ROLLBACK && mark != DAMAGE_EMPTIED
 }
 
 impl Member {
