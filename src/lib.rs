@@ -42,7 +42,7 @@
 //! | `handle_hint` | discovery |
 //! | `handle_call` `handle_relayed` | the service |
 //! | `handle_keyring` `handle_owner` | the files with the cluster keys and the owner's password |
-//! | `handle_timeout` `handle_lag` `handle_endpoint` `handle_stop` | the driver and the node |
+//! | `handle_timeout` `handle_lag` `handle_clock` `handle_endpoint` `handle_stop` | the driver |
 //!
 //! - **Inputs** never fail. The board counts, answers or drops an invalid one.
 //! - **Outputs** wait in queues. After each input the driver drains `poll_store`, `poll_load`,

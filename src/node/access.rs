@@ -28,7 +28,7 @@ use roundel_config::Config;
 use roundel_proto::keyring::{Origin, StoredKeyring};
 use roundel_proto::ssdp::link::Prefix;
 use roundel_runtime::datadir::DataDir;
-use roundel_runtime::driver::Clock;
+use roundel_runtime::driver::{BorrowedClock, Clock};
 use roundel_runtime::keyring;
 use roundel_service::http::caller::{AccessPolicy, Keys};
 
@@ -202,22 +202,31 @@ impl OnLink {
     }
 }
 
-/// Builds the access policy.
+/// Builds the access policy. Its time is that of the other boards while this one has only a guess.
 pub(super) fn access_policy(
     config: &Config,
     keys: watch::Receiver<Arc<Keys>>,
     on_link: &OnLink,
     clock: Clock,
+    borrowed: BorrowedClock,
 ) -> AccessPolicy {
     let on_link = on_link.clone();
     let guessed = config.guessed_clock.clone();
+    let has_borrowed = {
+        let borrowed = borrowed.clone();
+        move || borrowed.wall_at(clock.now().time).is_some()
+    };
     AccessPolicy {
         keys,
         loopback: config.loopback,
         soap_writes: config.soap_writes,
         on_link: Arc::new(move |address| on_link.contains(address)),
-        now: Arc::new(move || clock.now()),
-        is_clock_set: Arc::new(move || is_clock_set(guessed.as_deref())),
+        now: Arc::new(move || {
+            let mut now = clock.now();
+            now.wall = borrowed.wall_at(now.time).unwrap_or(now.wall);
+            now
+        }),
+        is_clock_set: Arc::new(move || is_clock_set(guessed.as_deref()) || has_borrowed()),
     }
 }
 

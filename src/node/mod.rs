@@ -299,6 +299,7 @@ impl Node {
                 .open_failing_store(config.data.join("store"), scratch)
                 .await;
         }
+        let borrowed = driver.watch_clock(config.guessed_clock.clone());
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let health = notify::HealthSource::default();
@@ -310,7 +311,7 @@ impl Node {
             owner: owner.clone(),
             installer: images,
             program: handle.program(),
-            access_policy: access::access_policy(&config, handle.keys(), &on_link, clock),
+            access_policy: access::access_policy(&config, handle.keys(), &on_link, clock, borrowed),
             store_mount: mount,
         };
         let mut environment = environment::build(&config, &info, sources);

@@ -59,8 +59,8 @@ pub enum TokenError {
     Expired,
     /// The board's clock is not set, so expiry cannot be checked.
     #[error(
-        "the board's clock is not set, so it cannot check whether the token has expired; set the \
-         clock, use --key, or create a token with --expires never"
+        "the board's clock is not set, so it cannot check whether the token has expired; connect \
+         the router to the internet, use --key, or create a token with --expires never"
     )]
     Unset,
     /// The token is revocable, and the ring does not list it.

@@ -82,7 +82,7 @@ impl Board {
             },
             established_ms: self.identity_rank(),
             high_water: self.cx.clock.high_water(),
-            wall_ms: self.cx.now.wall.0,
+            wall_ms: self.cx.unguessed_now().wall.0,
             knowledge: self.cx.gossip_digest(),
             doubtful: self.member.has_outdated_store(),
             kids: self.kids(),

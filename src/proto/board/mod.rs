@@ -441,6 +441,13 @@ impl Board {
         self.cx.detector.note_lag(now.time, lag);
     }
 
+    /// Sets whether the wall clock is only a guess. If so, returns the other boards' time.
+    #[doc(hidden)]
+    pub fn handle_clock(&mut self, now: Now, is_guessed: bool) -> Option<WallTime> {
+        (self.cx.now, self.cx.is_clock_guessed) = (now, is_guessed);
+        self.cx.borrowed_wall()
+    }
+
     /// Handles a change of this board's own address.
     pub fn handle_endpoint(&mut self, now: Now, endpoint: SocketAddr) {
         self.cx.now = now;
@@ -527,7 +534,7 @@ impl Board {
         }
         while let Some((id, to, packet)) = self.cx.detector.poll_transmit() {
             let knowledge = self.cx.gossip_digest();
-            let wall_ms = self.cx.now.wall.0;
+            let wall_ms = self.cx.unguessed_now().wall.0;
             let bytes = Message::Swim {
                 knowledge,
                 wall_ms,

@@ -49,6 +49,9 @@ pub const VERSION_HISTORY: u8 = 7;
 /// The board applies the floors of the program, dismisses reports, and can carry on as one of two.
 /// Only contacts list it.
 pub(crate) const VERSION_FLOORS: u8 = 8;
+/// The board sends no guessed time, and leaves the ring's address with its holder. Only contacts
+/// list it, and it adds no message.
+pub(crate) const VERSION_HOLDER: u8 = 9;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
 /// a hello with another field, and ignore a number that they do not know.
 pub const FEATURE_AES: u8 = 128;

@@ -10,6 +10,7 @@
 
 mod credential;
 mod failover;
+mod guess;
 mod handle;
 mod health;
 mod link;
@@ -24,6 +25,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
+#[doc(hidden)]
+pub use guess::BorrowedClock;
 pub use handle::Handle;
 
 use credential::keys_of;
@@ -163,6 +166,7 @@ pub struct Driver {
     httpu: Arc<Semaphore>,
     pool_trimmed: Time,
     failover: failover::Failover,
+    guess: Option<guess::Guess>,
     next_incoming: u64,
     next_call: u64,
     waiting: BTreeMap<CallId, PendingCall>,
@@ -272,6 +276,7 @@ impl Driver {
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
             pool_trimmed: Time::ZERO,
             failover,
+            guess: None,
             next_incoming: 0,
             next_call: 0,
             waiting: BTreeMap::new(),
@@ -374,6 +379,7 @@ impl Driver {
 
     fn tick(&mut self, due: Option<Time>) {
         let now = self.clock.now();
+        self.check_clock(now);
         if let Some(due) = due.filter(|due| *due <= now.time) {
             self.board.handle_lag(now, now.time.since(due));
             self.board.handle_timeout(now);

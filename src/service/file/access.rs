@@ -151,13 +151,19 @@ impl<B: Backend> Service<B> {
     ) -> bool {
         let (policy, query) = (&self.env().entrance, request.path_and_query().1.to_owned());
         let is_current = parse_share(&query).is_some_and(|(expires, _)| {
-            expires == NEVER || ((policy.is_clock_set)() && (policy.now)().wall.0 / 1_000 < expires)
+            expires == NEVER || (policy.now)().wall.0 / 1_000 < expires
         });
         let (service, name, file) = (self.clone(), name.clone(), file.clone());
         request
             .account
             .depend_on(move || service.is_signed(&name, &file, &query));
         is_current && request.account.check_grant().is_ok()
+    }
+
+    /// Returns whether a valid share link may have expired, because no board knows the time.
+    pub(crate) fn lacks_time_for_share(&self, request: &StreamRequest) -> bool {
+        let share = parse_share(request.path_and_query().1);
+        share.is_some_and(|(expires, _)| expires != NEVER) && !(self.env().entrance.is_clock_set)()
     }
 
     fn is_signed(&self, name: &ObjectName, file: &Written, query: &str) -> bool {

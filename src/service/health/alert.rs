@@ -18,6 +18,8 @@ pub(crate) enum AlertKind {
     BackupsStopped,
     /// The ring's address has changed, or cannot be used.
     RingAddress,
+    /// The router, a cable or the internet connection has a fault.
+    Network,
     /// No space is freed while a removed board may return.
     BoardAwaited,
     ReplicasMissing,

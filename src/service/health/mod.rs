@@ -7,6 +7,7 @@
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
+//! | `clock` | no board knows the time |
 //! | `room` | when the room for files is low |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
 //!
@@ -14,6 +15,7 @@
 
 mod alert;
 mod board;
+mod clock;
 mod data;
 mod outage;
 mod report;
@@ -55,6 +57,8 @@ pub(crate) struct HealthState {
     surveyed: Option<(Time, Vec<bool>)>,
     /// The ids of the expiring tokens that clients have used, and whether each was refused.
     token_uses: BTreeMap<String, bool>,
+    /// Some board has refused a credential for lack of the time.
+    has_missed_time: bool,
     is_update_dismissed: bool,
     /// The boards that waited to be accepted at the last survey.
     waiting: Vec<JoinRequestView>,
@@ -162,6 +166,7 @@ impl<'a, B: Backend> Health<'a, B> {
         outage::add_alerts(&mut report);
         waiting::add_alerts(&mut report, &self.state().waiting);
         service.failover().add_alerts(&mut report);
+        report.alerts.extend(self.clock_alert());
         add_room(&mut report, service.histories().room_advice());
         service.sites().add_alerts(&mut report);
         service.notifier().add_alerts(&mut report);

@@ -35,6 +35,8 @@ struct Observations {
     token_uses: BTreeMap<String, bool>,
     /// The problems of its own settings, image and updates.
     texts: Vec<String>,
+    #[serde(default)]
+    has_missed_time: bool,
 }
 
 impl<B: Backend> Health<'_, B> {
@@ -70,6 +72,7 @@ impl<B: Backend> Health<'_, B> {
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
             texts,
+            has_missed_time: state.has_missed_time,
         };
         Some(serde_json::to_vec(&own).ok()?.into())
     }
@@ -125,6 +128,7 @@ impl<B: Backend> Health<'_, B> {
             {
                 let mut state = self.state();
                 state.peer_texts.insert(dest, theirs.texts);
+                state.has_missed_time |= theirs.has_missed_time;
                 state.room.is_low |= theirs.is_low;
                 state.room.is_full |= theirs.is_full;
                 for (id, is_refused) in theirs.token_uses {

@@ -338,6 +338,9 @@ impl<B: Backend> Service<B> {
         if let (Some(id), Some(_), Ok(_) | Err(TokenError::Expired)) = (id, expires, &checked) {
             self.health().note_token_use(id, checked.is_err());
         }
+        if checked == Err(TokenError::Unset) {
+            self.health().note_missing_time();
+        }
         match checked {
             Ok(scope) => Ok(match listed {
                 Some((id, Some(_))) => Caller::Limited(scope, id),

@@ -35,6 +35,8 @@ const PART_RUNS_MAX: usize = 200;
 const CHOSEN_MAX: usize = 100;
 const INVALID_ARCHIVE: &str = "the query is invalid; give zip=FOLDER/, and optionally only= with a \
     JSON array of up to 100 names";
+const SHARE_NEEDS_TIME: &str = "the ring does not know the time, so it cannot tell whether this \
+    link has expired; try again once its router is connected to the internet";
 const INVALID_SHARE: &str = "this link has expired or was ended, or its file has changed or is not \
     available; ask for a new link";
 
@@ -257,6 +259,9 @@ impl<B: Backend> Service<B> {
         let is_shared = |it| self.check_share(name, it, request);
         if needs_share && !file.as_ref().is_ok_and(is_shared) {
             return Err(Rejection::Refused(401, INVALID_SHARE.to_owned()));
+        } else if needs_share && self.lacks_time_for_share(request) {
+            self.health().note_missing_time();
+            return Err(Rejection::Refused(401, SHARE_NEEDS_TIME.to_owned()));
         } else if needs_share && super::proxy::is_forwarded(request.head.from.ip()) {
             // A page of links must not use up the connections on which a proxy's clients log in.
             request.account.carrier.authenticate();

@@ -28,6 +28,11 @@ impl<B: Backend> Notifier<'_, B> {
         }
     }
 
+    /// Returns whether some bucket is watched for overdue backups.
+    pub(crate) fn expects_backups(&self) -> bool {
+        !self.definitions().expectations.is_empty()
+    }
+
     pub(super) async fn watch_buckets(&self) {
         // The next listing of each definition.
         let mut due = BTreeMap::<(String, u64), Time>::new();

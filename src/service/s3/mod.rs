@@ -101,7 +101,9 @@ impl<B: Backend> Service<B> {
             return Err(Error::new(Code::AccessDenied, message));
         }
         *is_presigned = is_secret && authorization.expires_s.is_some();
-        let time_ms = *time_ms.get_or_insert(authorization.time_ms);
+        // A guessed clock is behind, so a link that has expired by it has expired for certain.
+        let guess_ms = authorization.expires_s.map_or(0, |_| self.now().wall.0);
+        let time_ms = *time_ms.get_or_insert(authorization.time_ms.max(guess_ms));
         access::check_date(&authorization, time_ms)?;
         self.note_s3_use(&authorization.access_key);
         if is_secret {

@@ -151,7 +151,7 @@ impl Bucket {
                 ) =>
             {
                 // The replica already has the change, or a concurrent write has replaced it.
-                match cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {
+                match cx.is_future(version.stamp) {
                     true => {
                         writing.saw_future = true;
                         writing.write.failed(&from)
@@ -168,16 +168,13 @@ impl Bucket {
             }
             WriteResult::Newer(version) if writing.found.is_some() => {
                 // For a write-back, a replica that holds an even newer version counts as success.
-                if !cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {
+                if !cx.is_future(version.stamp) {
                     cx.clock.observe(version.stamp);
                 }
                 writing.write.stored(&from);
                 Vec::new()
             }
-            WriteResult::Newer(version)
-                if !writing.saw_future
-                    && cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) =>
-            {
+            WriteResult::Newer(version) if !writing.saw_future && cx.is_future(version.stamp) => {
                 // Restamping above this version would drag the whole ring's clock forward, so the
                 // write continues without this replica. A second such reply is trusted.
                 writing.saw_future = true;

@@ -94,7 +94,7 @@ impl Bucket {
             Some(WriteResult::OtherView)
         } else if !write.taken && cx.is_future(write.item.record.version.stamp) {
             cx.counters.count("stamps_refused");
-            let peers_ms = cx.clock.median_ms(cx.now, &cx.peer_clocks);
+            let peers_ms = cx.median_ms();
             let wall_ms = peers_ms.unwrap_or(cx.now.wall.0);
             Some(WriteResult::Future { wall_ms })
         } else {

@@ -1,22 +1,58 @@
 //! Timestamps: issues them for writes, and detects those that are too far in the future.
 
 use super::Context;
+use crate::session::VERSION_HOLDER;
 use roundel_base::call::Consistency;
+use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::merge;
+use roundel_base::time::{Now, WallTime};
 use roundel_base::version::{Stamp, Version};
 
 impl Context {
+    /// Returns the time with a guessed wall clock as unset. A guess is good for issuing timestamps,
+    /// but judges nothing and is not sent to other boards.
+    pub(in crate::board) fn unguessed_now(&self) -> Now {
+        let wall = if self.is_clock_guessed {
+            WallTime(0)
+        } else {
+            self.now.wall
+        };
+        Now { wall, ..self.now }
+    }
+
+    /// Returns the median of the clocks that are set, in milliseconds since 1970.
+    pub(in crate::board) fn median_ms(&self) -> Option<u64> {
+        self.clock
+            .median_ms(self.unguessed_now(), &self.peer_clocks)
+    }
+
+    /// Returns the other boards' time, if this board has only a guess and they have more.
+    pub(in crate::board) fn borrowed_wall(&self) -> Option<WallTime> {
+        let sends_no_guess = |id: &Id| self.lists_protocol(id, VERSION_HOLDER);
+        let may_borrow = self.is_clock_guessed && self.online_peers().iter().all(sends_no_guess);
+        may_borrow.then(|| self.median_ms().map(WallTime))?
+    }
+
+    /// Returns the time for timers, whose wall clock is unset unless some board knows it.
+    pub(in crate::board) fn certain_now(&self) -> Now {
+        let wall = self.borrowed_wall().unwrap_or(self.unguessed_now().wall);
+        Now { wall, ..self.now }
+    }
+
     /// Returns whether a timestamp is further ahead than a correct clock can be.
     pub(in crate::board) fn is_future(&self, stamp: Stamp) -> bool {
-        self.clock.is_future(stamp, self.now, &self.peer_clocks)
+        self.clock
+            .is_future(stamp, self.unguessed_now(), &self.peer_clocks)
     }
 
     /// Like [`Context::is_future`], for a timestamp from outside the ring. Earlier timestamps do
     /// not raise the limit, so a foreign peer cannot advance the clock step by step.
     pub(in crate::board) fn is_foreign_future(&self, stamp: Stamp) -> bool {
         let drift_ms = limit::CLOCK_DRIFT_MAX.as_millis() as u64;
-        let median_ms = self.clock.median_ms(self.now, &self.peer_clocks);
+        // Without a clock, the guess still bounds how far a foreign peer moves the timestamps.
+        let guess_ms = || self.clock.median_ms(self.now, &self.peer_clocks);
+        let median_ms = self.median_ms().or_else(guess_ms);
         stamp > self.clock.high_water()
             && median_ms.is_some_and(|ms| stamp.wall_ms() > ms + drift_ms)
     }

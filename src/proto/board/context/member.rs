@@ -209,6 +209,7 @@ impl Context {
             version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
             if self.protocols.contains(&VERSION_INTEGRITY) {
                 version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}.{VERSION_FLOORS}");
+                version += &format!(".{}", crate::session::VERSION_HOLDER);
             }
         }
         Contact {

@@ -388,6 +388,8 @@ pub(in crate::board) struct Context {
     pub(in crate::board) clock: Hybrid,
     /// The wall clocks that other boards have reported.
     pub(in crate::board) peer_clocks: PeerClocks,
+    /// The wall clock has resumed from the last power-off, so it is behind by an unknown time.
+    pub(in crate::board) is_clock_guessed: bool,
     pub(in crate::board) loads: Pending<LoadId, LoadPurpose>,
     pub(in crate::board) stores: Pending<StoreId, StorePurpose>,
     pub(in crate::board) pace: Pacer,
@@ -446,6 +448,7 @@ impl Context {
             items_waiting: 0,
             clock: Hybrid::default(),
             peer_clocks: PeerClocks::default(),
+            is_clock_guessed: false,
             loads: Pending::new(),
             stores: Pending::new(),
             pace: Pacer::default(),

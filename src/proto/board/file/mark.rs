@@ -228,8 +228,7 @@ impl Files {
 
     /// Removes the old uploads and parts among `items` of which this board is the primary.
     fn expire_uploads(&mut self, cx: &mut Context, items: Vec<Item>) {
-        let (Some(view), Some(now_ms)) = (cx.view(), cx.clock.median_ms(cx.now, &cx.peer_clocks))
-        else {
+        let (Some(view), Some(now_ms)) = (cx.view(), cx.median_ms()) else {
             return;
         };
         let is_expired = |Item { key, record }: &Item| {

@@ -96,13 +96,14 @@ impl Scheduling {
         }
         self.update_boards(cx);
         self.machine
-            .handle_program(cx.now, program, &mut ReplicaLookup(cx));
+            .handle_program(cx.certain_now(), program, &mut ReplicaLookup(cx));
         self.sweep.program_changed(cx, program);
     }
 
     /// Drops the delays of the ring that this board is leaving for another one.
     pub(super) fn drop_delays(&mut self, cx: &mut Context) {
-        self.machine.drop_delays(cx.now, &mut ReplicaLookup(cx));
+        self.machine
+            .drop_delays(cx.certain_now(), &mut ReplicaLookup(cx));
     }
 
     /// Handles a call from a client or the service.
@@ -120,9 +121,12 @@ impl Scheduling {
                     removed,
                     hops,
                 };
-                return self
-                    .machine
-                    .handle_touched(cx.now, id, touch, &mut ReplicaLookup(cx));
+                return self.machine.handle_touched(
+                    cx.certain_now(),
+                    id,
+                    touch,
+                    &mut ReplicaLookup(cx),
+                );
             }
             Call::Wrote {
                 key,
@@ -136,21 +140,21 @@ impl Scheduling {
                     removed: false,
                     hops,
                 };
-                let (now, write) = (cx.now, (touch, value));
+                let (now, write) = (cx.certain_now(), (touch, value));
                 return self
                     .machine
                     .handle_wrote(now, id, write, &mut ReplicaLookup(cx));
             }
             Call::Parallel { name } => {
                 self.machine
-                    .handle_parallel(cx.now, &name, &mut ReplicaLookup(cx))
+                    .handle_parallel(cx.certain_now(), &name, &mut ReplicaLookup(cx))
             }
             Call::SetDelay { name, delay } => {
                 self.update_boards(cx);
                 let change = (name, delay.map(|delay| *delay));
                 if let Err(error) =
                     self.machine
-                        .handle_delay(cx.now, id, change, &mut ReplicaLookup(cx))
+                        .handle_delay(cx.certain_now(), id, change, &mut ReplicaLookup(cx))
                 {
                     let error = CallError::unavailable(error.to_string());
                     cx.out.answer(id, Err(error));
@@ -158,19 +162,24 @@ impl Scheduling {
                 return;
             }
             Call::Delays => {
-                let views = self.machine.delay_views(cx.now);
+                let views = self.machine.delay_views(cx.certain_now());
                 return cx.out.answer(id, Ok(Reply::Delays(views)));
             }
             Call::Raised { event, board, hops } => {
-                self.machine
-                    .handle_raised(cx.now, &event, board, hops, &mut ReplicaLookup(cx));
+                self.machine.handle_raised(
+                    cx.certain_now(),
+                    &event,
+                    board,
+                    hops,
+                    &mut ReplicaLookup(cx),
+                );
             }
             Call::Ran { number, ended } => {
                 self.machine
-                    .handle_ran(cx.now, number, ended, &mut ReplicaLookup(cx));
+                    .handle_ran(cx.certain_now(), number, ended, &mut ReplicaLookup(cx));
             }
             _ => {
-                let views = self.machine.views(cx.now);
+                let views = self.machine.views(cx.certain_now());
                 return cx.out.answer(id, Ok(Reply::Duties(views)));
             }
         }
@@ -181,7 +190,7 @@ impl Scheduling {
     pub(super) fn on_keys_expired(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
         for key in keys {
             self.machine
-                .handle_expired(cx.now, key, version, &mut ReplicaLookup(cx));
+                .handle_expired(cx.certain_now(), key, version, &mut ReplicaLookup(cx));
         }
     }
 
@@ -189,7 +198,7 @@ impl Scheduling {
     pub(super) fn on_keys_removed(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
         for key in keys {
             self.machine
-                .handle_removed(cx.now, key, version, &mut ReplicaLookup(cx));
+                .handle_removed(cx.certain_now(), key, version, &mut ReplicaLookup(cx));
         }
     }
 
@@ -200,12 +209,13 @@ impl Scheduling {
             self.update_boards(cx);
         }
         self.machine
-            .handle_message(cx.now, from, message, &mut ReplicaLookup(cx));
+            .handle_message(cx.certain_now(), from, message, &mut ReplicaLookup(cx));
     }
 
     pub(super) fn handle_timeout(&mut self, cx: &mut Context) {
         self.armed = None;
-        self.machine.handle_timeout(cx.now, &mut ReplicaLookup(cx));
+        self.machine
+            .handle_timeout(cx.certain_now(), &mut ReplicaLookup(cx));
     }
 
     /// Returns the next firing to run on this board.
@@ -285,8 +295,12 @@ impl Scheduling {
         let has_majority = boards.len() * 2 > cx.member_ids().len();
         let outdated = boards.keys().filter(|id| is_outdated(cx, id));
         self.machine.handle_outdated(outdated.copied().collect());
-        self.machine
-            .handle_boards(cx.now, boards, has_majority, &mut ReplicaLookup(cx));
+        self.machine.handle_boards(
+            cx.certain_now(),
+            boards,
+            has_majority,
+            &mut ReplicaLookup(cx),
+        );
         self.sweep.boards_changed(&self.program);
     }
 }

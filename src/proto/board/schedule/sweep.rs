@@ -211,7 +211,7 @@ impl Scheduling {
         self.sweep.next = cx.now.time + CALL_INTERVAL * keys.len().max(1) as u32;
         for key in keys {
             self.machine
-                .handle_swept(cx.now, &name, key, &mut ReplicaLookup(cx));
+                .handle_swept(cx.certain_now(), &name, key, &mut ReplicaLookup(cx));
         }
     }
 }

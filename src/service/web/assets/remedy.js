@@ -65,6 +65,7 @@ const REMEDIES = {
   board_removed: (it) => [...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
   backups_stopped: () => [['Continue with this board…', failover.carryOn]],
   ring_address: () => [['Confirm or change the address…', failover.change]],
+  network: () => [],
   board_replaced: remove,
   board_waiting: () => [],
   board_awaited: remove,
