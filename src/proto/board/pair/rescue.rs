@@ -244,6 +244,7 @@ impl Comparison {
         &self,
         cx: &Context,
         (kept, other): (&Record, Option<&Record>),
+        keeper: Writer,
         drawn: Version,
     ) -> Option<Record> {
         let object = Head::from_value(kept.value.as_ref()?)?.into_object()?;
@@ -253,11 +254,13 @@ impl Comparison {
             Some((version, Some(value))) => {
                 Head::is_lookup(value) && VersionId::of(version) == VersionId::of(kept.version)
             }
-            // The tombstone was collected.
+            // The tombstone was collected, unless the file is new. A new one is sent afterwards,
+            // but a removed board sends none that the other side has written.
             None => {
+                let is_withheld = keeper == Writer::Me && !cx.may_offer(&kept.version);
                 self.are_intact
                     && self.writer == Writer::Both
-                    && kept.version.stamp <= cx.known_until()
+                    && (kept.version.stamp <= cx.known_until() || is_withheld)
             }
         };
         let stamp = drawn.stamp.max(other.unwrap_or(kept).version.stamp.next());
@@ -332,7 +335,7 @@ impl Rescue {
             (Writer::Me, &mine, &theirs),
             (Writer::Partner, &theirs, &mine),
         ];
-        for (_, one, other) in sides
+        for (keeper, one, other) in sides
             .iter()
             .filter(|side| [side.0, Writer::Both].contains(&it.writer))
         {
@@ -340,8 +343,10 @@ impl Rescue {
                 one.iter()
                     .filter(|it| !is_lock(it.0))
                     .filter_map(|(key, kept)| {
-                        let (key, record) =
-                            (key.clone(), it.revive(cx, (kept, other.get(key)), drawn)?);
+                        let (key, record) = (
+                            key.clone(),
+                            it.revive(cx, (kept, other.get(key)), *keeper, drawn)?,
+                        );
                         Some(Change::Merge(Item { key, record }))
                     }),
             );

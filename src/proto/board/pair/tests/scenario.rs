@@ -465,3 +465,32 @@ fn boards_that_remove_each_other_during_a_split_rejoin_also_without_failover() {
         }
     }
 }
+
+#[test]
+fn pruned_file_returns_that_was_written_just_before_the_boards_parted() {
+    for case in 0..8 {
+        let (writer, is_forgotten) = (case % 2, case / 2 % 2 == 1);
+        let mut home = with_file(case as u64 / 4);
+        home.wait(10);
+        home.put(writer, "pack", 2).unwrap();
+        home.world.kill(1);
+        home.wait(20);
+        home.put(0, "snapshot", 3).unwrap();
+        home.world.kill(0);
+        home.world.start(1);
+        home.wait(8);
+        assert!(home.carry_on(1));
+        home.world.start(2);
+        home.wait(10);
+        if is_forgotten {
+            forget(&mut home, 1, 0);
+        }
+        home.remove(1, "pack").unwrap();
+        home.wait(2_000);
+        home.world.start(0);
+        home.wait(60);
+        home.world.converge(&[0, 1, 2], SECOND * 60);
+        let found = ["old", "pack", "snapshot"].map(|it| home.get(2, it));
+        assert_eq!(found, [Ok(1), Ok(2), Ok(3)], "case {case}");
+    }
+}
