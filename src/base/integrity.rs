@@ -3,13 +3,16 @@
 //! The layers share them, but they are not part of the stable interface. `proto/board/integrity`
 //! describes the protocol.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::Id;
 use crate::item::Key;
 use crate::member::{ClusterId, IncarnationId};
+use crate::object::{Extent, Object};
 use crate::object::{Usage, key};
 use crate::pair::{FailoverChange, PairState};
 use crate::strong::operation::StrongCall;
@@ -228,6 +231,8 @@ pub enum CheckCall {
     Replicas,
     /// Answered by [`CheckReply::Pair`].
     Pair,
+    /// Answered by [`CheckReply::Incomplete`].
+    Incomplete,
     /// Gives the waiting board of two the mark.
     CarryOn,
     /// The service executes this. Answered by [`CheckReply::Failover`].
@@ -256,6 +261,29 @@ pub enum CheckReply {
     Pair(PairState),
     /// The settings and the state of the failover, as JSON.
     Failover(String),
+    /// `None` while a board that is left alone has yet to find out.
+    Incomplete(Option<Box<IncompleteFiles>>),
+}
+
+/// The files of which a board has the record, but cannot get the content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IncompleteFiles {
+    /// The number of files that need an offline board.
+    pub count: u64,
+    /// The first few of them.
+    pub names: Vec<String>,
+    /// Their content, once the owner has chosen to carry on without it.
+    pub hidden: Arc<BTreeSet<Extent>>,
+    /// The restic repositories that lack a pack, as `BUCKET/FOLDER/`, until that is dismissed.
+    pub repositories: BTreeSet<String>,
+}
+
+impl IncompleteFiles {
+    /// Returns whether clients are told that this file does not exist.
+    pub fn hides(&self, object: &Object) -> bool {
+        let mut parts = object.content.parts().iter();
+        parts.any(|part| self.hidden.contains(&part.extent))
+    }
 }
 
 /// How many replicas the files have. The figures follow from the space that each board uses.

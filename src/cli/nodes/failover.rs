@@ -1,13 +1,18 @@
 //! The options of `roundel nodes` for the ring's address, and for one board of two that is left.
 
 use std::io::Write;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::client::rpc::Client;
 use crate::failure::Failure;
 use crate::output::out::{Out, escaped, note};
+use roundel_base::text::counted;
 use roundel_base::time::WallTime;
+
+/// The command waits this often, and this long each time, for the board to check its files.
+const CHECK_POLLS: (u32, Duration) = (3_600, Duration::from_millis(500));
 
 /// The options.
 #[derive(Debug, clap::Args)]
@@ -64,8 +69,41 @@ impl Options {
     }
 }
 
+/// Returns the state once the board has checked its files, and names those that it lacks.
+async fn report_incomplete(client: &mut Client) -> Result<Value, Failure> {
+    for poll in 0..CHECK_POLLS.0 {
+        let state: Value = client.call_as("_get_failover", &json!({})).await?;
+        // An older release leaves the member out.
+        if state.get("incomplete") == Some(&Value::Null) {
+            if poll == 2 {
+                note("the board is checking which files it has");
+            }
+            tokio::time::sleep(CHECK_POLLS.1).await;
+            continue;
+        }
+        if let Some(count) = state["incomplete"]["count"].as_u64().filter(|it| *it > 0) {
+            let names = state["incomplete"]["files"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            note(&format!(
+                "only the other board has all of {}. Programs will not see them until it is back. \
+                 `roundel check` lists them all:",
+                counted(count, "file")
+            ));
+            names
+                .filter_map(Value::as_str)
+                .for_each(|it| note(&format!("  {}", escaped(it))));
+        }
+        return Ok(state);
+    }
+    Err(Failure::failed(
+        "the board is still checking which files it has; try again later",
+    ))
+}
+
 async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure> {
-    let state: Value = client.call_as("_get_failover", &json!({})).await?;
+    let state = report_incomplete(client).await?;
     if state["state"] == "waiting" && !is_confirmed {
         let time = state["synced_ms"].as_u64().filter(|it| *it > 0);
         let time = time.map_or("an unknown time".into(), |it| {
@@ -76,7 +114,10 @@ async fn carry_on(client: &mut Client, is_confirmed: bool) -> Result<(), Failure
              newer files are missing here until it is back, and a program that syncs from the ring \
              may delete its own copies of them"
         ));
-        crate::remove::ask("Is the other board off, and has it taken no files alone?")?;
+        crate::remove::ask(match state["incomplete"]["count"].as_u64() {
+            Some(1..) => "Is the other board off, and do you want to go on without those files?",
+            _ => "Is the other board off, and has it taken no files alone?",
+        })?;
     }
     client
         .call("_check_data", &json!({"action": "carry_on"}))

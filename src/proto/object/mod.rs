@@ -25,6 +25,7 @@ mod error;
 pub mod folder;
 #[doc(hidden)]
 pub mod history;
+mod incomplete;
 mod list;
 mod multipart;
 mod pipeline;
@@ -53,7 +54,8 @@ use roundel_base::version::Version;
 
 /// The board on which the procedures run.
 pub trait Ring: Clone + Send + Sync + 'static {
-    /// The board knows [`CheckCall::Claims`]. Otherwise claims and locks are plain strong calls.
+    /// The board knows [`CheckCall::Claims`] and [`CheckCall::Incomplete`]. Otherwise claims and
+    /// locks are plain strong calls.
     #[doc(hidden)]
     const HAS_CLAIMS: bool = false;
 
@@ -199,6 +201,7 @@ impl<R: Ring> Objects<R> {
         attributes: Attributes,
         condition: &Condition,
     ) -> Result<Committed, ObjectError> {
+        self.check_snapshot(name).await?;
         let object = Object {
             time_ms: attributes.time_ms,
             md5: attributes.md5,

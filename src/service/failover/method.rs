@@ -118,8 +118,10 @@ impl<B: Backend> Failover<'_, B> {
             Some(_) => "pending",
             None => "manual",
         };
+        let incomplete = self.service.objects().poll_incomplete().await;
         let view = json!({"on": NoFailover::get(&program, "").is_none(), "state": state,
             "synced_ms": synced_ms, "source": source,
+            "incomplete": incomplete.map(|it| json!({"count": it.count, "files": it.names})),
             "address": ring_host(&program).map(|it| format!("{it}:{port}")),
             "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
             "local": LocalCertificate::get(&program, "").is_some(),

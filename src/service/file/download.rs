@@ -60,6 +60,9 @@ impl<B: Backend> Service<B> {
         object: &Object,
         part: Option<Range<u64>>,
     ) -> Result<StreamAnswer, FileError> {
+        if request.head.method == "HEAD" {
+            self.objects().check_complete(object).await?;
+        }
         let (etag, size) = (object.etag(), object.size());
         let current = Validators {
             etag: &etag,

@@ -37,7 +37,10 @@ impl<B: Backend> S3Call<B> {
                 page.entries.is_empty(),
             )
         } else {
-            let page = objects.list(bucket, &request).await.map_err(failed)?;
+            let page = objects
+                .list_complete(bucket, &request)
+                .await
+                .map_err(failed)?;
             (entries(bucket, query, &page), page.entries.is_empty())
         };
         if is_empty {

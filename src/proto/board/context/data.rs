@@ -31,6 +31,8 @@ pub(in crate::board) enum DataEvent {
     Entry(Entry),
     /// The roster or this board's place in it has changed.
     MembersChanged,
+    /// One board of two has been left alone, or its state has changed since.
+    PairChanged,
     /// The store was found damaged or rolled back.
     Damaged,
     /// Follows `Damaged` if another copy of the store has run in its place.
@@ -111,6 +113,8 @@ pub(in crate::board) struct DataFlags {
     pub(in crate::board) awaits_ring: bool,
     /// The ring whose records this board restored elsewhere, and their newest timestamp.
     pub(in crate::board) former_ring: Option<(ClusterId, Stamp)>,
+    /// This board is alone, and some files have content that only the other one has.
+    pub(in crate::board) lacks_content: bool,
     /// This board's disk has failed or does not answer.
     pub(in crate::board) has_failed: bool,
     /// The time up to which this board has the writes of the offline ones, in milliseconds since

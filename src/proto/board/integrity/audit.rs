@@ -7,7 +7,7 @@
 //! on any board, and after a removal. It writes only if its result has changed.
 //!
 //! An audit also runs while a member is offline, and finds the files that only that member may
-//! have. The ring removes it only if there are none.
+//! have. The ring removes it only if there are none, and `incomplete` keeps clients from them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::aside::is_member;
+use super::incomplete::{Absence, Gaps};
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::{HOUR, Integrity};
 use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
@@ -25,7 +26,7 @@ use roundel_base::integrity::{DamagedFile, Finding, META_LOST_FILES};
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::object::history::{self, VersionId};
-use roundel_base::object::{BLOCK_BYTES, Part, key};
+use roundel_base::object::{BLOCK_BYTES, Extent, Part, key};
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -50,7 +51,7 @@ pub(super) struct LostFiles {
     /// Sorted by name.
     pub(super) files: Vec<DamagedFile>,
     /// The number of damaged files, including those that the list has no room for.
-    count: u64,
+    pub(super) count: u64,
     is_accepted: bool,
 }
 
@@ -69,6 +70,7 @@ impl LostFiles {
 #[derive(Debug)]
 struct Block {
     key: Key,
+    extent: Extent,
     file: (Key, Version),
     /// The bytes of the file that it holds.
     range: Range<u64>,
@@ -109,6 +111,7 @@ struct Walk {
     /// The storage members that have been offline throughout, and the files that need them.
     without: Vec<Id>,
     offline: LostFiles,
+    gaps: Gaps,
     last_offline: Option<Version>,
     list_bytes: usize,
     last_damaged: Option<Key>,
@@ -128,7 +131,8 @@ pub(super) struct Audit {
     pub(super) lacks_blocks: bool,
     /// As in the last [`Walk`].
     without: Vec<Id>,
-    offline: LostFiles,
+    pub(super) offline: LostFiles,
+    pub(super) gaps: Gaps,
     requested: Option<Time>,
     retry_delay: Duration,
     walk: Option<Walk>,
@@ -166,7 +170,7 @@ impl Audit {
 
     pub(super) fn offline_finding(&self, cx: &Context) -> Option<Finding> {
         let is_missed = |id: &Id| !cx.is_online(id) && cx.is_member(id);
-        (self.offline.count > 0 && self.without.iter().any(is_missed))
+        (self.offline.count > 0 && (self.without.iter().any(is_missed) || self.gaps.is_current(cx)))
             .then_some(Finding::FilesOffline(self.offline.count))
     }
 
@@ -186,8 +190,13 @@ impl Audit {
     fn follow_outages(&mut self, cx: &Context) {
         let offline = cx.offline_storage_peers();
         self.without.retain(|id| offline.contains(id));
+        self.gaps.follow(cx);
         match &mut self.walk {
-            Some(walk) => walk.without.retain(|id| offline.contains(id)),
+            Some(walk) => {
+                walk.without.retain(|id| offline.contains(id));
+                walk.gaps.follow(cx);
+            }
+            None if self.gaps.is_awaited(cx) => self.requested = Some(cx.now.time),
             None if offline.len() > self.without.len() && has_files(cx) => {
                 let soon = cx.now.time + (cx.grace_time() / 10).clamp(PAUSE, OUTAGE_DELAY);
                 self.requested = Some(self.requested.map_or(soon, |at| at.min(soon)));
@@ -295,6 +304,7 @@ impl Audit {
             self.lookup.add(cx, &key, &[cx.me]);
             walk.blocks.push(Block {
                 key,
+                extent: rest.part.extent,
                 file: rest.file.clone(),
                 range: rest.start.saturating_add(rest.offset)..rest.start.saturating_add(end),
             });
@@ -316,12 +326,13 @@ impl Audit {
 }
 
 /// Returns whether this board has the records of files.
-fn has_files(cx: &Context) -> bool {
+pub(super) fn has_files(cx: &Context) -> bool {
     cx.files.is_raised && is_member(cx) && !cx.is_resyncing
 }
 
 impl Walk {
     fn add_offline(&mut self, name: &str, block: &Block) {
+        self.gaps.add(name, block.extent);
         if self.last_offline.replace(block.file.1) != Some(block.file.1) {
             self.offline.count += 1;
             // The damaged files need room too.
@@ -384,7 +395,9 @@ impl Integrity {
                 return;
             } else if !walk.blocks.is_empty() {
                 audit.next_round(cx, &mut walk);
-                let is_paced = cx.pace.has_clients(now) && !self.ledger.scrub.is_urgent;
+                let is_paced = cx.pace.has_clients(now)
+                    && !self.ledger.scrub.is_urgent
+                    && !audit.gaps.is_awaited(cx);
                 walk.not_before = (is_paced && !walk.parts.is_empty()).then_some(now + PAUSE);
             } else if !walk.parts.is_empty() {
                 audit.look_up_next_blocks(cx, &mut walk);
@@ -418,6 +431,7 @@ impl Integrity {
                     .into_iter()
                     .filter(|_| has_records),
             ),
+            gaps: Gaps::new(Absence::of(cx)),
             after: has_records.then(|| key::before(key::OBJECTS)),
             follows_scrub: self.ledger.scrub.awaits_audit,
             is_incomplete: cx.files.is_raised && !has_records,
@@ -429,6 +443,7 @@ impl Integrity {
         let audit = &mut self.audit;
         audit.is_incomplete = walk.is_incomplete;
         (audit.without, audit.offline) = (walk.without, walk.offline);
+        audit.gaps = walk.gaps;
         // A board that was catching up does not announce when it has finished.
         let may_change = cx.offline_storage_peers().is_empty()
             || (audit.offline.count > 0 && !cx.online_storage_peers().is_empty());
@@ -451,6 +466,9 @@ impl Integrity {
             audit.save(cx);
         }
         audit.follow_outages(cx);
+        if !walk.is_incomplete && std::mem::take(&mut self.ledger.dismissed_packs) > 0 {
+            self.save(cx);
+        }
         let position = &mut self.ledger.scrub;
         if walk.follows_scrub && position.awaits_audit {
             position.is_urgent = false;

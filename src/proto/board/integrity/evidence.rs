@@ -93,6 +93,10 @@ impl Integrity {
             true => Some(Vec::new()),
             false => self.audit.dispensable(cx),
         };
+        let lacks_content = self.audit.gaps.is_current(cx) && self.audit.offline.count > 0;
+        if std::mem::replace(&mut cx.data.lacks_content, lacks_content) != lacks_content {
+            cx.notify(Notice::Pair);
+        }
         let unwritable = findings.iter().filter(|(id, finding)| {
             matches!(finding, Finding::DiskFailed(_) | Finding::DiskFull) && cx.is_online(id)
         });

@@ -63,6 +63,8 @@ pub(super) struct Ledger {
     pub(super) taken_from: Option<(Id, Stamp)>,
     /// The cause of `unrepaired` or `has_lost`.
     pub(super) cause: Cause,
+    /// The packs of restic that needed an offline board when the owner dismissed that.
+    pub(super) dismissed_packs: u64,
 }
 
 /// The reason why a store lacks records that it once had.
@@ -79,8 +81,8 @@ pub(super) enum Cause {
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last four fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 4]].concat()).ok()
+        // The last five fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 5]].concat()).ok()
     }
 }
 

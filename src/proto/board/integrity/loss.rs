@@ -129,7 +129,10 @@ impl Integrity {
         match event {
             Dismissal::Board => self.accept_ring_size(cx),
             Dismissal::Records => (ledger.is_loss_dismissed, ledger.restored_count) = (true, 0),
-            Dismissal::Files => self.audit.accept(cx),
+            Dismissal::Files => {
+                ledger.dismissed_packs = self.audit.gaps.packs;
+                self.audit.accept(cx);
+            }
             Dismissal::Update => {}
         }
         self.save(cx);

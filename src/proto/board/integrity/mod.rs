@@ -15,6 +15,7 @@
 //! | `shed` | a full board gives up blocks to make room for records |
 //! | `size` | whether the ring has lost a board |
 //! | `scrub`, `audit` | verifies the local data; finds files with blocks that no board has |
+//! | `incomplete` | the files of which only the absent board of two has the content |
 //! | `lookup` | reads the versions of keys from chosen boards |
 //! | `leave` | checks the receivers before this board leaves |
 //!
@@ -26,6 +27,7 @@ mod audit;
 mod evidence;
 mod hang;
 mod horizon;
+mod incomplete;
 mod kept;
 mod leave;
 mod ledger;
@@ -157,6 +159,7 @@ impl Integrity {
                 self.audit.repeat_if_unsettled(cx);
             }
             DataEvent::PeerOffline(id) => self.end_horizon(cx, &id),
+            DataEvent::PairChanged => {}
             _ if cx.is_diskless() => {}
             // `MembersChanged` follows.
             DataEvent::Entry(entry) => return self.on_entry_changed(cx, &entry),
@@ -220,6 +223,10 @@ impl Integrity {
             CheckCall::Audit => {
                 self.audit.request(cx);
                 Some(Reply::Done)
+            }
+            CheckCall::Incomplete => {
+                let files = self.incomplete_files(cx).map(Box::new);
+                return Ok(Some(Reply::Check(CheckReply::Incomplete(files))));
             }
             CheckCall::Survivor => Some(Reply::Check(CheckReply::Survivor(self.survivor_ms(cx)))),
             _ => {

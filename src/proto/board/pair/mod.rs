@@ -280,7 +280,9 @@ impl Pair {
         let mark = self
             .stored
             .mark
-            .filter(|it| is_enabled && peer == Some(it.peer));
+            .filter(|it| is_enabled && peer == Some(it.peer))
+            // Only the owner can choose to serve without some files.
+            .filter(|it| it.cause == MarkCause::Owner || !cx.data.lacks_content);
         let written = written.filter(|it| cx.files.is_raised && is_apart(it));
         cx.pair.tracked = peer.filter(|_| is_enabled);
         self.stored.save(cx, mark, written);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{Pair, has_statuses, is_intact};
-use crate::board::context::{ALONE_TIME, Context, Lone, Notice, Phase};
+use crate::board::context::{ALONE_TIME, Context, DataEvent, Lone, Notice, Phase};
 use roundel_base::id::Id;
 use roundel_base::member::{IncarnationId, Standing};
 use roundel_base::pair::{self, Front, PairState, PairStatus};
@@ -176,6 +176,9 @@ impl Pair {
         }
         let public = |it: PairStatus| (it.absent, it.state, it.has_resigned);
         if public(before) != public(own) {
+            if before.absent.or(own.absent).is_some() {
+                cx.notify(Notice::Data(DataEvent::PairChanged));
+            }
             let others = cx
                 .online_peers()
                 .into_iter()

@@ -12,6 +12,13 @@ pub(crate) enum Restic {
 }
 
 impl Restic {
+    /// Returns the folder of the repository, with its slash, if a file has this role.
+    pub(crate) fn repository_of(self, name: &str) -> Option<&str> {
+        let depth = 1 + usize::from(self == Restic::Pack);
+        let (end, _) = name.rmatch_indices('/').nth(depth)?;
+        (Restic::of(name) == Some(self)).then(|| &name[..=end])
+    }
+
     pub(crate) fn of(key: &str) -> Option<Self> {
         let mut names = key.rsplit('/');
         names

@@ -124,7 +124,7 @@ impl<R: Ring> Objects<R> {
             ..below(folder, limit)
         };
         let page = self
-            .list_with(bucket, &request, |key, object| (key.to_owned(), object))
+            .list_complete_with(bucket, &request, |key, object| (key.to_owned(), object))
             .await?;
         let mut entries = Vec::new();
         for (key, object) in page.entries.into_iter().filter(|it| it.0 != request.prefix) {

@@ -272,7 +272,7 @@ impl<R: Ring> Objects<R> {
     ) -> Result<(Listing<(u64, Entry)>, u64), ObjectError> {
         let Some(time) = time else {
             let dated = |key: &str, it: Object| (it.modified_ms(), Entry::new(key, it));
-            return Ok((self.list_with(bucket, request, dated).await?, 0));
+            return Ok((self.list_complete_with(bucket, request, dated).await?, 0));
         };
         let page = Box::pin(self.history_page(bucket, request, View::AsOf(time))).await?;
         let Listing {

@@ -134,6 +134,9 @@ impl<B: Backend> DavCall<B> {
             }
             _ => Resource::Folder(None),
         };
+        if let Resource::File(object) = &resource {
+            self.objects.check_complete(object).await?;
+        }
         self.condition(Some(&resource))?;
         let has_members = match self.request.header("depth") {
             _ if !resource.is_folder() => false,

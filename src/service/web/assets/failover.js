@@ -1,7 +1,7 @@
 // The ring's address, and one board of two that carries on alone.
 
 import { call, poll } from './wire.js';
-import { moment, say } from './word.js';
+import { many, moment, say } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit } from './dialog.js';
 import * as owner from './owner.js';
@@ -10,6 +10,7 @@ import * as owner from './owner.js';
  * @typedef {object} Failover The result of `get_failover`.
  * @property {boolean} on
  * @property {?number} synced_ms
+ * @property {?{count: number, files: string[]}} incomplete Null while the board checks its files.
  * @property {?string} address
  * @property {string} source
  * @property {?string} name
@@ -85,8 +86,14 @@ export function change() {
 
 export async function carryOn() {
   await load();
+  if (!state?.incomplete) {
+    ask('Not ready yet', ['The board is checking which files it has. That can take some minutes.'], 'Try again', async () => { setTimeout(carryOn, 500); });
+    return;
+  }
+  const { count, files } = state.incomplete;
   ask('Continue with this board?', [`The boards were last in sync at ${state?.synced_ms ? moment(state.synced_ms) : 'an unknown time'}.`,
     'Has the other board run alone since then? If so, its newer files are missing here until it is back, and a program that syncs from the ring may delete its own copies of them.',
-    'If both went off together, as in a power cut, it is safe to continue. The other board stays a member.'],
+    count ? `Only the other board has all of ${many(count, 'file')}, which programs will not see until it is back: ${files.join(', ')}${count > files.length ? ' and more' : ''}.`
+      : 'If both went off together, as in a power cut, it is safe to continue. The other board stays a member.'],
   'Continue', () => call('_check_data', { action: 'carry_on' }));
 }

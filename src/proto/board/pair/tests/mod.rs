@@ -2,6 +2,7 @@
 //! from a seed. They are unit tests so that they can disable a rule.
 
 mod campaign;
+mod incomplete;
 mod revocation;
 mod scenario;
 
@@ -118,7 +119,8 @@ impl Home {
 
     fn list(&mut self, at: usize) -> Option<BTreeSet<String>> {
         let listing = self.run(at, async |it| {
-            it.list(&bucket(), &ListRequest::first(1_000)).await
+            it.list_complete(&bucket(), &ListRequest::first(1_000))
+                .await
         });
         Some(listing.ok()?.entries.into_iter().map(|it| it.key).collect())
     }
