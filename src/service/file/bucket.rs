@@ -171,8 +171,11 @@ impl<B: Backend> Service<B> {
         let unfinished =
             format!("Unfinished uploads take {mb} MB; `roundel rm --unfinished` drops them");
         self.histories().refresh().await;
+        let report = Box::pin(self.health().try_report(crate::health::GUEST)).await;
         let parts = [
-            Some(message.to_owned()),
+            report
+                .and_then(|it| it.explain_full(message))
+                .or(Some(message.to_owned())),
             (mb > 0).then_some(unfinished),
             self.histories().describe_room(),
             self.overview()

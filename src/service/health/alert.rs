@@ -84,8 +84,12 @@ pub(crate) struct Alert {
     pub(crate) kind: AlertKind,
     pub(crate) subject: Subject,
     pub(crate) severity: Severity,
-    /// The description and the remedy. No code looks inside it.
+    /// The description and the remedy.
     pub(crate) text: String,
+    /// The number of sentences before the remedy.
+    pub(crate) fact_sentences: usize,
+    /// The key of the alert whose remedy comes first.
+    pub(super) cause: Option<String>,
     /// False if the notification of another alert covers this one.
     pub(crate) is_sent: bool,
     /// The board's problem that `text` describes.
@@ -101,6 +105,8 @@ impl Alert {
             subject,
             severity: Severity::NeedsYou,
             text,
+            fact_sentences: 1,
+            cause: None,
             is_sent: true,
             source: None,
         }
@@ -132,6 +138,11 @@ impl Alert {
                 text,
             )
         })
+    }
+
+    pub(super) fn fact_and_remedy(&self) -> Option<(&str, &str)> {
+        let (end, _) = self.text.match_indices(". ").nth(self.fact_sentences - 1)?;
+        Some((&self.text[..=end], &self.text[end + 2..]))
     }
 
     /// Removes the subject's name.

@@ -7,6 +7,7 @@
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
+//! | `cause` | problems that another one causes or blocks |
 //! | `clock` | no board knows the time |
 //! | `room` | when the room for files is low |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
@@ -15,6 +16,7 @@
 
 mod alert;
 mod board;
+mod cause;
 mod clock;
 mod data;
 mod outage;
@@ -177,6 +179,7 @@ impl<'a, B: Backend> Health<'a, B> {
         service
             .program_alerts()
             .add(&mut self.state().token_uses, &mut report);
+        cause::link(&mut report);
         let is_hidden = |alert: &&mut Alert| match &alert.subject {
             Subject::Bucket(name) => {
                 !BucketName::new(name).is_ok_and(|it| service.may_read_bucket(reader, &it).is_ok())

@@ -14,7 +14,7 @@ use super::report::{Report, counter};
 
 /// One board of two knows by then whether it waits, which has a gentler remedy than a removal.
 const DECISION_TIME: Duration = Duration::from_secs(5);
-const KEY: &str = "backups";
+pub(super) const KEY: &str = "backups";
 const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
 
 /// Returns the sentence that follows the outage of a board, if the other one has taken over.

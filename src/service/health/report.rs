@@ -108,6 +108,10 @@ impl Report {
         let rows = self.alerts.iter().map(|it| {
             let mut row = json!({"kind": it.kind, "subject": it.subject,
                 "severity": VERDICTS[it.severity as usize], "text": it.text});
+            let is_cause = |other: &Alert| it.cause.as_ref() == Some(&other.key);
+            if let Some(index) = self.alerts.iter().position(is_cause) {
+                row["cause"] = index.into();
+            }
             match &it.subject {
                 Subject::Hidden => row["hidden"] = true.into(),
                 Subject::Board(name) => {

@@ -93,7 +93,10 @@ impl Room {
         );
         text.extend(history_advice.map(|it| format!(" {it}.")));
         text += " Room comes back about 20 minutes later.";
-        Some(Alert::new(kind, Subject::Ring, key.into(), text))
+        Some(Alert {
+            fact_sentences: 2,
+            ..Alert::new(kind, Subject::Ring, key.into(), text)
+        })
     }
 }
 

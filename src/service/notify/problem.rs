@@ -73,12 +73,10 @@ impl<B: Backend> Notifier<'_, B> {
                 self.local_time(*written_ms)
             );
             let key = format!("bucket {bucket}");
-            alerts.push(Alert::new(
-                AlertKind::BackupOverdue,
-                Subject::Bucket(bucket),
-                key,
-                text,
-            ));
+            let mut alert =
+                Alert::new(AlertKind::BackupOverdue, Subject::Bucket(bucket), key, text);
+            alert.fact_sentences = 2;
+            alerts.push(alert);
         }
         let usage = (definitions.targets.len(), TARGETS_MAX);
         alerts.extend(Alert::near_limit(

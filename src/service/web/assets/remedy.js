@@ -19,6 +19,7 @@ import * as space from './space.js';
  * @property {string} severity
  * @property {string} text
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
+ * @property {number} [cause] The index of the alert whose remedy comes first.
  * @property {boolean} [hidden] The reader may not know the subject.
  */
 

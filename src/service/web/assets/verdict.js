@@ -39,7 +39,7 @@ function alertsOf({ alerts }) {
   const rank = (/** @type {{kind: string}} */ it) => Number(it.kind !== router.subpath());
   // The page's own rows have the buttons for each waiting board.
   return alerts.filter((it) => it.kind !== 'board_waiting' || !key.showsWaiting()).sort((a, b) => rank(a) - rank(b))
-    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, actions: actionsOf(it) }));
+    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
 }
 
 /**

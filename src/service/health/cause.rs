@@ -1,0 +1,81 @@
+//! Problems that another problem causes or blocks. They show that one's remedy first.
+
+use super::alert::{Alert, AlertKind};
+use super::report::Report;
+
+/// Problems of some kinds that cannot be solved while one of certain others lasts.
+struct Dependency {
+    effects: &'static [AlertKind],
+    is_cause: fn(&Report, &Alert) -> bool,
+    /// Introduces the text of the cause.
+    reason: &'static str,
+}
+
+const FREEING: Dependency = Dependency {
+    effects: &[AlertKind::RingFull, AlertKind::RoomLow, AlertKind::DiskFull],
+    is_cause: blocks_freeing,
+    reason: "Removing files frees no space until this is solved",
+};
+const BACKUPS: Dependency = Dependency {
+    effects: &[AlertKind::BackupOverdue],
+    is_cause: |_, it| it.stops_backups(),
+    reason: "Solve this first, because it can stop backups",
+};
+
+fn blocks_freeing(report: &Report, alert: &Alert) -> bool {
+    let mut awaited = report.room.awaited().iter();
+    match alert.kind {
+        // The outage of a board without a disk is not sent, and blocks nothing.
+        AlertKind::BoardOffline => alert.is_sent,
+        AlertKind::BoardRemoved => awaited.any(|it| alert.key.ends_with(&it.1)),
+        AlertKind::RecordsLost => alert.key.ends_with("/RecordsLost"),
+        AlertKind::Repairing => alert.key.ends_with("/Undecided"),
+        kind => kind == AlertKind::BoardAwaited,
+    }
+}
+
+impl Alert {
+    fn stops_backups(&self) -> bool {
+        let keys = [super::outage::KEY, "FilesOffline", "FilesDamaged"];
+        matches!(self.kind, AlertKind::RingAddress | AlertKind::RingFull)
+            || keys.contains(&self.key.as_str())
+    }
+}
+
+impl Dependency {
+    fn cause<'a>(&self, report: &'a Report) -> Option<&'a Alert> {
+        report.alerts.iter().find(|it| (self.is_cause)(report, it))
+    }
+
+    fn join(&self, fact: &str, cause: &Alert, remedy: &str) -> String {
+        format!(
+            "{fact} {}: {} If the problem remains: {remedy}",
+            self.reason, cause.text
+        )
+    }
+}
+
+/// Puts the text of each cause between the fact and the remedy of its effects.
+pub(super) fn link(report: &mut Report) {
+    for dependency in [FREEING, BACKUPS] {
+        let Some(cause) = dependency.cause(report).cloned() else {
+            continue;
+        };
+        let effects = report.alerts.iter_mut();
+        for alert in effects.filter(|it| dependency.effects.contains(&it.kind)) {
+            if let Some((fact, remedy)) = alert.fact_and_remedy() {
+                alert.text = dependency.join(fact, &cause, remedy);
+                alert.cause = cause.cause.clone().or(Some(cause.key.clone()));
+                alert.source = None;
+            }
+        }
+    }
+}
+
+impl Report {
+    /// Adds whatever blocks the freeing of space to an error of the form `FACT; REMEDY`.
+    pub(crate) fn explain_full(&self, message: &str) -> Option<String> {
+        let (fact, remedy) = message.split_once("; ")?;
+        Some(FREEING.join(&format!("{fact}."), FREEING.cause(self)?, remedy))
+    }
+}
