@@ -16,6 +16,9 @@ pub const META_LOCKED_OUT: &str = "pair_locked_out";
 pub const META_WRITTEN: &str = "pair_written";
 /// The name of the setting that forbids the mark. It is stored like `program::CERTIFICATE`.
 pub const NO_FAILOVER: &str = "token//no-failover";
+/// The name of the setting with the id of the board that last took over the ring's name and
+/// address, as a JSON string.
+pub const HOLDER: &str = "token//holder";
 
 /// The counter of an overview that is present while a marked board serves the files alone.
 pub const COUNTER_MARKED: &str = "pair_marked";
@@ -27,6 +30,9 @@ pub const COUNTER_COMPARING: &str = "pair_comparing";
 pub const COUNTER_LOCKED_OUT: &str = "pair_locked_out";
 /// The same while the owner can give the mark. It holds the time of the last sync, or 0.
 pub const COUNTER_WAITING: &str = "pair_waiting_since_ms";
+/// The same while a paired board could not tell a dead peer from a pulled cable. It holds the
+/// number of probes that the router has missed, or 0 if the boards have no common router.
+pub const COUNTER_ROUTER_MISSES: &str = "pair_router_misses";
 
 /// The reason why a board has the mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,10 +10,12 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use roundel_base::owner::Credential;
+use roundel_proto::ssdp::link::Prefix;
 use roundel_runtime::driver::Handle;
+use roundel_runtime::interface;
 use roundel_security::identity::Identity;
 use roundel_service::Service;
-use roundel_service::failover::{System, run};
+use roundel_service::failover::{OFF, System, run};
 
 const FIFO: &str = "ring-address.fifo";
 
@@ -34,7 +36,7 @@ impl Host {
     /// Stops the upkeep, and frees the address for another board.
     pub(super) fn stop(&self, upkeep: &AbortHandle) {
         upkeep.abort();
-        self.direct("off - -");
+        self.direct(OFF);
     }
 
     fn fifo(&self) -> Option<PathBuf> {
@@ -63,6 +65,14 @@ impl System for Host {
     fn offer(&self) -> Option<String> {
         let text = fs::read_to_string(self.fifo()?.with_file_name("ring-offer"));
         Some(text.unwrap_or_default().trim().to_owned())
+    }
+
+    fn networks(&self) -> Vec<Prefix> {
+        let interfaces = interface::list().unwrap_or_default().into_iter();
+        interfaces
+            .filter(|it| !it.loopback)
+            .flat_map(|it| it.addresses)
+            .collect()
     }
 
     fn generate_key(&self) -> Option<Vec<u8>> {

@@ -299,6 +299,7 @@ impl Node {
                 .open_failing_store(config.data.join("store"), scratch)
                 .await;
         }
+        driver.use_scripts_beside(process.options.address_file.clone());
         let borrowed = driver.watch_clock(config.guessed_clock.clone());
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));

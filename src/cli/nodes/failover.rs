@@ -133,7 +133,7 @@ fn describe(state: &Value) -> String {
         _ => "on",
     };
     let address = match (state["address"].as_str(), state["source"].as_str()) {
-        (Some(address), Some("router")) => format!("{}, from the router", escaped(address)),
+        (Some(address), Some("router")) => format!("{}, chosen by the ring", escaped(address)),
         (Some(address), _) => escaped(address),
         (None, Some("pending")) => {
             "none yet; it needs two boards and a router, or --address".into()

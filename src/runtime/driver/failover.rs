@@ -27,6 +27,8 @@ pub(super) struct Failover {
     commands: mpsc::WeakUnboundedSender<Command>,
     front: watch::Sender<Front>,
     elected: Time,
+    /// A file in the directory that a card's scripts share with the daemon.
+    shared_file: Option<PathBuf>,
     /// The store on a failing disk, while it opens and afterwards.
     opening: Option<oneshot::Receiver<FailingStore>>,
     failing: Option<FailingStore>,
@@ -41,6 +43,7 @@ impl Failover {
                 commands,
                 front,
                 elected,
+                shared_file: None,
                 opening: None,
                 failing: None,
             },
@@ -54,6 +57,12 @@ fn hung() -> StoreError {
 }
 
 impl Driver {
+    /// Probes the router by ARP too, if the card's script has its pipe beside this file.
+    #[doc(hidden)]
+    pub fn use_scripts_beside(&mut self, file: Option<PathBuf>) {
+        self.failover.shared_file = file;
+    }
+
     /// Lets a diskless board read the store at `path`, if there is one.
     #[doc(hidden)]
     pub async fn open_failing_store(&mut self, path: PathBuf, scratch: PathBuf) {
@@ -88,8 +97,9 @@ impl Driver {
     pub(super) fn advance_failover(&mut self, now: Time) {
         if let Some(query) = self.board.poll_router() {
             let commands = self.failover.commands.clone();
+            let shared_file = self.failover.shared_file.clone();
             tokio::spawn(async move {
-                let reply = gateway::answer(query).await;
+                let reply = gateway::answer(query, shared_file.as_deref()).await;
                 commands
                     .upgrade()
                     .map(|it| it.send(Command::Router(reply)).is_ok())

@@ -11,7 +11,7 @@ use roundel_base::id::Id;
 use roundel_base::integrity::{CheckCall, CheckReply};
 use roundel_base::pair::{FailoverChange, PairState};
 
-use super::setting::{Certificate, Chosen, Lease, LocalCertificate, NoFailover, ring_host};
+use super::setting::{Automatic, Certificate, Chosen, LocalCertificate, NoFailover, ring_host};
 use super::{Failover, LOCAL_NAME};
 use crate::Backend;
 use crate::setting::Setting;
@@ -43,8 +43,8 @@ impl<B: Backend> Failover<'_, B> {
             None => {}
             Some("auto") => {
                 self.store::<Chosen>(None).await?;
-                let lease = Lease::get(&self.state.program(), "");
-                self.store(lease.map(|it| Lease {
+                let own = Automatic::get(&self.state.program(), "");
+                self.store(own.map(|it| Automatic {
                     previous: None,
                     ..it
                 }))
@@ -76,9 +76,12 @@ impl<B: Backend> Failover<'_, B> {
         let is_valid = match host.parse::<Ipv4Addr>() {
             Ok(it) => {
                 // Only a card takes the address itself. Elsewhere it may be that of a proxy.
-                let is_near =
-                    self.offer().is_none() || (self.service.env().entrance.on_link)(it.into());
-                matches!(it.octets(), [1..224, _, _, 1..=254]) && !it.is_loopback() && is_near
+                // Without a router there is no network to compare it with.
+                let is_near = self.networks().is_none_or(|all| {
+                    all.is_empty() || all.iter().any(|network| network.contains(it.into()))
+                });
+                let is_special = it.is_loopback() || it.is_link_local();
+                matches!(it.octets(), [1..224, _, _, 1..=254]) && !is_special && is_near
             }
             Err(_) => {
                 let last = host.rsplit_once('.').unwrap_or_default().1;
@@ -88,7 +91,7 @@ impl<B: Backend> Failover<'_, B> {
         };
         let reason = if !is_valid {
             "the ring's address is not valid; give auto, none, a free IPv4 address of your \
-             network, or a full host name, without http:// and a port"
+             router's network, or a full host name, without http:// and a port"
         } else if own.any(|it| it.ip().to_string() == host) {
             "that is the address of one board; choose one that no device has, and that your router \
              does not hand out"
@@ -111,10 +114,9 @@ impl<B: Backend> Failover<'_, B> {
         };
         let (program, port) = (self.state.program(), self.service.env().endpoint.port());
         let certified = Certificate::get(&program, "").and_then(|it| it.certified());
-        let source = match self.offer() {
+        let source = match self.script_report() {
             _ if Chosen::get(&program, "").is_some() => "owner",
             _ if ring_host(&program).is_some() => "router",
-            Some(offer) if offer.ends_with(" own") => "refused",
             Some(_) => "pending",
             None => "manual",
         };

@@ -5,9 +5,11 @@
 //! |---|---|
 //! | `setting` | the stored settings |
 //! | `method` | `get_failover` and `set_failover` |
-//! | `upkeep` | directs the script that holds the address, and issues the certificate |
+//! | `address` | chooses the ring's address, and reports its problems |
+//! | `upkeep` | directs the script that holds it, records the holder, and issues the certificate |
 //! | `session` | the owner's sessions at the ring's name or address |
 
+mod address;
 mod method;
 mod session;
 mod setting;
@@ -26,21 +28,21 @@ use roundel_base::owner::Credential;
 use roundel_base::program::{Author, Authority, Program};
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
+use roundel_proto::ssdp::link::Prefix;
 
 pub use upkeep::run;
 
-use self::setting::{Certificate, Chosen, Lease, LocalCertificate, ring_host};
-use crate::health::{Alert, AlertKind, Report, Subject};
+use self::setting::{Certificate, LocalCertificate, ring_host};
 use crate::setting::Setting;
 use crate::{Backend, Service};
 
 /// The ring's name in mDNS.
 const LOCAL_NAME: &str = "roundel.local";
-/// The first byte of a relayed request for the address that the router has offered.
-const ASK_OFFER: u8 = 3;
+/// The line on which the card's script drops the ring's address.
+pub const OFF: &str = "off";
 /// The first byte of a relayed list of sessions.
 const SESSIONS: u8 = 4;
-/// The boards that get those requests. Only the lowest ids serve the ring's address.
+/// The boards that get it. Only the lowest ids serve the ring's address.
 const BOARDS_MAX: usize = 8;
 
 /// The parts of the node that the failover needs.
@@ -51,6 +53,10 @@ pub trait System: Send + Sync {
     fn direct(&self, line: &str) -> bool;
     /// Returns the last result of that script, or `None` if there is no such script.
     fn offer(&self) -> Option<String>;
+    /// Returns the subnets of this board's own addresses.
+    fn networks(&self) -> Vec<Prefix> {
+        Vec::new()
+    }
     /// Generates a private key, as a PKCS#8 document.
     fn generate_key(&self) -> Option<Vec<u8>>;
     /// Returns the owner's current credential.
@@ -62,6 +68,7 @@ pub struct FailoverState {
     program: watch::Receiver<Arc<Program>>,
     system: OnceLock<Box<dyn System>>,
     certified: Mutex<Option<(Version, Arc<CertifiedKey>)>>,
+    search: Mutex<address::Search>,
     sessions: Mutex<session::Sessions>,
     /// The store is not open yet, or there is none.
     lacks_store: AtomicBool,
@@ -77,6 +84,7 @@ impl FailoverState {
             program,
             system: OnceLock::new(),
             certified: Mutex::default(),
+            search: Mutex::default(),
             sessions: Mutex::default(),
             lacks_store: AtomicBool::default(),
             is_behind: AtomicBool::default(),
@@ -187,7 +195,6 @@ impl<'a, B: Backend> Failover<'a, B> {
     /// Answers a relayed request, if it is one of this module.
     pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
         match request {
-            [ASK_OFFER] => Some(self.offer().unwrap_or_default().into()),
             [SESSIONS, list @ ..] => {
                 let list = serde_json::from_slice(list).ok()?;
                 lock(&self.state.sessions).merge(self.service.now().time, list);
@@ -197,7 +204,7 @@ impl<'a, B: Backend> Failover<'a, B> {
         }
     }
 
-    fn offer(&self) -> Option<String> {
+    fn script_report(&self) -> Option<String> {
         self.state.system.get()?.offer()
     }
 
@@ -248,38 +255,5 @@ impl<'a, B: Backend> Failover<'a, B> {
             // Without it, the name keeps the certificates of the boards.
             let _ = self.store(Some(LocalCertificate {})).await;
         }
-    }
-
-    /// Returns the problem of an address that this board should take and cannot.
-    pub(crate) fn unusable_address(&self) -> Option<String> {
-        let host = ring_host(&self.state.program())?;
-        (self.offer()? == format!("{host} unusable")).then(|| {
-            format!(
-                "No board can take the ring's address {host}: another device has it, or it is not \
-                 in this network. Choose a free one with `roundel nodes --address ADDRESS`, and \
-                 enter it in your backup programs and drives."
-            )
-        })
-    }
-
-    /// Adds the alert of an address that has changed, or that this board cannot take.
-    pub(crate) fn add_alerts(&self, report: &mut Report) {
-        let program = self.state.program();
-        let lease = Lease::get(&program, "").filter(|_| Chosen::get(&program, "").is_none());
-        let changed = lease.and_then(|it| {
-            let text = format!(
-                "The router has changed the ring's address from {} to {}. Backup programs and \
-                 drives fail until you enter the new one in them. Then run `roundel nodes \
-                 --address auto`.",
-                it.previous?, it.address
-            );
-            // Each new address needs a notification of its own.
-            Some((format!("address {}", it.address), text))
-        });
-        let unusable = self.unusable_address().map(|it| ("address".into(), it));
-        let alert = |(key, text)| Alert::new(AlertKind::RingAddress, Subject::Ring, key, text);
-        report
-            .alerts
-            .extend(changed.into_iter().chain(unusable).map(alert));
     }
 }

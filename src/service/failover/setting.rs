@@ -9,6 +9,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
+use roundel_base::id::Id;
 use roundel_base::program::Program;
 
 use crate::setting::{Setting, Table};
@@ -21,22 +22,26 @@ pub(super) struct NoFailover {}
 #[derive(Serialize, Deserialize)]
 pub(super) struct LocalCertificate {}
 
-/// The owner's choice of the ring's address, which replaces the lease.
+/// The owner's choice of the ring's address, which replaces the automatic one.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Chosen {
     /// `None` if the ring is to have none.
     pub(super) host: Option<String>,
 }
 
-/// The address that the router has offered to two boards.
+/// The address that the ring has chosen.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Lease {
-    /// The DHCP client id in hex. It stays when the ring's id changes in a merge.
+pub(super) struct Automatic {
+    /// The DHCP client id with which an older release leases it, or `-` for none.
     pub(super) client: String,
     pub(super) address: Ipv4Addr,
     /// The address that clients may still have.
     pub(super) previous: Option<Ipv4Addr>,
 }
+
+/// The board that has last taken over the ring's name and address.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Holder(pub(super) Id);
 
 /// The ring's self-signed certificate. The type has no `Debug`, which keeps the key out of logs.
 #[derive(Serialize, Deserialize)]
@@ -63,12 +68,27 @@ impl Setting for Chosen {
     const TABLE: Table = Table::ADDRESS;
 }
 
-impl Setting for Lease {
+impl Setting for Automatic {
     const TABLE: Table = Table::LEASE;
 }
 
 impl Setting for Certificate {
     const TABLE: Table = Table::RING_CERTIFICATE;
+}
+
+impl Setting for Holder {
+    const TABLE: Table = Table::HOLDER;
+}
+
+impl Automatic {
+    pub(super) fn new(address: Ipv4Addr, previous: Option<Ipv4Addr>) -> Self {
+        let client = "-".to_owned();
+        Automatic {
+            client,
+            address,
+            previous,
+        }
+    }
 }
 
 impl Certificate {
@@ -83,6 +103,6 @@ impl Certificate {
 pub(super) fn ring_host(program: &Program) -> Option<String> {
     match Chosen::get(program, "") {
         Some(chosen) => chosen.host,
-        None => Lease::get(program, "").map(|it| it.address.to_string()),
+        None => Automatic::get(program, "").map(|it| it.address.to_string()),
     }
 }

@@ -1,18 +1,10 @@
 //! Directs the card's script that holds the ring's address, and issues the ring's certificate.
-//!
-//! The address is a second DHCP lease under one client id for all boards. A router may ignore that
-//! id, so the address is handed out only once two boards were offered the same.
-//!
-//! The script gets lines `MODE CLIENT ADDRESS`, where `-` stands for nothing. It drops the address
-//! when they stop, and reports `CLIENT ADDRESS`, `CLIENT own` or `ADDRESS unusable`.
 
-use std::net::Ipv4Addr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use tokio::sync::watch;
 
 use roundel_base::access::Access;
@@ -21,11 +13,10 @@ use roundel_base::pair::Front;
 use roundel_base::rng::RngExt;
 use roundel_base::sync::lock;
 use roundel_security::certificate::{self, Subject};
-use roundel_security::hex;
 use roundel_security::identity::Identity;
 
-use super::setting::{Certificate, Chosen, Lease, LocalCertificate, ring_host};
-use super::{ASK_OFFER, Failover, LOCAL_NAME, System};
+use super::setting::{Certificate, Holder, LocalCertificate, ring_host};
+use super::{BOARDS_MAX, Failover, LOCAL_NAME, OFF, System};
 use crate::setting::Setting;
 use crate::{Backend, Service, race};
 
@@ -62,15 +53,23 @@ pub async fn run<B: Backend>(
         state
             .is_behind
             .store(front == Front::Yielding, Ordering::Relaxed);
-        let order = failover.order(front, &overview);
-        let mut is_busy = system.direct(order.as_deref().unwrap_or("off - -")) && order.is_some();
-        let is_settled = now.since(last.1) >= SETTLE_TIME && overview.outdated.is_empty();
+        service.health().note_members(&overview);
+        let may_store = front == Front::Serving && overview.outdated.is_empty();
+        let is_settled = may_store && now.since(last.1) >= SETTLE_TIME;
+        let (order, found) = failover
+            .advance_address(front, &overview, is_settled)
+            .unzip();
+        let mut is_busy = system.direct(order.as_deref().unwrap_or(OFF)) && order.is_some();
+        // A store that fails is repeated in a later round.
         let work = async {
-            failover.share_sessions().await;
-            if front != Front::Other && is_settled {
-                failover.update_lease(&overview).await;
+            if may_store && failover.has_taken_over(&overview) {
+                let _ = failover.store(Some(Holder(overview.id))).await;
             }
-            if front == Front::Serving && is_settled {
+            failover.share_sessions().await;
+            if let Some(found @ Some(_)) = found {
+                let _ = failover.store(found).await;
+            }
+            if is_settled {
                 failover.update_certificate(system).await;
             }
         };
@@ -87,63 +86,16 @@ pub async fn run<B: Backend>(
     }
 }
 
-/// Returns the client id of a ring without a lease: type 0, which is no hardware address.
-fn new_client(overview: &Overview) -> Option<String> {
-    Some(format!(
-        "00{}",
-        hex::encode(&overview.cluster.as_ref()?.id.0)
-    ))
-}
-
 impl<B: Backend> Failover<'_, B> {
-    /// Returns the line for the script, if it has work.
-    fn order(&self, front: Front, overview: &Overview) -> Option<String> {
-        let program = self.state.program();
-        let (client, address) = match (Chosen::get(&program, ""), Lease::get(&program, "")) {
-            (Some(chosen), _) => ("-".to_owned(), chosen.host?.parse::<Ipv4Addr>().ok()?),
-            (None, Some(lease)) => (lease.client, lease.address),
-            (None, None) => {
-                let client = new_client(overview).filter(|_| overview.members.len() > 1)?;
-                return (self.offer()? != format!("{client} own"))
-                    .then(|| format!("probe {client} -"));
-            }
-        };
-        match front {
-            Front::Serving => Some(format!("serve {client} {address}")),
-            Front::Yielding if overview.cluster.is_some() => {
-                Some(format!("yield {client} {address}"))
-            }
-            _ => None,
-        }
-    }
-
-    async fn update_lease(&self, overview: &Overview) -> Option<()> {
-        let (program, offer) = (self.state.program(), self.offer()?);
-        let (client, address) = offer
-            .split_once(' ')
-            .filter(|_| Chosen::get(&program, "").is_none())?;
-        let (client, address) = (client.to_owned(), address.parse().ok()?);
-        let previous = match Lease::get(&program, "") {
-            Some(old) if old.client != client || old.address == address => return None,
-            Some(old) => old
-                .previous
-                .filter(|it| *it != address)
-                .or(Some(old.address)),
-            None => {
-                let offers = self
-                    .ask_members(overview, Bytes::from_static(&[ASK_OFFER]))
-                    .await;
-                offers.iter().find(|it| **it == offer)?;
-                None
-            }
-        };
-        self.store(Some(Lease {
-            client,
-            address,
-            previous,
-        }))
-        .await
-        .ok()
+    /// Returns whether this board serves in place of one that would take the name and address back.
+    fn has_taken_over(&self, overview: &Overview) -> bool {
+        let (program, members) = (self.state.program(), overview.members.iter());
+        let holder = Holder::get(&program, "").map(|it| it.0);
+        let first = members
+            .map(|it| it.id)
+            .min_by_key(|id| (holder != Some(*id), *id));
+        let is_used = self.state.has_mdns() || ring_host(&program).is_some();
+        is_used && overview.members.len() <= BOARDS_MAX && first != Some(overview.id)
     }
 
     /// Issues a certificate if there is none for the ring's address and cluster key.

@@ -11,6 +11,11 @@ struct Dependency {
     reason: &'static str,
 }
 
+const ROUTER: Dependency = Dependency {
+    effects: &[AlertKind::BoardOffline, AlertKind::BackupsStopped],
+    is_cause: |_, it| it.key == super::NO_ROUTER_KEY,
+    reason: "Solve this first, because it can separate the boards",
+};
 const FREEING: Dependency = Dependency {
     effects: &[AlertKind::RingFull, AlertKind::RoomLow, AlertKind::DiskFull],
     is_cause: blocks_freeing,
@@ -36,7 +41,12 @@ fn blocks_freeing(report: &Report, alert: &Alert) -> bool {
 
 impl Alert {
     fn stops_backups(&self) -> bool {
-        let keys = [super::outage::KEY, "FilesOffline", "FilesDamaged"];
+        let keys = [
+            super::outage::KEY,
+            super::NO_ROUTER_KEY,
+            "FilesOffline",
+            "FilesDamaged",
+        ];
         matches!(self.kind, AlertKind::RingAddress | AlertKind::RingFull)
             || keys.contains(&self.key.as_str())
     }
@@ -57,7 +67,7 @@ impl Dependency {
 
 /// Puts the text of each cause between the fact and the remedy of its effects.
 pub(super) fn link(report: &mut Report) {
-    for dependency in [FREEING, BACKUPS] {
+    for dependency in [ROUTER, FREEING, BACKUPS] {
         let Some(cause) = dependency.cause(report).cloned() else {
             continue;
         };

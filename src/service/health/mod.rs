@@ -8,6 +8,7 @@
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
 //! | `cause` | problems that another one causes or blocks |
+//! | `network` | a board that keeps dropping out, and a silent router |
 //! | `clock` | no board knows the time |
 //! | `room` | when the room for files is low |
 //! | `survey` | asks the other boards for their room, and for what they have refused |
@@ -19,6 +20,7 @@ mod board;
 mod cause;
 mod clock;
 mod data;
+mod network;
 mod outage;
 mod report;
 mod room;
@@ -42,6 +44,7 @@ use roundel_base::time::Time;
 pub(crate) use alert::{Alert, AlertKind, Severity, Subject};
 pub(crate) use board::{OUTAGE, name_of, prefix_of, unwritable_voters};
 pub(crate) use data::{describe_finding, outage_remedy, replicated};
+pub(crate) use network::NO_ROUTER_KEY;
 pub(crate) use outage::reassurance;
 pub(crate) use report::{Report, VERDICTS, problems, room_mib, verdict};
 pub(crate) use text::{describe_problem, unplug_caveat, unplug_reason};
@@ -55,6 +58,7 @@ pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
 #[derive(Default)]
 pub(crate) struct HealthState {
     room: room::Room,
+    arrivals: network::Arrivals,
     /// The start of the last survey, and whether each member was online then.
     surveyed: Option<(Time, Vec<bool>)>,
     /// The ids of the expiring tokens that clients have used, and whether each was refused.
@@ -140,6 +144,13 @@ impl<'a, B: Backend> Health<'a, B> {
         reply
     }
 
+    /// Records which members have come online.
+    pub(crate) fn note_members(&self, overview: &Overview) {
+        self.state()
+            .arrivals
+            .note(self.service.now().time, &overview.members);
+    }
+
     /// Returns the problems of this board's system, which the other boards repeat.
     fn own_problems(&self, overview: &Overview) -> Vec<String> {
         let env = self.service.env();
@@ -168,6 +179,7 @@ impl<'a, B: Backend> Health<'a, B> {
         outage::add_alerts(&mut report);
         waiting::add_alerts(&mut report, &self.state().waiting);
         service.failover().add_alerts(&mut report);
+        network::add_alerts(&mut report, &self.state().arrivals, service.now().time);
         report.alerts.extend(self.clock_alert());
         add_room(&mut report, service.histories().room_advice());
         service.sites().add_alerts(&mut report);

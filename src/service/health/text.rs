@@ -2,9 +2,10 @@
 //!
 //! Call errors carry their own text, since boards send them to each other.
 
-use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
+use roundel_base::call::{HealthProblem, Overview, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;
 use roundel_base::integrity::Finding;
+use roundel_base::pair::COUNTER_ROUTER_MISSES;
 use roundel_base::text::counted;
 
 use super::data;
@@ -323,7 +324,19 @@ pub(crate) fn unplug_reason(risk: Option<&Risk>) -> String {
 }
 
 /// Returns which service stops without this board, even though no data is lost.
-pub(crate) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
+pub(crate) fn unplug_caveat(overview: &Overview) -> Option<String> {
+    let files = super::report::counter(overview, COUNTER_ROUTER_MISSES).map(
+        |_| "backups stop unless you shut it down first, because no router answers the boards",
+    );
+    let all = Vec::from_iter(
+        files
+            .into_iter()
+            .chain(voter_caveat(&overview.id, &overview.strong)),
+    );
+    (!all.is_empty()).then(|| all.join(", and "))
+}
+
+fn voter_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
     let is_needed = strong.voters.len() == 2 && strong.voters[0] == *board;
     is_needed.then_some("strong keys and locks stop without it, because it is the tie-breaker")
 }
@@ -381,7 +394,7 @@ mod tests {
                 voters: ids[..count].to_vec(),
                 ..VotersView::default()
             };
-            ids.map(|id| unplug_caveat(&id, &strong).is_some())
+            ids.map(|id| voter_caveat(&id, &strong).is_some())
         };
         assert_eq!(warned(0), [false; 3]);
         assert_eq!(warned(2), [true, false, false]);

@@ -394,7 +394,7 @@ pub(super) struct StatsRow<'a> {
     safe_to_unplug: bool,
     unplug_reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    unplug_caveat: Option<&'static str>,
+    unplug_caveat: Option<String>,
     problems: Vec<String>,
     store: &'a str,
     counters: BTreeMap<&'static str, u64>,
@@ -447,7 +447,7 @@ impl<'a> StatsRow<'a> {
             replicated: health::replicated(health),
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: health::unplug_reason(health.risk.as_ref()),
-            unplug_caveat: health::unplug_caveat(&overview.id, &overview.strong),
+            unplug_caveat: health::unplug_caveat(overview),
             problems: health::problems(overview),
             store: &health.store,
             counters: overview.counters.iter().copied().collect(),

@@ -23,6 +23,7 @@ impl Table {
     pub(crate) const SHARE_SALT: Table = Table(Kind::Token, program::SHARE_SALT);
     pub(crate) const NO_FAILOVER: Table = Table(Kind::Token, roundel_base::pair::NO_FAILOVER);
     pub(crate) const ADDRESS: Table = Table(Kind::Token, "token//address");
+    pub(crate) const HOLDER: Table = Table(Kind::Token, roundel_base::pair::HOLDER);
     pub(crate) const LEASE: Table = Table(Kind::Token, "token//lease");
     pub(crate) const RING_CERTIFICATE: Table = Table(Kind::Token, "token//ring-certificate");
     pub(crate) const LOCAL_CERTIFICATE: Table = Table(Kind::Token, "token//local-certificate");

@@ -148,7 +148,7 @@ fn voters(strong: &VotersView, members: &[MemberView]) -> String {
 
 fn unplug(overview: &Overview) -> String {
     match &overview.health.risk {
-        None => health::unplug_caveat(&overview.id, &overview.strong)
+        None => health::unplug_caveat(overview)
             .map_or("yes".to_owned(), |caveat| format!("yes, but {caveat}")),
         risk => format!("no: {}", health::unplug_reason(risk.as_ref())),
     }

@@ -22,7 +22,7 @@
 //! | `rescue` | if both boards have written alone, a file beats its removal |
 //! | `claim` | claims and locks in memory, while strong keys have no quorum |
 //!
-//! A pair whose boards work sends and stores nothing here, and has no timer.
+//! A pair whose boards work stores nothing here, has no timer, and only tests its router.
 
 mod claim;
 mod rescue;
@@ -39,7 +39,7 @@ use crate::session::VERSION_FLOORS;
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::pair::{MarkCause, NO_FAILOVER, PairState, PairStatus};
+use roundel_base::pair::{HOLDER, MarkCause, NO_FAILOVER, PairState, PairStatus};
 use roundel_base::program::{Namespace, Program};
 use roundel_base::rng::RngExt;
 use roundel_base::store::StoreId;
@@ -79,6 +79,8 @@ pub(super) struct Pair {
     is_rejoining: bool,
     /// The owner has switched the mark off.
     is_off: bool,
+    /// The board that has last taken over the ring's name and address.
+    holder: Option<Id>,
     /// Since this board started, the peer has greeted it with a cluster key that it lacks.
     has_seen_foreign_key: bool,
     stored: stored::Stored,
@@ -156,6 +158,8 @@ impl Pair {
 
     pub(super) fn on_program(&mut self, cx: &mut Context, program: &Program) {
         self.is_off = program.get(Namespace::Setting, NO_FAILOVER).is_some();
+        let holder = program.get(Namespace::Setting, HOLDER);
+        self.holder = holder.and_then(|it| it.0.text.trim_matches('"').parse().ok());
         self.advance(cx);
     }
 

@@ -214,6 +214,9 @@ impl Pair {
     pub(in crate::board) fn counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
         Some(match cx.pair.state {
             _ if self.stored.is_locked_out => (pair::COUNTER_LOCKED_OUT, 1),
+            PairState::Ordinary if self.is_paired && !self.watch.can_judge() => {
+                (pair::COUNTER_ROUTER_MISSES, self.watch.misses)
+            }
             PairState::Ordinary => return None,
             PairState::Deciding => (pair::COUNTER_DECIDING, 1),
             PairState::Comparing => (pair::COUNTER_COMPARING, 1),
@@ -222,19 +225,25 @@ impl Pair {
         })
     }
 
-    /// Elects the board for the ring's name and address: the survivor of two, or else the lowest id
-    /// among the best kind of online member.
+    /// Elects the board for the ring's name and address: the survivor of two, or else the best kind
+    /// of online member. Among those, the last holder comes first, and then the lowest id.
     pub(in crate::board) fn front(&self, cx: &Context) -> Front {
         let roster = cx.roster.iter().filter(|_| cx.phase == Phase::Joined);
         let online = roster
             .flat_map(|it| it.members())
             .filter(|it| cx.is_online(&it.id));
+        // An older release elects the lowest id, and all boards must agree.
+        let knows_holder = |id: &Id| cx.lists_protocol(id, crate::session::VERSION_HOLDER);
+        let holder = self
+            .holder
+            .filter(|_| cx.online_peers().iter().all(knows_holder));
         let best = online.min_by_key(|it| {
             let status = self.statuses.of(cx, &it.id);
             (
                 status.map_or(it.id == cx.me && self.is_stopping, |it| it.has_resigned),
                 it.standing != Standing::Member,
                 cx.data.unwritable.contains(&it.id),
+                holder != Some(it.id),
                 it.id,
             )
         });
@@ -244,7 +253,9 @@ impl Pair {
             return Front::Other;
         }
         let has_majority = cx.storage_members().count() > 2 * cx.offline_storage_peers().len();
+        let is_taking_over = cx.pair.lone.is_some() && self.is_paired && self.watch.has_own_link();
         match cx.marked_survivor().is_some()
+            || is_taking_over
             || (elected.is_some() && has_majority && !cx.is_behind())
         {
             true => Front::Serving,

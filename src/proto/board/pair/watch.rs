@@ -19,6 +19,10 @@ const CUT_OFF_TIME: Duration = Duration::from_secs(4);
 const DEAD_TIME: Duration = Duration::from_secs(15);
 /// The interval at which the routing table is read, which sends nothing.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// While the peer answers, the router is probed at this interval, so that the owner can be warned.
+const TEST_INTERVAL: Duration = Duration::from_secs(60);
+/// The same after a probe without an answer.
+const RETEST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The meaning of the peer's silence so far.
 pub(super) enum Verdict {
@@ -36,6 +40,9 @@ pub(in crate::board) struct Watch {
     /// The gateway that the peer has last reported.
     peer_gateway: Option<IpAddr>,
     asked: Option<Time>,
+    probed: Option<Time>,
+    /// The probes in a row that the router has not answered.
+    pub(super) misses: u64,
     /// The query that the driver has yet to take.
     pub(in crate::board) query: Option<RouterQuery>,
 }
@@ -54,6 +61,10 @@ impl Watch {
 
     pub(in crate::board) fn on_reply(&mut self, now: Time, reply: RouterReply) {
         self.gateway = reply.gateway;
+        self.misses = match reply.has_answered || !self.has_router() {
+            true => 0,
+            false => self.misses + u64::from(self.probed == self.asked),
+        };
         if reply.has_answered && self.has_router() {
             self.router_heard = now;
         }
@@ -62,6 +73,16 @@ impl Watch {
     /// Returns whether both boards have the same router.
     pub(super) fn has_router(&self) -> bool {
         self.gateway.is_some() && self.gateway == self.peer_gateway
+    }
+
+    /// Returns whether the router would show that a silent peer is dead.
+    pub(super) fn can_judge(&self) -> bool {
+        self.has_router() && self.misses == 0
+    }
+
+    /// Returns whether the router has answered while the peer was silent.
+    pub(super) fn has_own_link(&self) -> bool {
+        self.router_heard.since(self.peer_heard) >= PROBE_INTERVAL
     }
 
     pub(super) fn is_silent(&self, now: Time) -> bool {
@@ -78,7 +99,14 @@ impl Watch {
     ) -> Verdict {
         let now = cx.now.time;
         self.peer_gateway = reported.unwrap_or(self.peer_gateway);
-        let is_probe = is_paired && self.is_silent(now) && self.peer_gateway.is_some();
+        let pause = if self.misses == 0 {
+            TEST_INTERVAL
+        } else {
+            RETEST_INTERVAL
+        };
+        let is_test_due = self.probed.is_none_or(|at| now.since(at) >= pause);
+        let is_probe =
+            is_paired && (self.is_silent(now) || is_test_due) && self.peer_gateway.is_some();
         let is_urgent = is_probe || (reported.is_some() && self.gateway != self.peer_gateway);
         let interval = if is_urgent {
             PROBE_INTERVAL
@@ -89,6 +117,7 @@ impl Watch {
             let address = cx.roster_contact(&peer).map(|it| it.endpoint.ip());
             self.query = address.map(|peer| RouterQuery { peer, is_probe });
             self.asked = Some(now);
+            self.probed = self.asked.filter(|_| is_probe).or(self.probed);
         }
         let is_unreachable = !cx.is_online(&peer) && !cx.is_linked(&peer);
         if now.since(self.peer_heard.max(self.router_heard)) >= CUT_OFF_TIME

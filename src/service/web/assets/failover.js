@@ -21,8 +21,7 @@ import * as owner from './owner.js';
 const REFRESH_MS = 3000;
 /** @type {Record<string, string>} */
 const WITHOUT_ADDRESS = {
-  pending: 'It gets one from your router once it has two boards.',
-  refused: 'Your router gives it none, so enter one.',
+  pending: 'It chooses one once it has two boards and a router.',
   manual: 'If you have a name or an address that moves between the boards, enter it.',
 };
 /** @type {?Failover} */
@@ -74,7 +73,7 @@ export function change() {
   edit({
     title: 'When a board fails',
     fields: [{ name: 'address', label: 'The ring’s address', value: chosen, isOptional: true,
-      hint: 'Leave this empty to use the one from your router. Otherwise enter one of your network that no device has, and that the router does not hand out. After a change, enter it in your backup programs and drives too.' },
+      hint: 'Leave this empty to let the ring choose one. Otherwise enter one of your network that no device has, and that the router does not hand out. After a change, enter it in your backup programs and drives too.' },
     { name: 'on', label: 'One board of two', value: String(state?.on), options: [['true', 'Carries on alone'], ['false', 'Waits for the other']] },
     { name: 'local', label: 'Certificate for roundel.local', value: String(state?.local), when: () => Boolean(state?.name),
       options: [['true', 'The same on all boards'], ['false', 'Each board’s own']] }],

@@ -26,14 +26,27 @@ pub(super) fn forget(home: &mut Home, at: usize, other: usize) {
 }
 
 #[test]
-fn healthy_pair_probes_no_router_and_stores_nothing() {
+fn healthy_pair_probes_the_router_once_a_minute_and_stores_nothing() {
     let mut home = with_file(0);
     home.wait(300);
     let counts = |it: &World| (it.commits, it.sent[&INTEGRITY_FRAME]);
     let before = counts(&home.world);
     home.wait(300);
     assert_eq!(counts(&home.world), before);
-    assert!(home.world.nodes.iter().all(|it| it.router_probes == 0));
+    assert!(home.world.nodes.iter().all(|it| it.router_probes <= 11));
+}
+
+#[test]
+fn silent_or_missing_router_is_known_before_a_board_dies() {
+    let mut home = with_file(0);
+    for (reaches_router, expected) in [(Some(false), Some(3)), (Some(true), None), (None, Some(0))]
+    {
+        home.world.nodes[0].reaches_router = reaches_router;
+        home.wait(90);
+        let mut counters = home.world.overview(0).counters.into_iter();
+        let misses = counters.find(|it| it.0 == roundel_base::pair::COUNTER_ROUTER_MISSES);
+        assert_eq!(misses.map(|it| it.1.min(3)), expected);
+    }
 }
 
 #[test]
