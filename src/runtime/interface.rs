@@ -156,14 +156,23 @@ impl Interface {
     }
 
     /// Returns the interface's links: one per multicast group, with the address to use. An address
-    /// from `current` stays in use while the interface has it.
+    /// from `current` stays in use while the interface has it, unless a lease supersedes it.
     pub fn links(
         &self,
         ipv6: bool,
         current: impl Fn(&LinkKey) -> Option<IpAddr>,
     ) -> Vec<(LinkKey, IpAddr)> {
         let mut links: BTreeMap<LinkKey, IpAddr> = BTreeMap::new();
-        for prefix in &self.addresses {
+        let is_fallback = |it: &Prefix| matches!(it.address, IpAddr::V4(v4) if v4.is_link_local());
+        let has_lease = self
+            .addresses
+            .iter()
+            .any(|it| it.address.is_ipv4() && !is_fallback(it));
+        for prefix in self
+            .addresses
+            .iter()
+            .filter(|it| !(has_lease && is_fallback(it)))
+        {
             // Loopback has no IPv6 multicast of its own.
             if prefix.address.is_ipv6() && (!ipv6 || self.loopback) {
                 continue;

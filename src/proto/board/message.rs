@@ -2,7 +2,7 @@
 
 use super::Board;
 use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
-use super::context::{CallPurpose, DataEvent, PeerPage};
+use super::context::{CallPurpose, DataEvent, PeerPage, Phase};
 use super::link::is_routable;
 use roundel_base::call::{CallError, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
@@ -384,6 +384,16 @@ impl Board {
 
     /// Fails everything that waits for an unreachable board.
     pub(super) fn on_peer_failed(&mut self, peer: &Id) {
+        self.abort_exchanges(peer, false);
+    }
+
+    /// Like [`Board::on_peer_failed`], but the reads and writes of clients get a new link.
+    pub(super) fn on_link_lost(&mut self, peer: &Id) {
+        let may_resend = self.cx.phase == Phase::Joined && self.cx.is_online(peer);
+        self.abort_exchanges(peer, may_resend);
+    }
+
+    fn abort_exchanges(&mut self, peer: &Id, may_resend: bool) {
         self.member.hint_failed(&mut self.cx, Some(peer));
         for call in self.calls.pending_to(peer) {
             let finished = self.calls.abort(call);
@@ -391,7 +401,7 @@ impl Board {
         }
         self.repair.fail_comparisons(&mut self.cx, peer);
         self.repair.on_handoff_peer_failed(&mut self.cx, peer);
-        self.bucket.on_peer_failed(&mut self.cx, peer);
+        self.bucket.on_peer_failed(&mut self.cx, peer, may_resend);
         self.strong.handle_offline(&mut self.cx, peer);
         self.program.on_peer_failed(&mut self.cx, peer);
         self.files.on_peer_failed(&mut self.cx, peer);

@@ -23,6 +23,7 @@ impl Board {
             }
             Notice::Unsent { to, reply } => self.handle_message(to, *reply),
             Notice::Unreachable(id) => self.on_peer_failed(&id),
+            Notice::LinkLost(id) => self.on_link_lost(&id),
             Notice::ConnectFailed(remote) => self.member.on_connect_failed(&mut self.cx, remote),
             Notice::LinkClosed(id) => {
                 self.on_code_link_closed(id);

@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// Enough for an operation during which its coordinator and two replicas change their addresses.
+const RESENDS_MAX: u32 = 4;
+
 impl Bucket {
     pub(in crate::board) fn on_local_read(
         &mut self,
@@ -329,8 +332,14 @@ impl Bucket {
         }
     }
 
-    /// Lets every operation that waits for an unreachable board continue without it.
-    pub(in crate::board) fn on_peer_failed(&mut self, cx: &mut Context, peer: &Id) {
+    /// Lets every operation that waits for an unreachable board continue without it. With
+    /// `may_resend`, one that a client waits for is first sent again, which is idempotent.
+    pub(in crate::board) fn on_peer_failed(
+        &mut self,
+        cx: &mut Context,
+        peer: &Id,
+        may_resend: bool,
+    ) {
         let affected: Vec<u64> = self
             .operations
             .running
@@ -347,7 +356,25 @@ impl Bucket {
                 continue;
             };
             let key = operation.key.clone();
+            let replicas = cx.view().map(|it| it.target(&key.point()));
+            let is_resent = may_resend
+                && operation.call.is_some()
+                && operation.retries < RESENDS_MAX
+                && replicas.is_some_and(|it| it.contains(peer));
+            if is_resent {
+                operation.retries += 1;
+            }
             match &mut operation.step {
+                Step::Reading(_) if is_resent => self.send_reads(cx, id, &key, vec![*peer]),
+                Step::Writing(writing) if is_resent => {
+                    let target = WriteTarget {
+                        to: *peer,
+                        hint: false,
+                        patient: false,
+                    };
+                    let item = writing.item.clone();
+                    self.send_writes(cx, id, &item, vec![target]);
+                }
                 Step::Reading(read) => {
                     let more = read.failed(peer);
                     self.send_reads(cx, id, &key, more);

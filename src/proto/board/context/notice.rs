@@ -67,6 +67,8 @@ pub(in crate::board) enum Notice {
     CallBackAgain(Id),
     /// The board cannot be reached.
     Unreachable(Id),
+    /// The last link to the board has closed. A new one may succeed, as after a change of address.
+    LinkLost(Id),
     /// A link to this address failed, and no particular board was expected there.
     ConnectFailed(SocketAddr),
     /// A link was closed.

@@ -404,7 +404,10 @@ impl Links {
         let replaced = self.links.values().any(|l| l.wanted == Some(peer));
         if !cx.is_linked(&peer) && !replaced {
             self.waiting.remove(&peer);
-            cx.notify(Notice::Unreachable(peer));
+            cx.notify(match link.state {
+                State::Up(_) => Notice::LinkLost(peer),
+                _ => Notice::Unreachable(peer),
+            });
         }
     }
 

@@ -96,7 +96,10 @@ impl Links {
         let id = contact.id;
         if link.0 & LinkId::INCOMING != 0 {
             let is_elsewhere = remote.ip() != contact.endpoint.ip();
-            if is_elsewhere && cx.is_member(&id) && !cx.has_reached(&id) {
+            if !is_elsewhere {
+                // The announced address works. The other one may have ended with a restart.
+                self.routes.overrides.remove(&id);
+            } else if cx.is_member(&id) && !cx.has_reached(&id) {
                 self.call_back(cx, &id);
             }
             return;

@@ -90,6 +90,7 @@ impl Pair {
     pub(in crate::board) fn on_reachable(&mut self, cx: &mut Context, id: &Id) {
         if cx.is_linked(id) {
             self.stored.set_locked_out(cx, false);
+            self.watch.ask_again();
         }
         self.advance(cx);
         if self.peer.is_some() && cx.is_member(id) {

@@ -55,6 +55,13 @@ impl Watch {
         }
     }
 
+    /// Asks again at once, because the network may be back.
+    pub(super) fn ask_again(&mut self) {
+        if !self.can_judge() {
+            (self.asked, self.probed) = (None, None);
+        }
+    }
+
     pub(super) fn hear_peer(&mut self, now: Time) {
         self.peer_heard = now;
     }
@@ -63,7 +70,7 @@ impl Watch {
         self.gateway = reply.gateway;
         self.misses = match reply.has_answered || !self.has_router() {
             true => 0,
-            false => self.misses + u64::from(self.probed == self.asked),
+            false => self.misses + u64::from(self.probed.is_some() && self.probed == self.asked),
         };
         if reply.has_answered && self.has_router() {
             self.router_heard = now;

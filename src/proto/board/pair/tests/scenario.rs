@@ -507,3 +507,34 @@ fn pruned_file_returns_that_was_written_just_before_the_boards_parted() {
         assert_eq!(found, [Ok(1), Ok(2), Ok(3)], "case {case}");
     }
 }
+
+#[test]
+fn board_takes_over_soon_after_both_have_lost_their_route() {
+    let mut home = with_file(0);
+    home.unplug(0);
+    (0..2).for_each(|at| home.world.nodes[at].reaches_router = None);
+    home.wait(10);
+    home.reunite();
+    home.world.kill(1);
+    home.wait(17);
+    assert_serves(&mut home, 0);
+}
+
+#[test]
+fn put_in_flight_survives_a_change_of_address() {
+    for at in [0, 1] {
+        let mut home = with_file(0);
+        let put = Call::Put {
+            key: roundel_base::item::Key::new("lamp").unwrap(),
+            value: roundel_base::item::Value::Json("1".into()),
+            consistency: roundel_base::call::Consistency::Quorum,
+        };
+        let (call, endpoint) = (home.world.call(0, put), home.world.nodes[at].endpoint);
+        home.world.with_board(at, |board, now| {
+            board.cx.settings.endpoint.set_port(1);
+            board.handle_endpoint(now, endpoint);
+        });
+        home.wait(1);
+        home.world.reply(call).unwrap().unwrap();
+    }
+}
