@@ -58,6 +58,8 @@ impl Node {
         tokio::spawn(async move { service.raise_event(name, board, 0).await });
         if let Event::NodeUp(_) = event {
             self.service.failover_state().on_member_online();
+        } else if let Event::NodeDown(_) = event {
+            self.service.failover_state().on_member_offline();
         }
         match event {
             Event::ClonedCard {

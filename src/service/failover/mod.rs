@@ -167,6 +167,11 @@ impl FailoverState {
         }
     }
 
+    /// Handles a member that has gone offline.
+    pub fn on_member_offline(&self) {
+        self.changed.notify_one();
+    }
+
     /// Handles a member that has come online.
     pub fn on_member_online(&self) {
         lock(&self.sessions).on_member_online();

@@ -24,6 +24,8 @@ use crate::{Backend, Service, race};
 const PERIOD: Duration = Duration::from_secs(2);
 /// A board that has just started or joined may not have the ring's settings yet.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// A board that has just returned may serve for less than this, until it has met the holder.
+const TAKEOVER_TIME: Duration = Duration::from_secs(1);
 
 /// Runs the upkeep. It has no timer while this board neither holds nor seeks an address.
 pub async fn run<B: Backend>(
@@ -38,6 +40,7 @@ pub async fn run<B: Backend>(
         state.program.clone(),
     );
     let mut last = (Front::default(), service.now().time);
+    let mut taken_over = None;
     loop {
         let (front, now) = (*fronts.borrow_and_update(), service.now().time);
         if front != last.0 {
@@ -60,9 +63,12 @@ pub async fn run<B: Backend>(
             .advance_address(front, &overview, is_settled)
             .unzip();
         let mut is_busy = system.direct(order.as_deref().unwrap_or(OFF)) && order.is_some();
+        taken_over =
+            (may_store && failover.has_taken_over(&overview)).then(|| taken_over.unwrap_or(now));
+        is_busy |= taken_over.is_some();
         // A store that fails is repeated in a later round.
         let work = async {
-            if may_store && failover.has_taken_over(&overview) {
+            if taken_over.is_some_and(|since| now.since(since) >= TAKEOVER_TIME) {
                 let _ = failover.store(Some(Holder(overview.id))).await;
             }
             failover.share_sessions().await;

@@ -144,7 +144,7 @@ impl<'a, B: Backend> Health<'a, B> {
         reply
     }
 
-    /// Records which members have come online.
+    /// Records which members are online.
     pub(crate) fn note_members(&self, overview: &Overview) {
         self.state()
             .arrivals

@@ -19,48 +19,51 @@ const RETURNS_MAX: usize = 4;
 const WINDOW: Duration = Duration::from_secs(3_600);
 /// The report ends once the board has stayed for this long.
 const STEADY_TIME: Duration = Duration::from_secs(15 * 60);
-/// Two overviews differ by less than this in the time of one return.
-const TOLERANCE: Duration = Duration::from_secs(2);
 /// The router is reported after this many probes in a row without an answer.
 const MISSES_MAX: u64 = 3;
 const SILENT_ROUTER: &str = "The router does not answer the boards. If one of the two dies now, \
     the other cannot take over by itself, and backups stop. Check that the router is on, and that \
     its firewall allows ping from your own network.";
 
-/// For each other member: its count of starts, and the last times at which it came online since.
+/// The returns of one member since its last start.
 #[derive(Default)]
-pub(super) struct Arrivals(BTreeMap<Id, (u64, VecDeque<Time>)>);
+struct Returns {
+    boot: u64,
+    is_offline: bool,
+    /// At most [`RETURNS_MAX`], oldest first.
+    times: VecDeque<Time>,
+}
+
+/// The returns of each member.
+#[derive(Default)]
+pub(super) struct Arrivals(BTreeMap<Id, Returns>);
 
 impl Arrivals {
     pub(super) fn note(&mut self, now: Time, members: &[MemberView]) {
-        self.0.retain(|id, it| {
-            members
-                .iter()
-                .any(|member| (member.id, member.boot) == (*id, it.0))
-        });
-        for member in members.iter().filter(|it| it.alive) {
-            let (_, times) = self
-                .0
-                .entry(member.id)
-                .or_insert((member.boot, VecDeque::new()));
-            if times
-                .back()
-                .is_none_or(|last| now.since(*last) > member.for_time + TOLERANCE)
-            {
-                times.push_back(now);
+        let mut before = std::mem::take(&mut self.0);
+        for member in members {
+            let known = before
+                .remove(&member.id)
+                .filter(|it| it.boot == member.boot);
+            if known.is_none() && !member.alive {
+                continue;
             }
-            if times.len() > RETURNS_MAX + 1 {
-                times.pop_front();
+            let mut returns = known.unwrap_or_default();
+            if returns.is_offline && member.alive {
+                returns.times.push_back(now);
             }
+            if returns.times.len() > RETURNS_MAX {
+                returns.times.pop_front();
+            }
+            (returns.boot, returns.is_offline) = (member.boot, !member.alive);
+            self.0.insert(member.id, returns);
         }
     }
 
     fn is_unstable(&self, now: Time, id: &Id) -> bool {
-        // The first arrival may be the board's start.
-        self.0.get(id).is_some_and(|(_, times)| {
-            times
-                .get(RETURNS_MAX)
-                .is_some_and(|last| now.since(*last) < STEADY_TIME && last.since(times[1]) < WINDOW)
+        self.0.get(id).is_some_and(|Returns { times, .. }| {
+            let last = times.get(RETURNS_MAX - 1);
+            last.is_some_and(|it| now.since(*it) < STEADY_TIME && it.since(times[0]) < WINDOW)
         })
     }
 

@@ -10,7 +10,8 @@ use roundel_base::pair::FailoverChange;
 use super::{Args, Method, Outcome, Param, Run, Scope, Takes, unexpected_reply};
 use crate::{Environment, Failure};
 
-const RESULT: &str = "{on, state, synced_ms, address, source, name, local, fingerprint}";
+const RESULT: &str =
+    "{on, state, synced_ms, incomplete, address, source, name, local, fingerprint}";
 
 /// The methods for failover.
 pub(super) const METHODS: &[Method] = &[
