@@ -1,6 +1,7 @@
 //! Disks of unequal size, a disk without inodes, and the syncs of a group of blocks.
 
 use std::fs::{self, File};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -31,6 +32,56 @@ fn wait_for_status(board: &Daemon, texts: &[&str]) {
     });
 }
 
+/// Leaves [`FREE_BYTES`] on a card, and returns the file that takes the rest.
+fn fill(card: &Card) -> PathBuf {
+    let ballast = card.path().join("ballast");
+    let free_bytes = statvfs(&card.path()).map(|it| it.blocks_available() * it.fragment_size());
+    let length = (free_bytes.unwrap() - FREE_BYTES) as i64;
+    fallocate(
+        File::create(&ballast).unwrap(),
+        FallocateFlags::empty(),
+        0,
+        length,
+    )
+    .unwrap();
+    ballast
+}
+
+#[test]
+fn full_board_that_is_left_alone_names_its_missing_files_and_the_offline_board_first() {
+    isolated(|| {
+        let (mut ring, mut model) = (Ring::form(2, 1_024), FileModel::default());
+        create_bucket(ring.boards[0].client());
+        ring.crash(&[1]);
+        wait_for_status(&ring.boards[0], &["Backups have stopped"]);
+        assert_eq!(
+            upload(&mut model, &ring.boards[0], 0, 60),
+            Outcome::Acknowledged
+        );
+        fill(&ring.cards[1]);
+        ring.restart(&[1]);
+        wait_for_status(
+            &ring.boards[1],
+            &["has no room for more files, so uploads fail or lack a replica. Remove files"],
+        );
+        ring.crash(&[0]);
+        let blocked = "lack a replica. Removing files frees no space until this is solved: board-0";
+        wait_for_status(&ring.boards[1], &[blocked, "Backups have stopped"]);
+        let (_, text) = run_cli(&ring.boards[1], &["nodes", "--carry-on", "--yes"]);
+        assert!(text.contains("has all of 1 file."), "{text}");
+        let film = ring.cards[1].path().join("film");
+        fs::write(&film, vec![1; 20 << 20]).unwrap();
+        let (_, text) = run_cli(
+            &ring.boards[1],
+            &["cp", film.to_str().unwrap(), "ring:films/"],
+        );
+        assert!(
+            text.contains("frees no space until this is solved"),
+            "{text}"
+        );
+    });
+}
+
 #[test]
 fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
     const BLOCKS: usize = 60;
@@ -48,16 +99,7 @@ fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
             removed.map_err(|error| error.to_string())
         });
         ring.cards[2] = Card::new(1_024);
-        let (ballast, disk) = (ring.cards[2].path().join("ballast"), ring.cards[2].path());
-        let free_bytes = statvfs(&disk).map(|it| it.blocks_available() * it.fragment_size());
-        let length = (free_bytes.unwrap() - FREE_BYTES) as i64;
-        fallocate(
-            File::create(&ballast).unwrap(),
-            FallocateFlags::empty(),
-            0,
-            length,
-        )
-        .unwrap();
+        let ballast = fill(&ring.cards[2]);
         ring.restart(&[2]);
 
         let small = &ring.boards[2];

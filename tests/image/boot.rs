@@ -139,12 +139,7 @@ impl Dhcp {
         command
             .args(["--no-daemon", "--conf-file=/dev/null", "--interface=br0"])
             .args(options)
-            .args([
-                "--bind-interfaces",
-                "--dhcp-authoritative",
-                "--no-ping",
-                "--user=root",
-            ])
+            .args(["--bind-interfaces", "--dhcp-authoritative", "--user=root"])
             .arg(format!(
                 "--dhcp-range=10.77.{third}.1,10.77.{third}.250,255.255.0.0,1h"
             ))

@@ -1,4 +1,4 @@
-//! Two cards move the ring's address, which is a second lease or the owner's choice.
+//! Two cards move the ring's address, which is their own choice or the owner's.
 
 use std::time::Instant;
 
@@ -26,6 +26,7 @@ fn assert_address_moves(router: fn(&Lab) -> Dhcp, address_of: fn(&mut Guest<'_>)
     for guest in &mut guests {
         guest.wait_ready();
         guest.wait_address(boot::is_leased);
+        assert!(!guest.shell("dmesg").contains("no DHCP server answered"));
     }
     let address = address_of(&mut guests[0]);
     call_as_owner(
@@ -59,14 +60,14 @@ fn assert_address_moves(router: fn(&Lab) -> Dhcp, address_of: fn(&mut Guest<'_>)
 }
 
 #[test]
-fn second_lease_moves_to_the_board_that_is_left() {
+fn address_moves_to_the_board_that_is_left() {
     assert_address_moves(Dhcp::start, |guest| wait_for_source(guest, "router"));
 }
 
 #[test]
-fn owner_chooses_the_address_if_the_router_ignores_client_ids() {
+fn ring_has_an_address_if_the_router_ignores_client_ids_and_the_owner_replaces_it() {
     assert_address_moves(Dhcp::start_ignoring_client_ids, |guest| {
-        assert_eq!(wait_for_source(guest, "refused"), Value::Null);
+        assert_eq!(wait_for_source(guest, "router"), "10.77.200.252:38400");
         call_as_owner(guest, "set_failover", json!({"address": "10.77.9.9"}));
         wait_for_source(guest, "owner")
     });

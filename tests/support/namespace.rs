@@ -70,17 +70,7 @@ impl Lan {
         let bridge = lan.bridge();
         ip(&["netns", "add", &bridge]);
         ip(&["-n", &bridge, "link", "set", "lo", "up"]);
-        ip(&[
-            "-n",
-            &bridge,
-            "link",
-            "add",
-            "br0",
-            "type",
-            "bridge",
-            "mcast_snooping",
-            "0",
-        ]);
+        ip(&["-n", &bridge, "link", "add", "br0", "type", "bridge"]);
         ip(&["-n", &bridge, "link", "set", "br0", "up"]);
         for host in 0..hosts {
             let name = lan.host(host);

@@ -1,14 +1,14 @@
-//! The ring's address when the router changes it, and when keepalived moves it.
+//! The ring's address when its holder is revoked, and when keepalived moves it.
 
 use std::fs;
 
-use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use nix::sys::signal::Signal::SIGKILL;
 use roundel_test_support::lab::router::Internet;
 use roundel_test_support::lab::{Lab, node};
 use roundel_test_support::namespace::isolated;
 use roundel_test_support::process::{Process, bound_command};
 
-use super::home::{eventually, holder, serve_dhcp, wait_until_safe};
+use super::home::{eventually, holder, wait_until_safe};
 use crate::ROUNDEL;
 use crate::house::{House, shell};
 
@@ -32,36 +32,8 @@ fn wait_for_problem(house: &House, at: usize, text: &str) {
 
 #[test]
 #[ignore = "takes a minute: ./tests/run --long"]
-fn address_that_changes_or_is_in_use_is_a_problem() {
-    behind_router(|lab| {
-        let dhcp = serve_dhcp(lab.board(3), 200);
-        let mut house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
-        wait_until_safe(&house);
-        house.command("cp roundel.toml ring:papers/");
-        let at = holder(&house);
-        drop(dhcp);
-        let dhcp = serve_dhcp(lab.board(3), 202);
-        lab.board(at).ip("addr add 10.77.9.1/16 dev eth0");
-        wait_for_problem(&house, 1 - at, "to 10.77.202.");
-        drop(dhcp);
-        let _dhcp = serve_dhcp(lab.board(3), 201);
-        house.power_off(at, SIGTERM);
-        wait_for_problem(&house, 1 - at, "to 10.77.201.");
-        house.command("nodes --address auto | grep -F 10.77.201.");
-        assert!(!house.status(1 - at).to_string().contains("has changed"));
-        house.command(&format!("nodes --address {}", house.laptop().address()));
-        wait_for_problem(&house, 1 - at, "another device has it");
-        house.command("nodes --address 10.77.9.9");
-        let ask = "curl -fsS -m 2 10.77.9.9:38400/description.xml";
-        eventually(|| shell(house.laptop(), lab.directory(), ask));
-    });
-}
-
-#[test]
-#[ignore = "takes a minute: ./tests/run --long"]
 fn revoked_board_that_keeps_running_gives_the_address_up() {
     behind_router(|lab| {
-        let _dhcp = serve_dhcp(lab.board(3), 200);
         let house = House::of_cards(lab, 2, node::binary(ROUNDEL).as_ref());
         wait_until_safe(&house);
         house.command("cp roundel.toml ring:papers/");
@@ -119,7 +91,7 @@ fn keepalived_moves_the_address_as_the_manual_says() {
         wait_until_safe(&house);
         house.command("nodes --address 10.77.9.9");
         let rclone = house.command("key s3 2>/dev/null")
-            + "export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true RCLONE_CONTIMEOUT=2s
+            + "export RCLONE_S3_PROVIDER=Other RCLONE_S3_ENV_AUTH=true
                rclone --s3-endpoint $AWS_ENDPOINT_URL ";
         let run = |words: &str| shell(lab.board(2), lab.directory(), &format!("{rclone}{words}"));
         eventually(|| house.try_command(1, "key s3 --list | grep RK"));

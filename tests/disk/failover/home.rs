@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal::SIGKILL;
 use roundel_test_support::inbox::Inbox;
 use roundel_test_support::lab::router::Internet;
-use roundel_test_support::lab::{Board, Lab, node};
+use roundel_test_support::lab::{Lab, node};
 use roundel_test_support::namespace::isolated;
-use roundel_test_support::process::{Process, bound_command};
 use roundel_test_support::wait::poll;
 
 use crate::ROUNDEL;
@@ -62,18 +61,6 @@ pub fn eventually<T>(check: impl FnMut() -> Result<T, String>) -> T {
     poll(TIME_MAX / 2, Duration::from_millis(500), check).unwrap()
 }
 
-/// Starts dnsmasq on a router. The boards' own addresses are outside its pool.
-pub fn serve_dhcp(router: &Board, pool: u8) -> Process {
-    let mut command = bound_command("dnsmasq");
-    let options = "--no-daemon --conf-file=/dev/null --interface=eth0 --bind-interfaces --port=0 \
-        --dhcp-authoritative --no-ping --user=root --leasefile-ro";
-    command.args(options.split(' '));
-    command.arg(format!(
-        "--dhcp-range=10.77.{pool}.1,10.77.{pool}.250,255.255.0.0,1h"
-    ));
-    router.agent().run(move || Process::spawn(&mut command))
-}
-
 pub fn wait_until_safe(house: &House) {
     for at in house.boards() {
         eventually(|| {
@@ -107,7 +94,7 @@ pub fn in_home(boards: usize, test: impl FnOnce(&mut Home) + Send) {
         let labs = [boards + 2, 2].map(|hosts| Lab::new(ROUNDEL, "failover", hosts));
         let (_, far) = (internet.connect(&labs[0], 1), internet.connect(&labs[1], 2));
         far.forward(SocketAddrV4::new(labs[1].board(0).address(), 38_480));
-        let (_dhcp, public) = (serve_dhcp(labs[0].board(boards + 1), 200), far.address());
+        let public = far.address();
         let listen = move || TcpListener::bind((public, 0)).unwrap();
         let mut home = Home {
             house: House::of_cards(&labs[0], boards, program.as_ref()),
@@ -143,11 +130,7 @@ impl Home<'_> {
              client() (cd '{root}' && target/venv/bin/python tests/control_point/$@)\n",
             self.house.command("key s3 2>/dev/null")
         );
-        assert!(
-            self.settings.contains("http://10.77.200."),
-            "{}",
-            self.settings
-        );
+        assert!(self.settings.contains(".252:38400"), "{}", self.settings);
         let code = self
             .house
             .try_command(holder(&self.house), "key owner-code 2>/dev/null")

@@ -39,6 +39,7 @@ mkfifo -m 622 /run/roundel/medium.fifo /run/roundel/control.fifo
 . /lib/roundel/medium-disk
 [ ! -e $marker ] || { bar; : >/run/medium.awaited; }
 /lib/roundel/medium &
+[ ! -e /network.sh ] || . /network.sh
 while [ ! -e /dev/off ]; do /lib/roundel/supervise; cat /run/log/roundel >/dev/log; done &
 until [ -e /dev/off ]; do sleep 0.2; done
 /etc/init.d/stop
@@ -63,7 +64,7 @@ flash() {
 power_on() {
     rm -f "$1/dev/off"
     # shellcheck disable=SC2016
-    ip netns exec "$1" unshare -mpf --kill-child sh -ec '
+    ip netns exec "$1" unshare -mpuf --kill-child sh -ec '
         mount -t proc proc root/proc; mount -t sysfs sys root/sys; mount -t tmpfs -o mode=755 run root/run
         for place in data boot dev; do mount --bind $0/$place root/$place; done
         mount --bind $0/block root/sys/block; mount --bind /dev root/host; mount --bind "$1" root/bin/roundel
@@ -147,6 +148,6 @@ press() {
 
 mkdir -p /run/netns
 mount -t tmpfs netns /run/netns
-ip -b - <<<$'link set lo up\nlink add lan up type bridge mcast_snooping 0\naddr add 10.77.0.100/24 dev lan'
+ip -b - <<<$'link set lo up\nlink add lan up type bridge\naddr add 10.77.0.100/24 dev lan'
 install -m 600 <(printf 'roundel-key-1 0 %064d\n' 1) cluster.key
 make_root

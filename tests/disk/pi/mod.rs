@@ -1,4 +1,5 @@
-//! The card's own scripts for disks, with real boards on loop devices. `cases.sh` has the steps.
+//! The card's own scripts with real boards. `cases.sh` has the steps for disks, and `network.sh`
+//! those for routers, cables and clocks.
 
 use roundel_test_support::lab::node;
 use roundel_test_support::namespace;
@@ -6,13 +7,13 @@ use roundel_test_support::process::bound_command;
 
 use crate::ROUNDEL;
 
-fn run(case: &str) {
+fn run(script: &str, case: &str) {
     let directory = tempfile::tempdir().unwrap();
     let mut command = bound_command("unshare");
     command.args(["-mnpf", "--mount-proc", "--kill-child"]);
-    command.arg(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/disk/pi/cases.sh"
+    command.arg(format!(
+        "{}/tests/disk/pi/{script}",
+        env!("CARGO_MANIFEST_DIR")
     ));
     command.args(case.split(' ')).current_dir(&directory);
     let output = command
@@ -27,16 +28,17 @@ fn run(case: &str) {
 }
 
 macro_rules! cases {
-    ($($(#[$attribute:meta])* $name:ident,)*) => {$(
+    ($script:literal: $($(#[$attribute:meta])* $name:ident,)*) => {$(
         #[test]
         $(#[$attribute])*
         fn $name() {
-            run(stringify!($name));
+            run($script, stringify!($name));
         }
     )*};
 }
 
 cases! {
+    "cases.sh":
     failing_disk_is_read_and_moved,
     new_card_repairs_the_old_disk_with_consent,
     new_card_takes_over_the_store_on_its_disk,
@@ -70,8 +72,52 @@ fn each_structure_of_ext4_is_zeroed_and_unreadable_in_turn() {
     for row in include_str!("structures.txt").lines().skip(1) {
         let words = Vec::from_iter(row.split_whitespace());
         std::thread::scope(|scope| {
-            scope.spawn(|| run(&format!("structure zeroed {} {}", words[0], words[1])));
-            run(&format!("structure unreadable {} {}", words[0], words[2]));
+            scope.spawn(|| {
+                run(
+                    "cases.sh",
+                    &format!("structure zeroed {} {}", words[0], words[1]),
+                )
+            });
+            run(
+                "cases.sh",
+                &format!("structure unreadable {} {}", words[0], words[2]),
+            );
         });
     }
+}
+
+cases! {
+    "network.sh":
+    openwrt_restarts,
+    late_router_fails_no_call_and_backups_need_no_time,
+    #[ignore = "./tests/run --long"]
+    dnsmasq_restarts,
+    #[ignore = "./tests/run --long"]
+    router_that_ignores_client_ids_restarts,
+    #[ignore = "./tests/run --long"]
+    router_with_reservations_restarts,
+    #[ignore = "./tests/run --long"]
+    udhcpd_restarts,
+    #[ignore = "./tests/run --long"]
+    isc_dhcpd_restarts,
+    #[ignore = "./tests/run --long"]
+    address_changes_only_for_another_device_or_network,
+    #[ignore = "./tests/run --long"]
+    loose_cable_of_two_costs_one_move,
+    #[ignore = "./tests/run --long"]
+    loose_cable_of_three_costs_one_move,
+    #[ignore = "./tests/run --long"]
+    router_that_answers_only_arp_allows_failover,
+    #[ignore = "./tests/run --long"]
+    board_that_was_catching_up_takes_no_backup_that_cannot_be_restored,
+}
+
+#[test]
+#[ignore = "takes a quarter of an hour: ./tests/run --long"]
+fn every_backup_of_a_year_of_blackouts_succeeds_at_the_first_address() {
+    std::thread::scope(|scope| {
+        for seed in 0..6 {
+            scope.spawn(move || run("network.sh", &format!("blackouts {} {seed}", 2 + seed % 2)));
+        }
+    });
 }

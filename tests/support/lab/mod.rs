@@ -146,10 +146,7 @@ impl Lab {
             &all.map(|name| format!("netns add {name}\n"))
                 .collect::<String>(),
         );
-        netns::ip(
-            Some(&hub),
-            "link add br0 type bridge mcast_snooping 0\nlink set br0 up\n",
-        );
+        netns::ip(Some(&hub), "link add br0 type bridge\nlink set br0 up\n");
         let boards = namespaces
             .into_iter()
             .enumerate()
