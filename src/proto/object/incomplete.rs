@@ -41,7 +41,7 @@ impl<R: Ring> Objects<R> {
             }
         }
         Err(CallError::unavailable(
-            "this board is checking which files it has without the other one; try again in a minute",
+            "this board is checking which files it has; try again in a minute",
         ))
     }
 

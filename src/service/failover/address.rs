@@ -29,9 +29,9 @@ use crate::setting::Setting;
 const UNUSABLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The highest addresses of a subnet are left to broadcasts, routers and access points.
 const SKIPPED: u32 = 3;
-const NO_ROUTER: &str = "The router is missing: this board has no address from it, so programs may \
-    not reach the ring. Check that the router is on and connected. The ring waits for it, and keeps \
-    its address.";
+const NO_ROUTER: &str = "The router is missing: this board has no address from it, so programs \
+    may not reach the ring. Check that the router is on and connected. The ring waits for it, and \
+    keeps its address.";
 
 /// The search for an address.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl<B: Backend> Failover<'_, B> {
         Some(networks)
     }
 
-    fn ring_address(&self) -> Option<Ipv4Addr> {
+    pub(super) fn ring_address(&self) -> Option<Ipv4Addr> {
         ring_host(&self.state.program())?.parse().ok()
     }
 
@@ -141,8 +141,8 @@ impl<B: Backend> Failover<'_, B> {
         Chosen::get(&self.state.program(), "")?;
         Some(format!(
             "No board can take the ring's address {address}: another device has it, or it is not \
-             in this network. Let the ring choose one with `roundel nodes --address auto`, and \
-             enter that in your backup programs and drives."
+             in this network. Let the ring choose one with `roundel nodes --address auto`. It then \
+             reports the new one."
         ))
     }
 
@@ -159,8 +159,8 @@ impl<B: Backend> Failover<'_, B> {
         let changed = own.and_then(|it| {
             let text = format!(
                 "The ring's address has changed from {} to {}. The network is new, or another \
-                 device has taken the old address. Backup programs and drives fail until you enter \
-                 the new one in them. Then run `roundel nodes --address auto`.",
+                 device has taken the old address. Enter the new one in each backup program and \
+                 drive that has another, or it fails. Then run `roundel nodes --address auto`.",
                 it.previous?, it.address
             );
             // Each new address needs a notification of its own.

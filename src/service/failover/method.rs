@@ -42,13 +42,13 @@ impl<B: Backend> Failover<'_, B> {
         match change.address.as_deref() {
             None => {}
             Some("auto") => {
+                // Programs have the current address, so a card keeps it for as long as it can.
+                let current = self.networks().and(self.ring_address());
+                let address =
+                    current.or(Automatic::get(&self.state.program(), "").map(|it| it.address));
+                self.store(address.map(|it| Automatic::new(it, None)))
+                    .await?;
                 self.store::<Chosen>(None).await?;
-                let own = Automatic::get(&self.state.program(), "");
-                self.store(own.map(|it| Automatic {
-                    previous: None,
-                    ..it
-                }))
-                .await?;
             }
             Some("none") => self.store(Some(Chosen { host: None })).await?,
             Some(text) => {

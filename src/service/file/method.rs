@@ -297,8 +297,8 @@ impl<B: Backend> Service<B> {
         let policy = &self.env().entrance;
         if lifetime_s.is_some() && !(policy.is_clock_set)() {
             return Err(Failure::params(
-                "the board's clock is not set; connect the router to the internet, or create a \
-                 link that does not expire with 'expires_s' 0",
+                "the board's clock is not set; connect the router to the internet. Until then, \
+                 only `share_object` with 'expires_s' 0 makes a link, which does not expire",
             ));
         }
         let file = self.objects().get_written(&name, None).await?;

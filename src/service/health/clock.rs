@@ -12,7 +12,8 @@ use crate::Backend;
 const START_TIME_MAX: Duration = Duration::from_secs(180);
 const TEXT: &str = "The boards do not know the time, because no time server has answered since \
     they started. Backups work, but tokens and share links that expire are refused, timers for a \
-    time of day wait, and overdue backups are not noticed. Check the router's internet connection.";
+    time of day wait, overdue backups are not noticed, and history dates changes too early. \
+    Check the router's internet connection.";
 
 impl<B: Backend> Health<'_, B> {
     /// Records that an otherwise valid credential was refused, because its expiry is unknown.
@@ -30,6 +31,7 @@ impl<B: Backend> Health<'_, B> {
         let mut schedules = program.definitions().filter_map(|it| it.1.duty.as_ref());
         let is_awaited = service.now().time.since(Time::ZERO) >= START_TIME_MAX
             && (schedules.any(|it| it.when.time_of_day().is_some())
+                || service.histories().is_active()
                 || service.notifier().expects_backups());
         (is_awaited || self.state().has_missed_time).then(|| {
             Alert::new(

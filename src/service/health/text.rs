@@ -325,9 +325,13 @@ pub(crate) fn unplug_reason(risk: Option<&Risk>) -> String {
 
 /// Returns which service stops without this board, even though no data is lost.
 pub(crate) fn unplug_caveat(overview: &Overview) -> Option<String> {
-    let files = super::report::counter(overview, COUNTER_ROUTER_MISSES).map(
-        |_| "backups stop unless you shut it down first, because no router answers the boards",
-    );
+    let files = overview
+        .counters
+        .iter()
+        .find(|it| it.0 == COUNTER_ROUTER_MISSES)
+        .map(
+            |_| "backups stop unless you shut it down first, because no router answers the boards",
+        );
     let all = Vec::from_iter(
         files
             .into_iter()

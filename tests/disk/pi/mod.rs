@@ -101,6 +101,8 @@ cases! {
     #[ignore = "./tests/run --long"]
     isc_dhcpd_restarts,
     #[ignore = "./tests/run --long"]
+    board_declines_a_lease_that_is_in_use,
+    #[ignore = "./tests/run --long"]
     address_changes_only_for_another_device_or_network,
     #[ignore = "./tests/run --long"]
     loose_cable_of_two_costs_one_move,

@@ -114,14 +114,27 @@ address_changes_only_for_another_device_or_network() {
     eventually says 1 'changed from 10.77.0.252 to 10.77.0.251'
     on 1 nodes --address 10.77.0.100
     eventually says 1 'another device has it'
-    on 1 nodes --address auto | grep 10.77.0.251
+    on 1 nodes --address auto
+    eventually says 1 'changed from 10.77.0.100 to 10.77.0.251'
+    on 1 nodes --address 10.77.0.9
+    on 1 nodes --address auto | grep 10.77.0.9
     eventually is_well
     for NET in 192.168.7 10.77.0; do
         stop_router && cable 1 down && cable 2 down
         start_router "${openwrt[@]}" && cable 1 up && cable 2 up
         eventually says 1 "changed from .* to $NET"
     done
-    eventually curl -fsS -m 1 10.77.0.251:38400/description.xml
+    eventually curl -fsS -m 1 10.77.0.9:38400/description.xml
+}
+
+board_declines_a_lease_that_is_in_use() {
+    set_up 2 udhcpd
+    own_addresses | head -n 1 >taken
+    stop_router && cut_power 1
+    ip addr add "$(cat taken)" dev lan
+    start_router udhcpd && power_on 1
+    eventually is_well
+    own_addresses | fails grep -xFf taken
 }
 
 # loose_cable BOARDS

@@ -12,6 +12,7 @@ use roundel_base::call::{HealthProblem, Reply};
 use roundel_base::keys::{COUNTER_BOARDS_WAITING, JoinRequestView};
 use roundel_base::owner::Credential;
 use roundel_base::problem::Problem;
+use roundel_proto::ssdp::link::Prefix;
 use roundel_service::failover::System;
 use roundel_service::machine::{Machine, Report, Request};
 use roundel_service::update::{Image, Installer, LastUpdate, ProgressFuture, UpdateRequest};
@@ -118,11 +119,16 @@ impl System for Board {
     }
 
     fn direct(&self, _: &str) -> bool {
-        false
+        true
+    }
+
+    fn networks(&self) -> Vec<Prefix> {
+        let address = [10, 0, 0, 1].into();
+        vec![Prefix { address, bits: 24 }]
     }
 
     fn offer(&self) -> Option<String> {
-        Some("10.0.0.200 unusable".into())
+        Some("10.0.0.200 taken".into())
     }
 
     fn generate_key(&self) -> Option<Vec<u8>> {
@@ -286,7 +292,7 @@ fn every_problem_reaches_every_reader() {
     let mut failed = Vec::new();
     let cases = table::ROWS.iter().flat_map(|it| [(it, 2), (it, 3)]);
     // A ring of two removes no board by itself, and one of three needs no router.
-    let impossible = [("board_awaited", 2), ("backups_stopped", 3)];
+    let impossible = [("board_awaited", 2), ("backups_stopped", 3), ("network", 3)];
     for (row, size) in cases.filter(|it| !impossible.contains(&(it.0.kind, it.1))) {
         println!("{} in a ring of {size}", row.kind);
         let result = std::panic::catch_unwind(|| in_ring(size, async || check(row).await));

@@ -60,7 +60,9 @@ pub(super) const ROWS: &[Row] = &[
     row!(board_offline, degraded, ["offline since", "back online. The ring keeps"],
         SECOND_BOARD.kill(), SECOND_BOARD.start()),
     row!(backups_stopped, needs_you, ["Backups have stopped", "Resolved: Backups"],
-        { set_router(false); SECOND_BOARD.kill() }, SECOND_BOARD.start()),
+        { set_router(false); SECOND_BOARD.kill() }, { set_router(true); SECOND_BOARD.start() }),
+    row!(network, degraded, ["The router does not answer", "Resolved"],
+        { set_router(false); sleep(SECOND * 60).await }, set_router(true)),
     own(row!(ring_address, needs_you, ["another device has it", "Resolved"],
         choose_used_address().await, call("set_failover", json!({"address": "none"})).await)),
     row!(board_removed, needs_you, ["was removed, so", "of the ring. The ring keeps"],
@@ -174,7 +176,7 @@ async fn await_board() {
 }
 
 async fn choose_used_address() {
-    let fronts = tokio::sync::watch::channel(Default::default()).1;
+    let fronts = tokio::sync::watch::channel(roundel_base::pair::Front::Serving).1;
     drop(FIRST.spawn(async |it| roundel_service::failover::run(it, Box::new(FIRST), fronts).await));
     call("set_failover", json!({"address": "10.0.0.200"})).await;
 }

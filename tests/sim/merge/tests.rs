@@ -38,14 +38,17 @@ fn merged_values_keep_every_change_under_random_faults() {
     assert_eq!(failures, 0, "see above; ROUNDEL_MERGE=1 replays them");
 }
 
-/// Asserts that the mutant loses an acknowledged change under a seed that the real code passes.
+/// Asserts that the mutant loses or repeats a change under a seed that the real code passes.
 fn assert_loses_change(mutant: Mutant) {
     let seeds: Vec<u64> = (0..MUTANT_SEEDS).collect();
     let totals = campaign::run_many(&seeds, run, mutant, 1);
     let caught = totals.failures.first();
     let (seed, violation) = caught.unwrap_or_else(|| panic!("{mutant:?} was not caught"));
     println!("{mutant:?} caught: seed {seed} {violation}");
-    assert!(violation.contains("is lost"), "for another reason");
+    assert!(
+        violation.contains("is lost") || violation.contains("twice"),
+        "for another reason"
+    );
     assert_eq!(run(*seed, Mutant::None, false).violation, None);
 }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::aside::is_member;
-use super::incomplete::{Absence, Gaps};
+use super::incomplete::{Absence, Gaps, has_files};
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::{HOUR, Integrity};
 use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
@@ -323,11 +323,6 @@ impl Audit {
         };
         cx.store(batch, StorePurpose::Data(DataStore::LostFiles));
     }
-}
-
-/// Returns whether this board has the records of files.
-pub(super) fn has_files(cx: &Context) -> bool {
-    cx.files.is_raised && is_member(cx) && !cx.is_resyncing
 }
 
 impl Walk {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Integrity;
-use super::audit::has_files;
+use super::aside::is_member;
 use crate::board::context::Context;
 use crate::object::detector::name::Restic;
 use roundel_base::id::Id;
@@ -18,6 +18,11 @@ use roundel_base::pair::{MarkCause, PairState};
 
 /// The files that are named when the owner is asked. `roundel check` lists all.
 const NAMED_MAX: usize = 10;
+
+/// Returns whether this board has the records of files.
+pub(super) fn has_files(cx: &Context) -> bool {
+    cx.files.is_raised && is_member(cx) && !cx.is_resyncing
+}
 
 /// The board without which this one writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

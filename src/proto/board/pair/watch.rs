@@ -58,7 +58,7 @@ impl Watch {
     /// Asks again at once, because the network may be back.
     pub(super) fn ask_again(&mut self) {
         if !self.can_judge() {
-            (self.asked, self.probed) = (None, None);
+            (self.asked, self.probed, self.misses) = (None, None, self.misses.min(1));
         }
     }
 

@@ -108,6 +108,7 @@ impl Scheduling {
 
     /// Handles a call from a client or the service.
     pub(super) fn handle_call(&mut self, cx: &mut Context, id: CallId, call: Call) {
+        let now = cx.certain_now();
         match call {
             Call::Touched {
                 key,
@@ -121,12 +122,9 @@ impl Scheduling {
                     removed,
                     hops,
                 };
-                return self.machine.handle_touched(
-                    cx.certain_now(),
-                    id,
-                    touch,
-                    &mut ReplicaLookup(cx),
-                );
+                return self
+                    .machine
+                    .handle_touched(now, id, touch, &mut ReplicaLookup(cx));
             }
             Call::Wrote {
                 key,
@@ -140,21 +138,21 @@ impl Scheduling {
                     removed: false,
                     hops,
                 };
-                let (now, write) = (cx.certain_now(), (touch, value));
+                let write = (touch, value);
                 return self
                     .machine
                     .handle_wrote(now, id, write, &mut ReplicaLookup(cx));
             }
             Call::Parallel { name } => {
                 self.machine
-                    .handle_parallel(cx.certain_now(), &name, &mut ReplicaLookup(cx))
+                    .handle_parallel(now, &name, &mut ReplicaLookup(cx))
             }
             Call::SetDelay { name, delay } => {
                 self.update_boards(cx);
                 let change = (name, delay.map(|delay| *delay));
                 if let Err(error) =
                     self.machine
-                        .handle_delay(cx.certain_now(), id, change, &mut ReplicaLookup(cx))
+                        .handle_delay(now, id, change, &mut ReplicaLookup(cx))
                 {
                     let error = CallError::unavailable(error.to_string());
                     cx.out.answer(id, Err(error));
@@ -162,24 +160,19 @@ impl Scheduling {
                 return;
             }
             Call::Delays => {
-                let views = self.machine.delay_views(cx.certain_now());
+                let views = self.machine.delay_views(now);
                 return cx.out.answer(id, Ok(Reply::Delays(views)));
             }
             Call::Raised { event, board, hops } => {
-                self.machine.handle_raised(
-                    cx.certain_now(),
-                    &event,
-                    board,
-                    hops,
-                    &mut ReplicaLookup(cx),
-                );
+                self.machine
+                    .handle_raised(now, &event, board, hops, &mut ReplicaLookup(cx));
             }
             Call::Ran { number, ended } => {
                 self.machine
-                    .handle_ran(cx.certain_now(), number, ended, &mut ReplicaLookup(cx));
+                    .handle_ran(now, number, ended, &mut ReplicaLookup(cx));
             }
             _ => {
-                let views = self.machine.views(cx.certain_now());
+                let views = self.machine.views(now);
                 return cx.out.answer(id, Ok(Reply::Duties(views)));
             }
         }

@@ -68,6 +68,11 @@ impl<'a, B: Backend> Histories<'a, B> {
         Histories { service, state }
     }
 
+    /// Returns whether the ring keeps history.
+    pub(crate) fn is_active(&self) -> bool {
+        self.state.is_active.load(Ordering::Relaxed)
+    }
+
     /// Records that a client has written or removed a file.
     pub(crate) fn note_write(&self, bucket: &BucketName) {
         if self.state.is_active.load(Ordering::Relaxed) {
