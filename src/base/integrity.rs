@@ -265,6 +265,9 @@ pub enum CheckReply {
     Incomplete(Option<Box<IncompleteFiles>>),
 }
 
+/// The counter of an overview that is present while a board refuses snapshots of restic.
+pub const COUNTER_BROKEN_REPOSITORIES: &str = "repositories_broken";
+
 /// The files of which a board has the record, but cannot get the content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteFiles {
@@ -274,7 +277,7 @@ pub struct IncompleteFiles {
     pub names: Vec<String>,
     /// Their content, once the owner has chosen to carry on without it.
     pub hidden: Arc<BTreeSet<Extent>>,
-    /// The restic repositories that lack a pack, as `BUCKET/FOLDER/`, until that is dismissed.
+    /// The restic repositories that lack a pack, as `BUCKET/FOLDER/`, until they are repaired.
     pub repositories: BTreeSet<String>,
 }
 

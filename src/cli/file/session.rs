@@ -244,7 +244,14 @@ impl Session {
         struct Degraded {
             synced_ms: u64,
         }
+        #[derive(Deserialize)]
+        struct Omission {
+            incomplete: bool,
+        }
         const METHOD: &str = "_list_objects";
+        let omits = |page: &RawValue| {
+            serde_json::from_str(page.get()).is_ok_and(|it: Omission| it.incomplete)
+        };
         self.add_earlier(&mut params);
         // Older boards refuse the parameter, so it is sent only once it is needed.
         let mut failure = None;
@@ -255,6 +262,7 @@ impl Session {
                 {
                     failure = Some(it)
                 }
+                Ok(page) if self.ring.may_degrade.get().is_some() && omits(&page) => {}
                 result => return result,
             }
         }

@@ -43,6 +43,7 @@ impl Board {
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
         counters.extend(self.waiting_counters());
         counters.extend(self.pair.counter(&self.cx));
+        counters.extend(self.integrity.repository_counter());
         counters.extend(self.integrity.kept_counter(&self.cx));
         counters.extend(self.integrity.takeover_counter(&self.cx));
         let health = self.health(&members, settled);

@@ -85,6 +85,14 @@ impl<B: Backend> Service<B> {
             false => Fallback::Nothing,
         };
         let mut result = self.list_objects(args, fallback, context).await?;
+        if self
+            .objects()
+            .poll_incomplete()
+            .await
+            .is_some_and(|it| !it.hidden.is_empty())
+        {
+            result["incomplete"] = true.into();
+        }
         if let Some(synced_ms) = synced_ms.get() {
             result["degraded"] = true.into();
             result["synced_ms"] = (*synced_ms).into();

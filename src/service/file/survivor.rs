@@ -53,6 +53,10 @@ impl<B: Backend> ServiceRing<B> {
     /// Executes a call of a procedure on files.
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
         let fallback = &self.1;
+        // Such a reader restores files, and must learn of those that it cannot get.
+        if let (Call::Check(CheckCall::Incomplete), Fallback::Degraded(_)) = (&call, fallback) {
+            return Ok(Reply::Check(CheckReply::Incomplete(Some(Box::default()))));
+        }
         let record = match (&call, fallback) {
             (Call::Get { key, .. }, Fallback::Found | Fallback::Degraded(_))
                 if !key::is_block(key) =>

@@ -43,9 +43,8 @@ impl Alert {
     fn stops_backups(&self) -> bool {
         let keys = [
             super::outage::KEY,
+            super::outage::REPOSITORY_KEY,
             super::NO_ROUTER_KEY,
-            "FilesOffline",
-            "FilesDamaged",
         ];
         matches!(self.kind, AlertKind::RingAddress | AlertKind::RingFull)
             || keys.contains(&self.key.as_str())

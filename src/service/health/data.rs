@@ -11,7 +11,10 @@ pub(super) const FOREIGN_STORE: &str = "The files in `store/previous` of this bo
     ring still runs, add this board to it. Otherwise stop the board, move that folder elsewhere, \
     and run `roundel extract` on it.";
 
-const REPAIR_INDEX: &str = "`restic repair index` (`rebuild-index` before 0.16)";
+pub(super) const BROKEN_REPOSITORY: &str = "Backups of restic are refused, because its repository \
+    lacks files. If a board is offline, get it running, or continue without it. Remove the files \
+    that `roundel check` lists as damaged. Then run `restic unlock` and `restic repair index \
+    --read-all-packs` (`rebuild-index` before 0.16) on the computer, which ends this report.";
 
 /// Describes a finding of the board with this name, or of this board.
 pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String {
@@ -56,17 +59,15 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
         Finding::FilesDamaged(count) => format!(
             "Parts of {} are damaged on every board. List them with `roundel check`. An earlier \
              disk may have them. If you have the originals, remove the files and upload them \
-             again: programs skip a file that looks unchanged. If they are restic's, its backups \
-             are refused: remove the files, and run {REPAIR_INDEX}. Then dismiss this with \
-             `roundel check --dismiss files`.",
+             again: programs skip a file that looks unchanged. Dismiss this with `roundel check \
+             --dismiss files`.",
             counted(*count, "file")
         ),
         Finding::FilesOffline(count) => format!(
             "Parts of {} are only on a board that is offline, so that board stays in the ring. Do \
              not erase its disk: get it running, or give the disk to a new board. List them with \
-             `roundel check`. If they are restic's, its backups are refused meanwhile. To resume \
-             them without that board, run {REPAIR_INDEX}, and only then `roundel check --dismiss \
-             files`.",
+             `roundel check`. If they are lost for good, remove that board: no other can take its \
+             place until then.",
             counted(*count, "file")
         ),
         Finding::Kept(count, bytes) => format!(

@@ -177,6 +177,9 @@ impl<'a, B: Backend> Health<'a, B> {
         self.add_peer_problems(&mut report);
         add_removed_boards(&mut report);
         outage::add_alerts(&mut report);
+        report
+            .alerts
+            .extend(outage::broken_repository(&report.overview));
         waiting::add_alerts(&mut report, &self.state().waiting);
         service.failover().add_alerts(&mut report);
         network::add_alerts(&mut report, &self.state().arrivals, service.now().time);

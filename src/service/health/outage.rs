@@ -15,6 +15,7 @@ use super::report::{Report, counter};
 /// One board of two knows by then whether it waits, which has a gentler remedy than a removal.
 const DECISION_TIME: Duration = Duration::from_secs(5);
 pub(super) const KEY: &str = "backups";
+pub(super) const REPOSITORY_KEY: &str = "repository";
 const STOPPED: &str = "Backups have stopped, and so have restores and the drive";
 
 /// Returns the sentence that follows the outage of a board, if the other one has taken over.
@@ -47,6 +48,21 @@ fn withdraw_removal_advice(alert: &mut Alert) {
         _ => return,
     };
     alert.source = None;
+}
+
+/// Returns the alert of a board that refuses snapshots of restic.
+pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
+    counter(
+        overview,
+        roundel_base::integrity::COUNTER_BROKEN_REPOSITORIES,
+    )?;
+    let (key, text) = (REPOSITORY_KEY.into(), super::data::BROKEN_REPOSITORY.into());
+    Some(Alert::new(
+        AlertKind::ReplicasMissing,
+        Subject::Ring,
+        key,
+        text,
+    ))
 }
 
 /// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.

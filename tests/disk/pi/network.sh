@@ -198,13 +198,15 @@ board_that_was_catching_up_takes_no_backup_that_cannot_be_restored() {
     eventually says 2 'Backups have stopped'
     on 2 nodes --carry-on --yes 2>&1 | tee /dev/stderr | grep photos/film
     says 2 'only on a board that is offline'
+    says 2 'restic are refused'
     eventually lists
+    fails on 2 cp -r ring:photos back
     rclone copy papers :s3:photos
     rclone check --download papers :s3:photos
     fails timeout -s INT 20 restic backup papers
     restic unlock --remove-all
     restic rebuild-index
-    on 2 check --dismiss files || true
+    fails says 2 'restic are refused'
     # restic warns of the files that it stores again.
     restic backup papers || [ $? = 3 ]
     back_up

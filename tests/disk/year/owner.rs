@@ -9,7 +9,9 @@ use nix::sys::signal::Signal::SIGKILL;
 use crate::house::{Defect, House, shell};
 
 /// Sentences that ask for nothing, or for nothing yet.
-const INFORMATION: [&str; 12] = [
+const INFORMATION: [&str; 13] = [
+    // It ends when the offline board is back.
+    "Backups of restic are refused",
     "Edits and removals wait until",
     "is being filled in its place",
     "Do not erase that board",

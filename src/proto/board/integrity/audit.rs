@@ -17,7 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::aside::is_member;
-use super::incomplete::{Absence, Gaps, has_files};
+use super::incomplete::{Gaps, has_files};
 use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::{HOUR, Integrity};
 use crate::board::context::{Context, DataLoad, DataStore, LoadPurpose, StorePurpose};
@@ -60,7 +60,7 @@ impl LostFiles {
         if self.is_accepted { 0 } else { self.count }
     }
 
-    fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         let by_name = |file: &DamagedFile| file.name.as_str().cmp(name);
         self.files.binary_search_by(by_name).is_ok()
     }
@@ -274,6 +274,7 @@ impl Audit {
                     Some((name, id)) => format!("{name} (version {id})"),
                     None => block.file.0.as_str()[key::OBJECTS.len()..].to_owned(),
                 };
+                walk.gaps.add(name, block.extent);
                 walk.is_incomplete |= is_unknown;
                 match !is_unknown || self.lost.has(name) {
                     true => walk.add_loss(name, &block),
@@ -327,7 +328,6 @@ impl Audit {
 
 impl Walk {
     fn add_offline(&mut self, name: &str, block: &Block) {
-        self.gaps.add(name, block.extent);
         if self.last_offline.replace(block.file.1) != Some(block.file.1) {
             self.offline.count += 1;
             // The damaged files need room too.
@@ -426,7 +426,7 @@ impl Integrity {
                     .into_iter()
                     .filter(|_| has_records),
             ),
-            gaps: Gaps::new(Absence::of(cx)),
+            gaps: Gaps::new(cx),
             after: has_records.then(|| key::before(key::OBJECTS)),
             follows_scrub: self.ledger.scrub.awaits_audit,
             is_incomplete: cx.files.is_raised && !has_records,
@@ -461,9 +461,6 @@ impl Integrity {
             audit.save(cx);
         }
         audit.follow_outages(cx);
-        if !walk.is_incomplete && std::mem::take(&mut self.ledger.dismissed_packs) > 0 {
-            self.save(cx);
-        }
         let position = &mut self.ledger.scrub;
         if walk.follows_scrub && position.awaits_audit {
             position.is_urgent = false;

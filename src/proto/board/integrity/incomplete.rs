@@ -2,17 +2,22 @@
 //!
 //! Records arrive before blocks, so a board that was catching up or full may have such files. When
 //! it is left alone, it audits at once, and listings wait for the result. It serves without those
-//! files only on the owner's word (`pair`), and `object/incomplete` then hides them.
+//! files only on the owner's word (`pair`), and `object/incomplete` then hides them, also after
+//! that board is removed.
+//!
+//! A restic repository that lacks a pack takes no snapshot until its index has been rewritten
+//! without that pack. The evidence is the removal of an index file while the pack is not listed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Integrity;
 use super::aside::is_member;
+use super::ledger::Index;
 use crate::board::context::Context;
 use crate::object::detector::name::Restic;
 use roundel_base::id::Id;
-use roundel_base::integrity::IncompleteFiles;
+use roundel_base::integrity::{COUNTER_BROKEN_REPOSITORIES, IncompleteFiles};
 use roundel_base::object::Extent;
 use roundel_base::pair::{MarkCause, PairState};
 
@@ -26,14 +31,14 @@ pub(super) fn has_files(cx: &Context) -> bool {
 
 /// The board without which this one writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Absence {
+struct Absence {
     board: Id,
     /// Its disk has failed, and may still be read.
     is_online: bool,
 }
 
 impl Absence {
-    pub(super) fn of(cx: &Context) -> Option<Self> {
+    fn of(cx: &Context) -> Option<Self> {
         let board = cx
             .pair
             .lone
@@ -50,15 +55,17 @@ pub(super) struct Gaps {
     /// The absence that has lasted since the audit began.
     absence: Option<Absence>,
     extents: Arc<BTreeSet<Extent>>,
-    repositories: BTreeSet<String>,
-    /// The extents that belong to packs of restic.
-    pub(super) packs: u64,
+    /// The number of those extents in the packs of each restic repository.
+    packs: BTreeMap<String, u64>,
+    /// The audit has had records to walk.
+    is_known: bool,
 }
 
 impl Gaps {
-    pub(super) fn new(absence: Option<Absence>) -> Self {
+    pub(super) fn new(cx: &Context) -> Self {
         Gaps {
-            absence,
+            absence: Absence::of(cx),
+            is_known: has_files(cx),
             ..Gaps::default()
         }
     }
@@ -66,8 +73,7 @@ impl Gaps {
     pub(super) fn add(&mut self, name: &str, extent: Extent) {
         let is_new = Arc::make_mut(&mut self.extents).insert(extent);
         if let Some(folder) = Restic::Pack.repository_of(name) {
-            self.repositories.insert(folder.to_owned());
-            self.packs += u64::from(is_new);
+            *self.packs.entry(folder.to_owned()).or_default() += u64::from(is_new);
         }
     }
 
@@ -95,26 +101,73 @@ impl Integrity {
     /// Returns the incomplete files, or `None` until an audit has found them.
     pub(super) fn incomplete_files(&self, cx: &Context) -> Option<IncompleteFiles> {
         let (audit, mut files) = (&self.audit, IncompleteFiles::default());
-        if audit.gaps.is_awaited(cx) {
+        let is_starting = self.ledger.hides_files && !audit.gaps.is_known && has_files(cx);
+        if audit.gaps.is_awaited(cx) || is_starting {
             return None;
         }
         if audit.offline_finding(cx).is_some() {
             let named = audit.offline.files.iter().take(NAMED_MAX);
             files.names = named.map(|it| it.name.clone()).collect();
             files.count = audit.offline.count;
-            if cx.pair.state == PairState::Marked(MarkCause::Owner) {
-                files.hidden = audit.gaps.extents.clone();
-            }
         }
-        // This also covers the time from a removal until the packs are known to be lost.
-        if audit.gaps.packs > self.ledger.dismissed_packs {
-            files.repositories = audit.gaps.repositories.clone();
+        if self.ledger.hides_files {
+            files.hidden = audit.gaps.extents.clone();
         }
-        if audit.lost.unaccepted() > 0 {
-            let lost = audit.lost.files.iter();
-            let folders = lost.filter_map(|it| Restic::Pack.repository_of(&it.name));
-            files.repositories.extend(folders.map(str::to_owned));
-        }
+        files.repositories = self.broken_repositories().cloned().collect();
         Some(files)
+    }
+
+    fn broken_repositories(&self) -> impl Iterator<Item = &String> {
+        let indexes = &self.ledger.indexes;
+        let lacking = self.audit.gaps.packs.iter().filter(|(folder, count)| {
+            !matches!(indexes.get(*folder), Some(Index::Without(known)) if known >= count)
+        });
+        let outdated = indexes.iter().filter(|it| *it.1 == Index::Outdated);
+        lacking.map(|it| it.0).chain(outdated.map(|it| it.0))
+    }
+
+    /// Returns the counter that reports a repository whose snapshots are refused.
+    pub(in crate::board) fn repository_counter(&self) -> Option<(&'static str, u64)> {
+        self.broken_repositories()
+            .next()
+            .map(|_| (COUNTER_BROKEN_REPOSITORIES, 1))
+    }
+
+    /// Records the owner's choice to go on without some files, and forgets it once none is missing.
+    pub(super) fn advance_incomplete(&mut self, cx: &mut Context) {
+        let (gaps, ledger) = (&self.audit.gaps, &mut self.ledger);
+        let is_chosen = cx.pair.state == PairState::Marked(MarkCause::Owner) && gaps.is_current(cx);
+        if !ledger.hides_files && is_chosen && self.audit.offline.count > 0 {
+            ledger.hides_files = true;
+            self.save(cx);
+        } else if ledger.hides_files && gaps.is_known && gaps.extents.is_empty() {
+            ledger.hides_files = false;
+            ledger.indexes.retain(|_, it| *it == Index::Outdated);
+            self.save(cx);
+        }
+    }
+
+    /// Handles the removal of a pack or an index file of restic.
+    pub(super) fn on_restic_removal(&mut self, cx: &mut Context, name: &str) {
+        let (audit, ledger) = (&self.audit, &mut self.ledger);
+        if let Some(folder) = Restic::Index.repository_of(name) {
+            match audit.gaps.packs.get(folder).filter(|_| ledger.hides_files) {
+                Some(count) => ledger
+                    .indexes
+                    .insert(folder.to_owned(), Index::Without(*count)),
+                None => ledger.indexes.remove(folder),
+            };
+        } else if let Some(folder) = Restic::Pack
+            .repository_of(name)
+            .filter(|_| audit.lost.has(name))
+        {
+            ledger
+                .indexes
+                .entry(folder.to_owned())
+                .or_insert(Index::Outdated);
+        } else {
+            return;
+        }
+        self.save(cx);
     }
 }

@@ -12,7 +12,7 @@
 
 use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
-use super::ledger::Cause;
+use super::ledger::{Cause, Index};
 use super::{Backoff, Integrity, KEEP_HOURS};
 use crate::board::context::{Context, Notice, Rule};
 use roundel_base::id::Id;
@@ -129,10 +129,7 @@ impl Integrity {
         match event {
             Dismissal::Board => self.accept_ring_size(cx),
             Dismissal::Records => (ledger.is_loss_dismissed, ledger.restored_count) = (true, 0),
-            Dismissal::Files => {
-                ledger.dismissed_packs = self.audit.gaps.packs;
-                self.audit.accept(cx);
-            }
+            Dismissal::Files => self.audit.accept(cx),
             Dismissal::Update => {}
         }
         self.save(cx);
@@ -143,6 +140,7 @@ impl Integrity {
         self.accept_ring_size(cx);
         let ledger = &mut self.ledger;
         (ledger.has_lost, ledger.restored_count) = (false, 0);
+        ledger.indexes.retain(|_, it| *it != Index::Outdated);
         for until in [&mut ledger.kept_until, &mut ledger.damage_kept_until] {
             if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
                 *until = until.map(|_| ledger.hours);

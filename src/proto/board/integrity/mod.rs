@@ -168,6 +168,7 @@ impl Integrity {
                 self.ledger.was_taken_for_new |= self.ledger.origin.is_some();
                 self.save(cx);
             }
+            DataEvent::ResticRemoval(name) => return self.on_restic_removal(cx, &name),
             DataEvent::MetClone => self.has_met_clone = true,
             DataEvent::LostSince(id) => {
                 self.ledger.horizons.insert(id, horizon::VOID);
@@ -296,6 +297,7 @@ impl Integrity {
             self.judge_loss(cx);
             self.advance_scrub(cx);
             self.advance_audit(cx);
+            self.advance_incomplete(cx);
             self.advance_leave(cx);
             self.advance_reports(cx);
             self.save_if_due(cx);

@@ -27,7 +27,7 @@ fn interrupted(seed: u64) -> Home {
 fn dismiss(home: &mut Home) {
     let call = Call::Check(CheckCall::Survey(Action::Dismiss(Dismissal::Files)));
     home.world.request(1, call).unwrap();
-    home.wait(1);
+    home.wait(3);
 }
 
 #[test]
@@ -55,21 +55,34 @@ fn files_are_named_before_the_owner_decides_and_hidden_until_they_are_complete()
 }
 
 #[test]
-fn snapshot_of_restic_is_refused_until_the_missing_pack_is_dismissed() {
-    for is_forgotten in [false, true] {
-        let mut home = interrupted(0);
-        assert!(home.carry_on(1));
-        if is_forgotten {
+fn snapshot_of_restic_is_refused_until_its_index_is_rewritten_without_the_pack() {
+    for (seed, is_hidden) in [(0, true), (1, true), (0, false), (1, false)] {
+        let mut home = interrupted(seed);
+        let rewrite_index = |home: &mut Home| {
+            home.put(1, &restic("snapshots"), 4).unwrap_err();
+            home.put(1, &restic("index"), 5).unwrap();
+            home.remove(1, &restic("index")).unwrap();
+        };
+        if is_hidden {
+            assert!(home.carry_on(1));
+        } else {
             forget(&mut home, 1, 0);
             home.wait(2);
+            rewrite_index(&mut home);
+            home.remove(1, &restic("data/aa")).unwrap();
         }
-        home.put(1, &restic("snapshots"), 4).unwrap_err();
-        home.put(1, &restic("other/snapshots"), 4).unwrap();
         dismiss(&mut home);
+        home.put(1, &restic("other/snapshots"), 4).unwrap();
+        rewrite_index(&mut home);
+        home.put(1, &restic("snapshots"), 4).unwrap();
+        if is_hidden {
+            forget(&mut home, 1, 0);
+        }
         home.world.kill(1);
         home.world.start(1);
         home.wait(8);
         home.put(1, &restic("snapshots"), 4).unwrap();
+        assert_eq!(home.list(1).unwrap().contains("photo"), !is_hidden);
     }
 }
 
