@@ -3,7 +3,7 @@
 //! The layers share them, but they are not part of the stable interface. `proto/board/integrity`
 //! describes the protocol.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -275,17 +275,24 @@ pub struct IncompleteFiles {
     pub count: u64,
     /// The first few of them.
     pub names: Vec<String>,
-    /// Their content, once the owner has chosen to carry on without it.
-    pub hidden: Arc<BTreeSet<Extent>>,
-    /// The restic repositories that lack a pack, as `BUCKET/FOLDER/`, until they are repaired.
-    pub repositories: BTreeSet<String>,
+    /// Their content, and that of the damaged files.
+    pub missing: Arc<BTreeSet<Extent>>,
+    /// The owner has chosen to carry on without them, so clients are told that they do not exist.
+    pub are_hidden: bool,
+    /// A digest of the missing packs of each restic repository, by its `BUCKET/FOLDER/`.
+    pub repositories: BTreeMap<String, u128>,
 }
 
 impl IncompleteFiles {
     /// Returns whether clients are told that this file does not exist.
     pub fn hides(&self, object: &Object) -> bool {
+        self.are_hidden && self.includes(object)
+    }
+
+    /// Returns whether some of this file's content is missing.
+    pub fn includes(&self, object: &Object) -> bool {
         let mut parts = object.content.parts().iter();
-        parts.any(|part| self.hidden.contains(&part.extent))
+        parts.any(|part| self.missing.contains(&part.extent))
     }
 }
 

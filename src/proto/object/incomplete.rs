@@ -2,18 +2,39 @@
 //!
 //! Once the owner carries on without the board that has the content, such a file is not listed, so
 //! programs upload it again. restic trusts its index instead of a listing. Its next snapshot would
-//! refer to the missing packs, and is refused.
+//! refer to the missing packs, and is refused until the index has been rewritten without them.
+//!
+//! The evidence is the removal of an index file while those packs are not listed. It is kept as an
+//! empty *marker* file in the repository, so that it holds on every board, also on a later one.
 
 use std::time::Duration;
 
 use super::detector::name::Restic;
-use super::{Entry, ListRequest, Listing, ObjectError, Objects, Ring};
+use super::{Condition, Entry, ListRequest, Listing, ObjectError, Objects, Ring};
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::integrity::{CheckCall, CheckReply, IncompleteFiles};
 use roundel_base::object::{BucketName, Object, ObjectName};
 
 /// A request waits this often, and this long each time, for the audit.
 const POLLS: (u32, Duration) = (100, Duration::from_millis(100));
+/// The folder of the markers within a repository.
+pub(crate) const MARKERS: &str = "roundel-index/";
+
+/// Names the marker of an index that still refers to a damaged pack that was removed.
+pub(crate) fn outdated_marker(repository: &str) -> String {
+    format!("{repository}{MARKERS}outdated")
+}
+
+/// Names the marker of an index that was rewritten without the packs with this digest.
+pub(crate) fn repaired_marker(repository: &str, digest: u128) -> String {
+    format!("{repository}{MARKERS}without-{digest:032x}")
+}
+
+/// Returns the name of a marker, which is shorter than that of any file of its repository.
+fn beside(file: &ObjectName, marker: &str) -> ObjectName {
+    let key = marker.split_once('/').map_or(marker, |it| it.1);
+    ObjectName::new(file.bucket().clone(), key).expect("a shorter key is valid")
+}
 
 impl<R: Ring> Objects<R> {
     /// Returns the incomplete files, or `None` while the board is still looking for them.
@@ -80,17 +101,65 @@ impl<R: Ring> Objects<R> {
         })
     }
 
-    /// Fails if this is a snapshot of a restic repository that lacks a pack.
-    pub(super) async fn check_snapshot(&self, name: &ObjectName) -> Result<(), CallError> {
-        let name = name.to_string();
-        match Restic::Snapshot.repository_of(&name) {
-            Some(folder) if self.incomplete().await?.repositories.contains(folder) => {
-                Err(CallError::unavailable(
-                    "files of this restic repository are missing, so this backup could not be \
-                     restored; see `roundel status` for the repair",
-                ))
-            }
-            _ => Ok(()),
+    async fn exists(&self, name: &ObjectName) -> Result<bool, ObjectError> {
+        match self.get(name).await {
+            Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => Ok(false),
+            found => found.map(|_| true),
         }
+    }
+
+    /// Returns whether the index of the repository of `name` may refer to its missing packs.
+    async fn lacks_packs(
+        &self,
+        name: &ObjectName,
+        folder: &str,
+        files: &IncompleteFiles,
+    ) -> Result<bool, ObjectError> {
+        match files.repositories.get(folder) {
+            Some(digest) => Ok(!self
+                .exists(&beside(name, &repaired_marker(folder, *digest)))
+                .await?),
+            None => Ok(false),
+        }
+    }
+
+    /// Fails if the repository of this snapshot lacks a pack.
+    pub(super) async fn check_snapshot(&self, name: &ObjectName) -> Result<(), ObjectError> {
+        let text = name.to_string();
+        if let Some(folder) = Restic::Snapshot.repository_of(&text)
+            && (self
+                .lacks_packs(name, folder, &self.incomplete().await?)
+                .await?
+                || self.exists(&beside(name, &outdated_marker(folder))).await?)
+        {
+            let reason = "files of this restic repository are missing, so this backup could not be \
+                restored; see `roundel status` for the repair";
+            return Err(CallError::unavailable(reason).into());
+        }
+        Ok(())
+    }
+
+    /// Updates the markers before a pack or an index file is removed.
+    pub(super) async fn note_removal(&self, name: &ObjectName) -> Result<(), ObjectError> {
+        let (text, files) = (name.to_string(), self.incomplete().await?);
+        let marker = if let Some(folder) = Restic::Index.repository_of(&text) {
+            let outdated = beside(name, &outdated_marker(folder));
+            if self.exists(&outdated).await? {
+                self.delete_record(&outdated, &Condition::None).await?;
+            }
+            let digest = files.repositories.get(folder).filter(|_| files.are_hidden);
+            digest.map(|it| repaired_marker(folder, *it))
+        } else if let Some(folder) = Restic::Pack.repository_of(&text) {
+            let is_needed = self.lacks_packs(name, folder, &files).await?
+                && self.get(name).await.is_ok_and(|it| files.includes(&it));
+            is_needed.then(|| outdated_marker(folder))
+        } else {
+            None
+        };
+        if let Some(marker) = marker {
+            self.put_empty(&beside(name, &marker), 0, &Condition::None)
+                .await?;
+        }
+        Ok(())
     }
 }

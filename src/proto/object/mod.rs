@@ -25,7 +25,7 @@ mod error;
 pub mod folder;
 #[doc(hidden)]
 pub mod history;
-mod incomplete;
+pub(crate) mod incomplete;
 mod list;
 mod multipart;
 mod pipeline;
@@ -41,6 +41,7 @@ pub(crate) use list::{after_all, before};
 pub use multipart::{Assembly, Completion};
 pub use transfer::{Reader, Writer, Written};
 
+use self::detector::name::Restic;
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply, StrongCall};
 use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
 use roundel_base::item::{Key, Value};
@@ -201,7 +202,9 @@ impl<R: Ring> Objects<R> {
         attributes: Attributes,
         condition: &Condition,
     ) -> Result<Committed, ObjectError> {
-        self.check_snapshot(name).await?;
+        if Restic::of(name.key()) == Some(Restic::Snapshot) {
+            Box::pin(self.check_snapshot(name)).await?;
+        }
         let object = Object {
             time_ms: attributes.time_ms,
             md5: attributes.md5,
@@ -243,6 +246,17 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// After [`ObjectError::Ring`] the object may or may not be deleted.
     pub async fn delete(
+        &self,
+        name: &ObjectName,
+        condition: &Condition,
+    ) -> Result<Option<Version>, ObjectError> {
+        if Restic::of(name.key()).is_some_and(|it| it <= Restic::Index) {
+            Box::pin(self.note_removal(name)).await?;
+        }
+        self.delete_record(name, condition).await
+    }
+
+    async fn delete_record(
         &self,
         name: &ObjectName,
         condition: &Condition,

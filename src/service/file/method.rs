@@ -89,7 +89,7 @@ impl<B: Backend> Service<B> {
             .objects()
             .poll_incomplete()
             .await
-            .is_some_and(|it| !it.hidden.is_empty())
+            .is_some_and(|it| it.are_hidden)
         {
             result["incomplete"] = true.into();
         }

@@ -80,15 +80,17 @@ router_with_reservations_restarts() { restart dnsmasq --dhcp-host=02:00:00:00:00
 udhcpd_restarts() { restart udhcpd; }
 isc_dhcpd_restarts() { restart dhcpd; }
 
+# Uses the token and the link of its caller.
+use_both() {
+    curl --fail-with-body -ksS -H "Authorization: Bearer $token" "${AWS_ENDPOINT_URL/http/https}/files/backup/config" &&
+        curl --fail-with-body -sS "$AWS_ENDPOINT_URL$link"
+}
+
 late_router_fails_no_call_and_backups_need_no_time() {
     local end token link
     set_up 2 "${openwrt[@]}"
     token=$(on 1 call create_token '{"name": "tv", "scope": "write", "ttl_s": 86400}' | jq -r .token)
     link=$(on 1 call share_object '["backup", "config"]' | jq -r .url)
-    use_both() {
-        curl --fail-with-body -ksS -H "Authorization: Bearer $token" "${AWS_ENDPOINT_URL/http/https}/files/backup/config" &&
-            curl --fail-with-body -sS "$AWS_ENDPOINT_URL$link"
-    }
     eventually use_both
     stop_router && internet off && cut_power 1 2400 && cut_power 2 4000
     power_on 1 && power_on 2

@@ -39,8 +39,6 @@ pub(in crate::board) enum DataEvent {
     RolledBack,
     /// Another running board has the identity of this one.
     MetClone,
-    /// A file of a restic repository is being removed.
-    ResticRemoval(String),
     /// The store may have lost records since it last met the current store of this board.
     LostSince(Id),
     /// The damaged store is served as it is, without a verdict on its records.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::{Context, LinkedPeer, Phase};
 use crate::board::outbox::LinkId;
-use crate::object::detector::name::Restic;
 use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
@@ -20,7 +19,6 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
 use roundel_base::object::extents_of;
-use roundel_base::object::key;
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
 use roundel_wire::peer::{PlacementDigest, RosterDigest};
@@ -123,14 +121,6 @@ impl Context {
     /// Builds the batch that stores an item, for both local and remote coordinators.
     pub(in crate::board) fn item_batch(&mut self, item: Item, defer_sync: bool) -> Batch {
         self.files.note_item(&item.key, item.record.value.as_ref());
-        if item.record.value.is_none()
-            && let Some(name) =
-                key::rest(&item.key, key::OBJECTS).filter(|it| Restic::of(it).is_some())
-        {
-            self.notify(super::Notice::Data(super::DataEvent::ResticRemoval(
-                name.to_owned(),
-            )));
-        }
         let value = item.record.value.as_ref().filter(|_| item.key.is_own());
         if value
             .and_then(|it| extents_of(&item.key, it))

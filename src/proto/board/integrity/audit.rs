@@ -60,7 +60,7 @@ impl LostFiles {
         if self.is_accepted { 0 } else { self.count }
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    fn has(&self, name: &str) -> bool {
         let by_name = |file: &DamagedFile| file.name.as_str().cmp(name);
         self.files.binary_search_by(by_name).is_ok()
     }
@@ -156,7 +156,11 @@ impl Audit {
 
     /// Requests an audit if another board or a new item could change the last result.
     pub(super) fn repeat_if_unsettled(&mut self, cx: &Context) {
-        if self.is_incomplete || self.lacks_blocks || self.lost.count > 0 {
+        if self.is_incomplete
+            || self.lacks_blocks
+            || self.lost.count > 0
+            || self.gaps.has_broken_repository()
+        {
             self.request(cx);
         }
     }
@@ -227,6 +231,9 @@ impl Audit {
                 .as_ref()
                 .and_then(|it| history::object_of(&key, it));
             walk.is_incomplete |= object.is_none() && record.value.is_some();
+            if let (Some(name), Some(_)) = (key::rest(&key, key::OBJECTS), &record.value) {
+                walk.gaps.note_file(name);
+            }
             let mut start = 0_u64;
             for part in object.iter().flatten().flat_map(|it| it.content.parts()) {
                 walk.parts.push_back(Rest {

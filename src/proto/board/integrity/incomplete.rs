@@ -4,18 +4,15 @@
 //! it is left alone, it audits at once, and listings wait for the result. It serves without those
 //! files only on the owner's word (`pair`), and `object/incomplete` then hides them, also after
 //! that board is removed.
-//!
-//! A restic repository that lacks a pack takes no snapshot until its index has been rewritten
-//! without that pack. The evidence is the removal of an index file while the pack is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Integrity;
 use super::aside::is_member;
-use super::ledger::Index;
 use crate::board::context::Context;
 use crate::object::detector::name::Restic;
+use crate::object::incomplete::{MARKERS, outdated_marker, repaired_marker};
 use roundel_base::id::Id;
 use roundel_base::integrity::{COUNTER_BROKEN_REPOSITORIES, IncompleteFiles};
 use roundel_base::object::Extent;
@@ -55,8 +52,10 @@ pub(super) struct Gaps {
     /// The absence that has lasted since the audit began.
     absence: Option<Absence>,
     extents: Arc<BTreeSet<Extent>>,
-    /// The number of those extents in the packs of each restic repository.
-    packs: BTreeMap<String, u64>,
+    /// As [`IncompleteFiles::repositories`].
+    packs: BTreeMap<String, u128>,
+    /// The names of the markers of restic's indexes.
+    markers: BTreeSet<String>,
     /// The audit has had records to walk.
     is_known: bool,
 }
@@ -72,9 +71,22 @@ impl Gaps {
 
     pub(super) fn add(&mut self, name: &str, extent: Extent) {
         let is_new = Arc::make_mut(&mut self.extents).insert(extent);
-        if let Some(folder) = Restic::Pack.repository_of(name) {
-            *self.packs.entry(folder.to_owned()).or_default() += u64::from(is_new);
+        if let Some(folder) = Restic::Pack.repository_of(name).filter(|_| is_new) {
+            *self.packs.entry(folder.to_owned()).or_default() ^= u128::from_be_bytes(extent.0);
         }
+    }
+
+    pub(super) fn note_file(&mut self, name: &str) {
+        if name.contains(MARKERS) {
+            self.markers.insert(name.to_owned());
+        }
+    }
+
+    /// Returns whether the index of some restic repository refers to a missing pack.
+    pub(super) fn has_broken_repository(&self) -> bool {
+        let (mut packs, outdated) = (self.packs.iter(), outdated_marker("/"));
+        packs.any(|(folder, digest)| !self.markers.contains(&repaired_marker(folder, *digest)))
+            || self.markers.iter().any(|it| it.ends_with(&outdated))
     }
 
     /// Notes that the other board was back, and may have sent more records.
@@ -110,27 +122,17 @@ impl Integrity {
             files.names = named.map(|it| it.name.clone()).collect();
             files.count = audit.offline.count;
         }
-        if self.ledger.hides_files {
-            files.hidden = audit.gaps.extents.clone();
-        }
-        files.repositories = self.broken_repositories().cloned().collect();
+        (files.missing, files.are_hidden) = (audit.gaps.extents.clone(), self.ledger.hides_files);
+        files.repositories = audit.gaps.packs.clone();
         Some(files)
-    }
-
-    fn broken_repositories(&self) -> impl Iterator<Item = &String> {
-        let indexes = &self.ledger.indexes;
-        let lacking = self.audit.gaps.packs.iter().filter(|(folder, count)| {
-            !matches!(indexes.get(*folder), Some(Index::Without(known)) if known >= count)
-        });
-        let outdated = indexes.iter().filter(|it| *it.1 == Index::Outdated);
-        lacking.map(|it| it.0).chain(outdated.map(|it| it.0))
     }
 
     /// Returns the counter that reports a repository whose snapshots are refused.
     pub(in crate::board) fn repository_counter(&self) -> Option<(&'static str, u64)> {
-        self.broken_repositories()
-            .next()
-            .map(|_| (COUNTER_BROKEN_REPOSITORIES, 1))
+        self.audit
+            .gaps
+            .has_broken_repository()
+            .then_some((COUNTER_BROKEN_REPOSITORIES, 1))
     }
 
     /// Records the owner's choice to go on without some files, and forgets it once none is missing.
@@ -142,32 +144,7 @@ impl Integrity {
             self.save(cx);
         } else if ledger.hides_files && gaps.is_known && gaps.extents.is_empty() {
             ledger.hides_files = false;
-            ledger.indexes.retain(|_, it| *it == Index::Outdated);
             self.save(cx);
         }
-    }
-
-    /// Handles the removal of a pack or an index file of restic.
-    pub(super) fn on_restic_removal(&mut self, cx: &mut Context, name: &str) {
-        let (audit, ledger) = (&self.audit, &mut self.ledger);
-        if let Some(folder) = Restic::Index.repository_of(name) {
-            match audit.gaps.packs.get(folder).filter(|_| ledger.hides_files) {
-                Some(count) => ledger
-                    .indexes
-                    .insert(folder.to_owned(), Index::Without(*count)),
-                None => ledger.indexes.remove(folder),
-            };
-        } else if let Some(folder) = Restic::Pack
-            .repository_of(name)
-            .filter(|_| audit.lost.has(name))
-        {
-            ledger
-                .indexes
-                .entry(folder.to_owned())
-                .or_insert(Index::Outdated);
-        } else {
-            return;
-        }
-        self.save(cx);
     }
 }

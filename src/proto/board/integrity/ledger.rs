@@ -65,17 +65,6 @@ pub(super) struct Ledger {
     pub(super) cause: Cause,
     /// The owner has carried on without the content of some files, which is still missing.
     pub(super) hides_files: bool,
-    /// By the folder of its restic repository.
-    pub(super) indexes: BTreeMap<String, Index>,
-}
-
-/// What is known of the index of a restic repository that has lost packs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Index {
-    /// A damaged pack was removed, and the index has not been rewritten since.
-    Outdated,
-    /// It was rewritten while this many extents of packs were hidden.
-    Without(u64),
 }
 
 /// The reason why a store lacks records that it once had.
@@ -92,8 +81,8 @@ pub(super) enum Cause {
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last six fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 6]].concat()).ok()
+        // The last five fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 5]].concat()).ok()
     }
 }
 

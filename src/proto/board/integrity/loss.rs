@@ -12,7 +12,7 @@
 
 use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
-use super::ledger::{Cause, Index};
+use super::ledger::Cause;
 use super::{Backoff, Integrity, KEEP_HOURS};
 use crate::board::context::{Context, Notice, Rule};
 use roundel_base::id::Id;
@@ -140,7 +140,6 @@ impl Integrity {
         self.accept_ring_size(cx);
         let ledger = &mut self.ledger;
         (ledger.has_lost, ledger.restored_count) = (false, 0);
-        ledger.indexes.retain(|_, it| *it != Index::Outdated);
         for until in [&mut ledger.kept_until, &mut ledger.damage_kept_until] {
             if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
                 *until = until.map(|_| ledger.hours);

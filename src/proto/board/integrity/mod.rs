@@ -168,7 +168,6 @@ impl Integrity {
                 self.ledger.was_taken_for_new |= self.ledger.origin.is_some();
                 self.save(cx);
             }
-            DataEvent::ResticRemoval(name) => return self.on_restic_removal(cx, &name),
             DataEvent::MetClone => self.has_met_clone = true,
             DataEvent::LostSince(id) => {
                 self.ledger.horizons.insert(id, horizon::VOID);

@@ -138,10 +138,8 @@ impl Scheduling {
                     removed: false,
                     hops,
                 };
-                let write = (touch, value);
-                return self
-                    .machine
-                    .handle_wrote(now, id, write, &mut ReplicaLookup(cx));
+                let replicas = &mut ReplicaLookup(cx);
+                return self.machine.handle_wrote(now, id, (touch, value), replicas);
             }
             Call::Parallel { name } => {
                 self.machine

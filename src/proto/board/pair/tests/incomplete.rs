@@ -72,6 +72,9 @@ fn snapshot_of_restic_is_refused_until_its_index_is_rewritten_without_the_pack()
             home.remove(1, &restic("data/aa")).unwrap();
         }
         dismiss(&mut home);
+        home.world.start(2);
+        home.wait(10);
+        assert!(is_hidden || home.put(2, &restic("snapshots"), 4).is_err());
         home.put(1, &restic("other/snapshots"), 4).unwrap();
         rewrite_index(&mut home);
         home.put(1, &restic("snapshots"), 4).unwrap();
@@ -80,8 +83,11 @@ fn snapshot_of_restic_is_refused_until_its_index_is_rewritten_without_the_pack()
         }
         home.world.kill(1);
         home.world.start(1);
-        home.wait(8);
-        home.put(1, &restic("snapshots"), 4).unwrap();
+        home.wait(30);
+        for at in [1, 2] {
+            home.put(at, &restic("snapshots"), 4).unwrap();
+            assert_eq!(home.world.board(at).integrity.repository_counter(), None);
+        }
         assert_eq!(home.list(1).unwrap().contains("photo"), !is_hidden);
     }
 }
