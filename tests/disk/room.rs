@@ -55,7 +55,7 @@ fn full_board_that_is_left_alone_names_its_missing_files_and_the_offline_board_f
         ring.crash(&[1]);
         wait_for_status(&ring.boards[0], &["Backups have stopped"]);
         assert_eq!(
-            upload(&mut model, &ring.boards[0], 0, 60),
+            upload(&mut model, &ring.boards[0], 0, 200),
             Outcome::Acknowledged
         );
         fill(&ring.cards[1]);
