@@ -109,7 +109,10 @@ impl Drop for CpuLoad {
 #[test]
 fn no_board_is_declared_offline_while_all_cores_are_busy() {
     let lab = Lab::new(ROUNDEL, "busy", BOARDS);
-    let nodes = ring::form(&lab, 0..BOARDS);
+    // Started together, they found several rings, whose merge is the subject of `forming`.
+    let nodes = Vec::from_iter((0..BOARDS).map(|board| Node::start(&lab, board)));
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
+    ring::wait_until_settled(&nodes);
     let ids = ring::ids(&nodes);
     let busy = CpuLoad::start();
     let duration = Duration::from_secs(if wait::is_long() { 300 } else { 30 });
