@@ -52,7 +52,7 @@ impl<B: Backend> Service<B> {
             self.unmark_bucket(bucket).await?;
         }
         self.objects().delete_bucket(bucket).await?;
-        self.notifier().note_write(bucket.as_str());
+        self.notifier().judge_again(bucket.as_str());
         Ok(())
     }
 

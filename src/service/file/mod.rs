@@ -60,7 +60,7 @@ pub use history::run as keep_histories;
 pub(crate) use history::{Histories, exact_time, parse_version};
 pub(crate) use slot::Transfer;
 pub(crate) use survivor::Fallback;
-pub(crate) use total::Total;
+pub(crate) use total::{JOB_REPORT, Total};
 pub(crate) use upload::{UploadPlan, Uploaded, has_condition, stored_headers, write_condition};
 
 use crate::program::S3Key;

@@ -6,6 +6,8 @@ use roundel_base::limit;
 use roundel_base::object::{BucketName, Object};
 use roundel_proto::object::{ListRequest, ObjectError, Objects, Ring};
 
+/// The key under which a computer's backup job reports its result, good or not.
+pub(crate) const JOB_REPORT: &str = "roundel-report.txt";
 /// A file that is dated later than this after now was written under a wrong clock.
 const SKEW_MS_MAX: u64 = 3_600_000;
 
@@ -59,7 +61,7 @@ fn is_intermediate(key: &str) -> bool {
     let is_content = matches!(folder, "index" | "keys") || matches!(parent, "data" | "chunks");
     let restic = folder == "locks" || name == "config" || (is_content && is_hash(name));
     let duplicati = name.contains(".dblock.") || name.contains(".dindex.");
-    restic || duplicati || name.ends_with(".partial")
+    restic || duplicati || key == JOB_REPORT || name.ends_with(".partial")
 }
 
 #[cfg(test)]

@@ -33,6 +33,8 @@ pub(crate) enum AlertKind {
     System,
     DiskFailed,
     DiskFull,
+    /// A board keeps files on its SD card beside a blank disk.
+    DiskUnused,
     RoomLow,
     RingFull,
     Repairing,
@@ -41,6 +43,8 @@ pub(crate) enum AlertKind {
     Unverified,
     BucketChanged,
     BackupOverdue,
+    /// A computer's job has reported that its backup is not good.
+    BackupFailed,
     StrongKeys,
     NearLimit,
     Script,
@@ -150,6 +154,7 @@ impl Alert {
         let fact = match self.kind {
             AlertKind::BucketChanged => "Many files of a bucket were replaced or removed",
             AlertKind::BackupOverdue => "A backup is overdue",
+            AlertKind::BackupFailed => "A backup has a problem",
             AlertKind::Site => "The copy of a bucket at another site has a problem",
             AlertKind::TargetFails => "Notifications fail",
             AlertKind::TokenExpires => "A token that is in use expires",

@@ -21,8 +21,13 @@ const FREEING: Dependency = Dependency {
     is_cause: blocks_freeing,
     reason: "Removing files frees no space until this is solved",
 };
+const DISK: Dependency = Dependency {
+    effects: FREEING.effects,
+    is_cause: |_, it| it.kind == AlertKind::DiskUnused,
+    reason: "More room is at hand",
+};
 const BACKUPS: Dependency = Dependency {
-    effects: &[AlertKind::BackupOverdue],
+    effects: &[AlertKind::BackupOverdue, AlertKind::BackupFailed],
     is_cause: |_, it| it.stops_backups(),
     reason: "Solve this first, because it can stop backups",
 };
@@ -66,7 +71,7 @@ impl Dependency {
 
 /// Puts the text of each cause between the fact and the remedy of its effects.
 pub(super) fn link(report: &mut Report) {
-    for dependency in [ROUTER, FREEING, BACKUPS] {
+    for dependency in [ROUTER, FREEING, DISK, BACKUPS] {
         let Some(cause) = dependency.cause(report).cloned() else {
             continue;
         };

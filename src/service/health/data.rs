@@ -104,6 +104,13 @@ pub(super) fn removed(name: &str, replicas: Option<usize>, is_awaited: bool) -> 
     )
 }
 
+pub(super) fn unused_disk(name: &str) -> String {
+    format!(
+        "{name} does not use its disk. Its files are on the SD card, which is small and wears out. \
+         Choose Erase and use on the web page, or unplug the disk if it holds data that you need."
+    )
+}
+
 pub(super) fn being_replaced(name: &str) -> String {
     format!("{name} was removed, so a board is being filled in its place. Keep all boards on.")
 }

@@ -7,6 +7,7 @@
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
+//! | `summary` | the headline and the one sentence of an alert |
 //! | `cause` | problems that another one causes or blocks |
 //! | `network` | a board that keeps dropping out, and a silent router |
 //! | `clock` | no board knows the time |
@@ -24,6 +25,7 @@ mod network;
 mod outage;
 mod report;
 mod room;
+mod summary;
 mod survey;
 mod text;
 mod waiting;
@@ -65,6 +67,8 @@ pub(crate) struct HealthState {
     token_uses: BTreeMap<String, bool>,
     /// Some board has refused a credential for lack of the time.
     has_missed_time: bool,
+    /// Whether each other board has a blank disk that it does not use.
+    unused_disks: BTreeMap<Id, bool>,
     is_update_dismissed: bool,
     /// The boards that waited to be accepted at the last survey.
     waiting: Vec<JoinRequestView>,
@@ -175,6 +179,7 @@ impl<'a, B: Backend> Health<'a, B> {
         report.alerts.splice(..0, self.sentences(&report.overview));
         report.alerts.extend(self.failed_update(&report.overview));
         self.add_peer_problems(&mut report);
+        self.add_unused_disks(&mut report);
         add_removed_boards(&mut report);
         outage::add_alerts(&mut report);
         report
@@ -252,6 +257,28 @@ impl<'a, B: Backend> Health<'a, B> {
                     is_sent: false,
                     ..alert
                 });
+            }
+        }
+    }
+
+    fn has_unused_disk(&self) -> bool {
+        let machine = self.service.env().installer.machine();
+        machine.is_some_and(|it| it.report().storage.has_unused_disk())
+    }
+
+    fn add_unused_disks(&self, report: &mut Report) {
+        let members = report.overview.members.iter();
+        for member in members.filter(|it| it.alive && report.room.bytes().is_some()) {
+            let is_own = member.id == report.overview.id && self.has_unused_disk();
+            if is_own || self.state().unused_disks.get(&member.id) == Some(&true) {
+                let name = name_of(member);
+                let (key, text) = (prefix_of(&name) + "unused disk", data::unused_disk(&name));
+                report.alerts.push(Alert::new(
+                    AlertKind::DiskUnused,
+                    Subject::Board(name),
+                    key,
+                    text,
+                ));
             }
         }
     }

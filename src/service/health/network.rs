@@ -89,7 +89,7 @@ pub(super) fn add_alerts(report: &mut Report, arrivals: &Arrivals, now: Time) {
     let overview = &report.overview;
     let unstable = arrivals.culprits(now, overview).into_iter().map(|name| {
         let text = format!(
-            "{name} keeps dropping out of the network. That interrupts backups. Replace its cable, \
+            "{name} keeps dropping out of the network. Replace its cable, \
              try another port of the router, or improve its Wi-Fi signal. This report ends after \
              15 minutes without a dropout."
         );

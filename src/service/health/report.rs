@@ -109,7 +109,10 @@ impl Report {
             let mut row = json!({"kind": it.kind, "subject": it.subject,
                 "severity": VERDICTS[it.severity as usize], "text": it.text});
             let is_cause = |other: &Alert| it.cause.as_ref() == Some(&other.key);
-            if let Some(index) = self.alerts.iter().position(is_cause) {
+            let cause = self.alerts.iter().position(is_cause);
+            row["headline"] = it.headline().into();
+            row["advice"] = it.advice(cause.map(|index| &self.alerts[index])).into();
+            if let Some(index) = cause {
                 row["cause"] = index.into();
             }
             match &it.subject {

@@ -37,6 +37,8 @@ struct Observations {
     texts: Vec<String>,
     #[serde(default)]
     has_missed_time: bool,
+    #[serde(default)]
+    has_unused_disk: bool,
 }
 
 impl<B: Backend> Health<'_, B> {
@@ -72,6 +74,7 @@ impl<B: Backend> Health<'_, B> {
             is_full: state.room.is_full,
             token_uses: state.token_uses.clone(),
             texts,
+            has_unused_disk: self.has_unused_disk(),
             has_missed_time: state.has_missed_time,
         };
         Some(serde_json::to_vec(&own).ok()?.into())
@@ -112,6 +115,7 @@ impl<B: Backend> Health<'_, B> {
         let is_current =
             |id: &Id| is_small && overview.members.iter().any(|it| it.id == *id && it.alive);
         self.state().peer_texts.retain(|id, _| is_current(id));
+        self.state().unused_disks.retain(|id, _| is_current(id));
         if !(is_small || was_low || is_short || self.service.program_alerts().has_expiring_token())
         {
             return;
@@ -128,6 +132,7 @@ impl<B: Backend> Health<'_, B> {
             {
                 let mut state = self.state();
                 state.peer_texts.insert(dest, theirs.texts);
+                state.unused_disks.insert(dest, theirs.has_unused_disk);
                 state.has_missed_time |= theirs.has_missed_time;
                 state.room.is_low |= theirs.is_low;
                 state.room.is_full |= theirs.is_full;

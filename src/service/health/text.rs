@@ -116,7 +116,7 @@ pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
             names.join(", ")
         ),
         HealthProblem::StrongKeysWait(count) => format!(
-            "This board holds {} from a merged ring that cannot be added within the limits of \
+            "This board holds {} from a merged ring that cannot be added: the limits are \
              16,384 keys and 8 MiB. Remove strong keys that you no longer need; waiting keys are \
              then added within ten minutes.",
             counted(*count, "strong key")

@@ -13,6 +13,21 @@ pub struct Storage {
     state: String,
 }
 
+impl Storage {
+    /// Returns whether the store is on the SD card, although a disk without any volume is attached.
+    pub(crate) fn has_unused_disk(&self) -> bool {
+        let is_busy = self
+            .task
+            .as_ref()
+            .is_some_and(|it| it.state == TaskState::Running);
+        let mut disks = self.disks.iter().filter(|it| !it.boot);
+        !is_busy
+            && self.state == "working"
+            && disks.clone().all(|it| !it.in_use)
+            && disks.any(|it| it.volumes.is_empty() && it.old_stores.is_empty())
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Disk {
     /// Differs for each boot and each time that a disk is plugged in.

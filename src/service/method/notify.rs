@@ -49,7 +49,8 @@ pub(super) const METHODS: &[Method] = &[
         "get_health",
         NotifyMethod::Health,
         &[],
-        "{verdict, problems, alerts: [{kind, subject, severity, text}], note, room_mib}",
+        "{verdict, problems, alerts: [{kind, subject, severity, headline, advice, text}], note, \
+         room_mib}",
         "Gives the verdict (healthy, degraded or needs_you), the problems and the room for files.",
     ),
     method(

@@ -31,6 +31,8 @@ pub(super) struct Ledger {
     pub(super) outboxes: BTreeMap<String, Outbox>,
     /// The buckets that lack an expected write, with the time of their last one.
     pub(super) stale: BTreeMap<String, u64>,
+    /// The buckets whose job has reported a fault, with its description.
+    pub(super) faults: BTreeMap<String, String>,
 }
 
 impl Ledger {

@@ -11,10 +11,12 @@
 //! | `ledger` | the outboxes, as boards store, exchange and merge them |
 //! | `round` | chooses the sender, collects the problems and delivers |
 //! | `stale` | finds the buckets whose backup has stopped |
+//! | `job` | reads the report of a computer's backup job |
 //! | `method` | the JSON-RPC methods |
 
 mod definition;
 mod format;
+mod job;
 mod ledger;
 mod method;
 mod outbox;
@@ -51,7 +53,7 @@ pub struct FallbackTargets(Arc<Mutex<Vec<Target>>>);
 #[derive(Default)]
 pub(crate) struct NotifyState {
     ledger: Mutex<Ledger>,
-    /// The stale buckets that were written since the sender last heard of it.
+    /// The watched buckets whose verdict may have changed since the sender last heard of it.
     written: Mutex<BTreeSet<String>>,
     /// Whether this board takes part in rounds.
     is_active: AtomicBool,
@@ -128,7 +130,7 @@ pub async fn health<B: Backend>(service: &Service<B>) -> Option<Box<Overview>> {
     service.health().evented().await
 }
 
-/// The entry of the fuzz target: reads the texts as a URL, a response and a ledger.
+/// The entry of the fuzz target: reads the texts as a URL, a response, a report and a ledger.
 pub fn parse_all(line: &str, body: &str) {
     use format::{Event, Format};
     let headers = [
@@ -141,6 +143,7 @@ pub fn parse_all(line: &str, body: &str) {
         headers,
         body: body.into(),
     };
+    job::fault_of(body.as_bytes());
     let mut ledger = Ledger::default();
     ledger.merge(serde_json::from_str(body).unwrap_or_default());
     for format in [Format::Ntfy, Format::Discord, Format::Telegram] {

@@ -64,6 +64,13 @@ impl<B: Backend> Notifier<'_, B> {
     pub(crate) fn add_alerts(&self, report: &mut Report) {
         let (definitions, ledger, alerts) = (self.definitions(), self.ledger(), &mut report.alerts);
         for bucket in definitions.expectations.into_iter().map(|it| it.bucket) {
+            if let Some(fault) = ledger.faults.get(&bucket) {
+                let text = format!(
+                    "The backup of {bucket} {fault} Choose Repair under Backups on the web page."
+                );
+                let (subject, key) = (Subject::Bucket(bucket.clone()), format!("job {bucket}"));
+                alerts.push(Alert::new(AlertKind::BackupFailed, subject, key, text));
+            }
             let Some(written_ms) = ledger.stale.get(&bucket) else {
                 continue;
             };

@@ -169,7 +169,7 @@ impl<B: Backend> Notifier<'_, B> {
         report
             .written
             .iter()
-            .for_each(|bucket| self.note_write(bucket));
+            .for_each(|bucket| self.judge_again(bucket));
         Some(report.problems)
     }
 

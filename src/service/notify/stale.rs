@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roundel_base::object::BucketName;
+use roundel_base::object::{BucketName, Content, ObjectName};
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::object::ObjectError;
@@ -15,15 +15,25 @@ use roundel_proto::object::ObjectError;
 use super::Notifier;
 use super::definition::Expectation;
 use crate::Backend;
-use crate::file::Total;
+use crate::file::{JOB_REPORT, Total};
 
 const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 impl<B: Backend> Notifier<'_, B> {
-    /// Records that a file was written to a bucket, or that the bucket was removed.
-    pub(crate) fn note_write(&self, bucket: &str) {
-        if self.ledger().stale.contains_key(bucket) {
+    /// Has the sender list a bucket again after a change that may start or end a problem.
+    pub(crate) fn note_change(&self, name: &ObjectName, removed: bool) {
+        let bucket = name.bucket().as_str();
+        if name.key() == JOB_REPORT {
+            self.judge_again(bucket);
+        } else if !removed && self.ledger().stale.contains_key(bucket) {
+            lock(&self.state.written).insert(bucket.to_owned());
+        }
+    }
+
+    /// Has the sender list a bucket again, if it is watched.
+    pub(crate) fn judge_again(&self, bucket: &str) {
+        if self.host.settings().has::<Expectation>(bucket) {
             lock(&self.state.written).insert(bucket.to_owned());
         }
     }
@@ -45,6 +55,9 @@ impl<B: Backend> Notifier<'_, B> {
             self.ledger()
                 .stale
                 .retain(|bucket, _| all.iter().any(|it| it.bucket == *bucket));
+            self.ledger()
+                .faults
+                .retain(|bucket, _| all.iter().any(|it| it.bucket == *bucket));
             for expectation in all {
                 let key = (expectation.bucket.clone(), expectation.time_ms);
                 let is_written = lock(&self.state.written).remove(&key.0);
@@ -58,6 +71,26 @@ impl<B: Backend> Notifier<'_, B> {
         }
     }
 
+    /// Records the fault that the bucket's job has reported. Returns the time of the last good
+    /// backup if later ones do not count.
+    async fn judge_report(&self, bucket: &BucketName) -> Result<Option<u64>, ObjectError> {
+        let name = ObjectName::new(bucket.clone(), JOB_REPORT).expect("the key is short");
+        let fault = match self.host.objects().get(&name).await.map(|it| it.content) {
+            Ok(Content::Inline(report)) => super::job::fault_of(&report),
+            Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => None,
+            Err(error) => return Err(error),
+        };
+        let ((text, good_ms), mut ledger) =
+            (fault.map(|it| (it.text, it.good_ms)).unzip(), self.ledger());
+        if ledger.faults.remove(bucket.as_str()) != text {
+            ledger.note_change();
+        }
+        ledger
+            .faults
+            .extend(text.map(|it| (bucket.to_string(), it)));
+        Ok(good_ms.flatten())
+    }
+
     /// Lists a bucket, and returns the time until it must be listed again. Without a clock or a
     /// complete listing, the last verdict stands.
     async fn judge(&self, expectation: &Expectation) -> Option<Duration> {
@@ -65,6 +98,7 @@ impl<B: Backend> Notifier<'_, B> {
             BucketName::new(&expectation.bucket).ok()?,
             self.host.objects(),
         );
+        let good_ms = self.judge_report(&bucket).await.ok()?;
         let (now_ms, mut total) = (self.host.ring_time_ms().await?, Total::default());
         while total.add_page(&objects, &bucket, "", now_ms).await.ok()? {}
         let written_ms = match objects.bucket(&bucket).await {
@@ -73,6 +107,7 @@ impl<B: Backend> Notifier<'_, B> {
                 .written_ms
                 .unwrap_or(expectation.time_ms.max(found.ok()?.time_ms)),
         };
+        let written_ms = good_ms.map_or(written_ms, |it| it.min(written_ms));
         let age = Duration::from_millis(now_ms.saturating_sub(written_ms));
         let left = Duration::from_secs(expectation.every_s).checked_sub(age);
         let mut ledger = self.ledger();

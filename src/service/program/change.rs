@@ -81,9 +81,7 @@ impl<B: Backend> Service<B> {
         hops: u8,
     ) {
         self.histories().note_write(name.bucket());
-        if !removed {
-            self.notifier().note_write(name.bucket().as_str());
-        }
+        self.notifier().note_change(name, removed);
         if self.catalog().is_some_and(|it| it.is_file_watched(name)) {
             let touched = Call::Touched {
                 key: object::key::object(name),

@@ -47,6 +47,7 @@ struct Faults {
     update: &'static str,
     injected: Option<HealthProblem>,
     is_board_waiting: bool,
+    has_blank_disk: bool,
 }
 
 impl Faults {
@@ -96,7 +97,13 @@ impl Installer for Board {
 
 impl Machine for Board {
     fn report(&self) -> Report {
-        Report::default()
+        let mut report = Report::default();
+        let storage = json!({"state": "working", "disks": [{"id": "d", "name": "WD", "model": "",
+            "bytes": 9, "boot": false, "in_use": false, "volumes": [], "old_stores": []}]});
+        if FAULTS.with_borrow(|it| it.has_blank_disk) {
+            report.storage = serde_json::from_value(storage).unwrap();
+        }
+        report
     }
 
     fn problems(&self) -> Vec<Problem> {
@@ -212,6 +219,13 @@ async fn read(board: Board) -> Value {
         Value::from_iter(alerts.iter().map(|it| it["text"].clone()))
     );
     assert_eq!(health["problems"], stats["result"]["problems"]);
+    for alert in alerts {
+        let short = format!("{} {}", alert["headline"], alert["advice"]);
+        assert!(
+            short.split(' ').count() <= 36 && !short.contains('`'),
+            "{short}"
+        );
+    }
     let urgent = alerts
         .iter()
         .filter(|it| it["severity"] == "needs_you")

@@ -84,6 +84,11 @@ pub(super) const ROWS: &[Row] = &[
         break_backup().await, upload("snapshots/#", 9).await.unwrap()),
     row!(backup_overdue, needs_you, ["bucket private", "Resolved"],
         watch().await, call("remove_bucket", json!([PRIVATE])).await),
+    row!(backup_failed, needs_you, ["backup of private is damaged", "Resolved"],
+        report_job("damaged").await, report_job("good").await),
+    row!(disk_unused, needs_you, ["does not use its disk", "Resolved"],
+        FAULTS.with_borrow_mut(|it| it.has_blank_disk = true),
+        FAULTS.with_borrow_mut(|it| it.has_blank_disk = false)),
     row!(token_expires, needs_you, ["private is in use", "Resolved"],
         use_token(0, 200).await, call("revoke_token", json!([PRIVATE])).await),
     row!(token_refused, needs_you, ["private is refused", "Resolved"],
@@ -171,6 +176,19 @@ async fn await_board() {
     call(
         "add_notification",
         json!({"url": "http://phone/", "after_s": 16}),
+    )
+    .await;
+}
+
+async fn report_job(state: &str) {
+    if state != "good" {
+        call("expect_writes", json!([PRIVATE, 86_400])).await;
+        sleep(SECOND * 20).await;
+    }
+    let text = format!("state={state}");
+    call(
+        "put_object",
+        json!({"bucket": PRIVATE, "key": "roundel-report.txt", "text": text}),
     )
     .await;
 }
