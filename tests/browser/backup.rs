@@ -16,18 +16,20 @@ use crate::remote::RemoteBoard;
 
 const FOLDER: &str = "-Zoë's \"$(touch hit)\" `touch hit` 50% \\n *!";
 
-/// The schedulers are replaced by programs that record their input, so that the test leaves no job
-/// on this machine. It then runs what they were given.
-const COMPUTER: &str = r#"
-    mkdir bin other && chown 65534 other && cp /bin/sleep bin/cron
-    printf '#!/bin/sh\necho "$@" >>~/calls; [ ! -e ~/no-systemd ]\n' >bin/systemctl
-    printf '#!/bin/sh\ncase $1 in -l) cat ~/jobs ;; *) cat >~/jobs ;; esac\n' >bin/crontab
-    ln -s /bin/true bin/loginctl; ln -s /bin/true bin/launchctl; chmod +x bin/systemctl bin/crontab
-    echo '@daily kept' >home/jobs"#;
+/// The schedulers are replaced by programs that record their input and start the job once, so that
+/// the test leaves no job on this machine.
+pub const COMPUTER: &str = r#"
+    mkdir bin other && chown 65534 other && cd bin
+    start='env -i HOME=$HOME ~/.config/roundel/backups/computer/run >/dev/null 2>&1 &'
+    echo 'echo "$@" >>~/calls; case $* in *start*)' "$start ;; esac" >launchctl
+    echo '[ ! -e ~/no-systemd ] && launchctl "$@"' >systemctl
+    echo '[ $1 = -l ] && exec cat ~/jobs; cat >~/jobs; grep "^[*]" ~/jobs &&' "$start" >crontab
+    chmod +x *; ln -s /bin/true loginctl
+    echo '@daily kept' >~/jobs"#;
 
 /// Runs a script as the computer's user, and returns its output.
 #[track_caller]
-fn run(root: &Path, script: &str) -> String {
+pub fn run(root: &Path, script: &str) -> String {
     let (is_done, printed) = shell(&format!(
         "cd {root:?}; unset XDG_CONFIG_HOME; export HOME=$PWD/home PATH=$PWD/bin:$PATH
          backup=$HOME/.config/roundel/backups/computer; (set -e; {script})"
@@ -37,8 +39,8 @@ fn run(root: &Path, script: &str) -> String {
 }
 
 /// Submits the open form, and saves the block in the file `block`.
-fn save_block(browser: &Browser, root: &Path) {
-    browser.fill("#field-folder", FOLDER);
+pub fn save_block(browser: &Browser, root: &Path, folder: &str) {
+    browser.fill("#field-folder", folder);
     browser.click("#form-go");
     browser.wait_for_text("#backup-state", "Waiting for the first backup");
     let block = browser.run("return document.querySelector('.block code').textContent");
@@ -105,11 +107,10 @@ fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Pat
 
 /// A new computer takes the backup over, with the block for macOS.
 fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
-    browser.go("files");
+    browser.go("backups");
     browser.click("#file-computer");
-    browser.fill("#field-bucket", "computer");
     browser.click("#field-system [value=mac]");
-    save_block(browser, root);
+    save_block(browser, root, FOLDER);
     run(
         root,
         &format!(
@@ -149,7 +150,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.wait_for_text("#verdict", "Healthy");
         browser.capture_page("start-set-up", Some(620));
         next_step(&browser, "Back up this computer");
-        save_block(&browser, root);
+        save_block(&browser, root, FOLDER);
         browser.run(&axe_source());
         assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
 
@@ -166,10 +167,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
             root,
             "sed -n 's/%h/$HOME/; s/^ExecStart=//p' home/.config/systemd/user/*.service",
         );
-        let again = run(
-            root,
-            "cron 100 >/dev/null 2>&1 & sh <block; sh <block; kill $!",
-        );
+        let again = run(root, "sh <block; sh <block");
         assert!(again.trim().ends_with(password), "{again}");
         assert_eq!(run(root, "grep -c . home/jobs; find . -name hit"), "2\n");
         assert_backs_up_once_a_day(root, "tail -1 home/jobs | cut -d' ' -f6-");
@@ -179,6 +177,11 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.wait_for_text("#setup-done", "has arrived in computer");
         browser.wait_for_text("#summary-buckets", "expected every 3 d");
         continue_on_a_mac(&browser, root, password);
+        browser.wait_for_text("#backup-state", "The first backup has arrived");
+        browser.click("#notice-close");
+        browser.go("access");
+        let count = "document.querySelectorAll('#s3-rows li').length === 2";
+        browser.wait("the keys of the job and the sheet", count);
         assert_no_snapshot_lacks_the_folder(root);
         browser.assert_console_clean();
     });

@@ -150,7 +150,7 @@ impl CannedBoard {
 
     /// Returns the URL of the page's view of the boards.
     pub fn page(&self) -> String {
-        format!("http://{}/presentation#/boards", self.address)
+        format!("http://{}/presentation#/boards/details", self.address)
     }
 }
 

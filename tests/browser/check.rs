@@ -28,7 +28,7 @@ fn scrub_names_the_damaged_file_as_text() {
             }
         }
         let browser = Browser::start();
-        browser.open(&board.view("boards"));
+        browser.open(&board.view("boards/details"));
         browser.wait_for_text("#check-state", "not checked completely yet");
         browser.wait_for_text("#check-state", "Check now");
         browser.click("#check-state button");

@@ -72,7 +72,11 @@ pub fn next_step(browser: &Browser, label: &str) {
 
 /// Takes the first step, past the browser's warning.
 pub fn claim(browser: &Browser) {
-    browser.open("http://10.0.0.1:38400/");
+    claim_at(browser, "10.0.0.1");
+}
+
+pub fn claim_at(browser: &Browser, host: &str) {
+    browser.open(&format!("http://{host}:38400/"));
     browser.wait_for_text("#verdict", "Needs you");
     browser.capture_page("set-up-1", None);
     next_step(browser, "Set a password");
@@ -97,17 +101,15 @@ fn set_up(browser: &Browser) {
     inbox.refusals.store(1, std::sync::atomic::Ordering::SeqCst);
     browser.fill("#field-url", &inbox.url);
     browser.capture_viewport("notify-form");
-    browser.save_form();
-    browser.wait_for_text("#notify-rows", "answers 503");
+    browser.click("#form-go");
+    browser.wait_for_text("#form-fault", "answers 503");
     assert_eq!(
         browser.console_errors().len(),
         1,
         "the browser logs the status"
     );
-    browser.wait_for_text("#notify-rows", "JSON webhook");
-    browser.click("#notify-rows button");
+    browser.save_form();
     inbox.expect("test", "from attic");
-    browser.go("overview");
     browser.wait_for_text("#summary-facts", "Problems go to webhook");
     next_step(browser, "Keep history");
     browser.wait_for_text("#form", "Older releases of roundel cannot open it");

@@ -105,11 +105,11 @@ fn upload_and_replace(browser: &Browser, local: &Path) {
     answer(browser, MARKUP, "#sure-cancel");
     browser.wait_for_text("#file-done", "cancelled");
     drop_paths(browser, &[&markup, &write(local, "50% #1?", "new")]);
-    answer(browser, "Replace 1 file?", "#sure-other");
+    answer(browser, "1 file with the same name", "#sure-other");
     wait_for_rows(browser, &["trip/", MARKUP, "50% #1?"]);
     assert_eq!(download(browser, MARKUP), "first");
     choose(browser, &markup);
-    answer(browser, "Replace 1 file?", "#sure-go");
+    answer(browser, "1 file with the same name", "#sure-third");
     browser.wait_for_text("#file-done", "Uploaded 1 file (6 B)");
     assert_eq!(download(browser, MARKUP), "second");
 
@@ -342,6 +342,7 @@ fn get_as_visitor(target: &str) -> Response {
 
 /// Creates an S3 key, and runs the page's commands for restic and rclone.
 fn connect_backup_programs(browser: &Browser, local: &Path) {
+    browser.go("backups");
     browser.click("#file-connect");
     browser.fill("#field-name", "laptop");
     let mut lines = create(browser, "files-s3-key");
@@ -361,6 +362,7 @@ fn connect_backup_programs(browser: &Browser, local: &Path) {
     for text in ["created restic repository", "4 Documents/letter"] {
         assert!(printed.contains(text), "{printed}");
     }
+    browser.run("location.hash = '#/files/photos/'");
 }
 
 /// Opens a stored page in the owner's session. Its script would create a token.
@@ -470,6 +472,28 @@ fn small_disk_needs_the_owner_until_two_replicas_are_accepted() {
 }
 
 #[test]
+fn files_with_one_name_are_all_kept() {
+    exclusive(|| {
+        let (mut ring, local) = (Ring::of(&["attic"]), tempfile::tempdir().unwrap());
+        ring.board(0).call("set_bucket", json!(["photos"])).unwrap();
+        let browser = Browser::start();
+        browser.open(&ring.board(0).view("files/photos/"));
+        browser.wait_for_text("#file-empty", "Nothing is stored");
+        let [one, other] = ["a", "b"].map(|it| write(local.path(), &format!("{it}/x.pdf"), it));
+        browser.append(
+            "#file-upload-input",
+            &format!("{}\n{}", one.display(), other.display()),
+        );
+        browser.wait_for_text("#file-done", "Uploaded 2 files");
+        choose(&browser, &one);
+        answer(&browser, "Keep both", "#sure-go");
+        browser.wait_for_text("#file-rows", "x (3).pdf");
+        let contents = ["x.pdf", "x (2).pdf", "x (3).pdf"].map(|it| download(&browser, it));
+        assert_eq!(contents, ["a", "b", "a"]);
+    });
+}
+
+#[test]
 fn problems_of_files_are_part_of_the_verdict() {
     exclusive(|| {
         let mut state = CannedState::ring(3);
@@ -488,7 +512,7 @@ fn problems_of_files_are_part_of_the_verdict() {
         }
         browser.click("#banner > :last-child button");
         answer(&browser, &format!("Remove {MARKUP}?"), "#sure-cancel");
-        browser.click("#banner button");
+        browser.click("#banner button + button");
         let usage = "30 GB stored · 200 MB of room left, limited by attic";
         browser.wait_for_text("#space-state", usage);
         browser.wait_for_text("#space-state", "photos has damaged files");

@@ -15,7 +15,7 @@ const PHOTO: &str = "<svg xmlns='http://www.w3.org/2000/svg' width='900' height=
     <circle cx='450' cy='300' r='280' fill='teal'/></svg>";
 
 /// Clicks the button with this text, once no dialog is open.
-fn click(browser: &Browser, text: &str) {
+pub fn click(browser: &Browser, text: &str) {
     let button = format!(
         "[...document.querySelectorAll('button')].find((it) => it.textContent === {text:?} \
          && (it.closest('.menu') ?? it).checkVisibility())"
@@ -29,9 +29,9 @@ fn click(browser: &Browser, text: &str) {
 
 fn restore_photo_from_trash(browser: &Browser) {
     press(browser, "Remove beach.svg");
-    answer(browser, "restore from the trash for 30 days", "#sure-go");
+    answer(browser, "restore from the history for 30 days", "#sure-go");
     wait_for_rows(browser, &NAMES[..2]);
-    click(browser, "Trash");
+    click(browser, "History");
     wait_for_rows(browser, &["beach.svg"]);
     browser.capture_viewport("history-trash");
     press(browser, "View beach.svg");
@@ -42,14 +42,15 @@ fn restore_photo_from_trash(browser: &Browser) {
     browser.click("#viewer-close");
     press(browser, "Restore beach.svg");
     answer(browser, "brings back 1 removed file", "#sure-go");
-    browser.wait_for_text("#file-empty", "The trash has nothing");
+    browser.wait_for_text("#file-empty", "Nothing was removed");
     click(browser, "Back to the current files");
     wait_for_rows(browser, &NAMES);
     assert_eq!(download(browser, "beach.svg"), PHOTO);
 }
 
 fn go_back_too_far(browser: &Browser) {
-    click(browser, "Go back in time…");
+    click(browser, "History");
+    click(browser, "An earlier time…");
     browser.wait_for_text("#form", "History reaches back to");
     browser.run(
         "const field = document.getElementById('field-time');
@@ -66,8 +67,8 @@ fn go_back_too_far(browser: &Browser) {
 }
 
 fn empty_trash(browser: &Browser, offer: Option<&str>) {
-    click(browser, "Trash");
-    click(browser, "Empty the trash…");
+    click(browser, "History");
+    click(browser, "Empty the history…");
     if let Some(offer) = offer {
         answer(browser, offer, "#sure-go");
         browser.wait_for_text("#file-done", "Dropped");
@@ -99,7 +100,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         restore_photo_from_trash(&browser);
 
         put(MARKUP, "newer");
-        press(&browser, &format!("Versions {MARKUP}"));
+        press(&browser, &format!("History {MARKUP}"));
         browser.wait_for_text("#versions", "5 B · current");
         browser.capture_viewport("history-versions");
         browser.click("#versions button");
@@ -188,10 +189,12 @@ fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
         empty_trash(&browser, None);
         browser.wait_for_text("#file-notice", "undo the earliest of the others");
         browser.capture_viewport("history-warnings");
-        click(&browser, "Changes");
+        click(&browser, "History");
+        click(&browser, "Hour by hour");
         browser.wait_for_text("#changes", "replaced");
         browser.capture_viewport("history-changes");
         browser.click("#notice-close");
+        click(&browser, "Back to the current files");
         click(&browser, "I meant that…");
         answer(&browser, "This warning ends", "#sure-go");
         browser.wait(
@@ -199,7 +202,7 @@ fn owner_undoes_an_attack_on_a_full_ring_after_an_ignored_warning() {
             "document.querySelectorAll('#file-notice p').length === 1",
         );
         click(&browser, "Undo…");
-        answer(&browser, "move such files to the trash", "#sure-other");
+        answer(&browser, "remove such files", "#sure-other");
         browser.wait_for_text("#file-done", "files restored");
         empty_trash(&browser, Some("when the undone change began"));
         shell(&format!("{login}; lock=--no-lock; {CHECK}; umount -l $0"));

@@ -42,6 +42,7 @@ fn markup_in_keys_and_values_is_shown_as_text() {
         browser.click("#confirm-cancel");
         browser.click("#editor-cancel");
         browser.go("boards");
+        browser.click("#board-details summary");
         browser.fill("#lookup-key", HOSTILE);
         browser.click("#lookup button");
         browser.wait("an owner", "document.querySelector('.board.owner')");

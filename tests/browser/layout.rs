@@ -61,11 +61,12 @@ fn ring_with_items() -> Ring {
 }
 
 /// Each view, with a selector that matches once it has its data.
-const VIEWS: [(&str, &str); 7] = [
+const VIEWS: [(&str, &str); 8] = [
     ("overview", "#verdict[data-tone=good]"),
     ("data", "#items tr"),
     ("automations", "#script-rows tr"),
-    ("boards", "#ring-picture .board"),
+    ("backups", "#computer-empty"),
+    ("boards", "#machines progress"),
     ("sites", ".site li b"),
     ("access", "#hook-rows li"),
     ("settings", "#zone-actions button"),
@@ -156,7 +157,7 @@ fn page_fits_all_screen_sizes_in_light_and_dark() {
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.resize(1_440, 900);
-        let is_cut = "const name = document.getElementById('name');
+        let is_cut = "const name = document.getElementById('cluster');
             name.textContent = 'adventurous-woodpecker';
             return name.scrollWidth > name.clientWidth";
         assert_eq!(browser.run(is_cut), false);
@@ -365,7 +366,8 @@ fn controls_are_keyboard_accessible_and_labelled() {
             assert!(reached.iter().any(|it| it == id), "{id}: {reached:?}");
         }
         for (view, _) in VIEWS.iter().chain(&VIEWS[1..2]) {
-            browser.run(&format!("document.querySelector('[href$={view}]').focus()"));
+            let tab = format!("nav [href$={view}]");
+            browser.run(&format!("document.querySelector('{tab}').focus()"));
             browser.press(&[ENTER]);
             browser.wait(view, &format!("document.body.dataset.view === {view:?}"));
         }

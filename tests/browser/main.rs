@@ -10,6 +10,7 @@ mod bucket;
 mod canned;
 mod check;
 mod client;
+mod family;
 mod file;
 mod first_hour;
 mod history;

@@ -365,7 +365,7 @@ fn open_ring_shows_red_banner_with_and_without_scripts() {
             &format!("{banner}.innerText.includes({message:?})"),
         );
         let red = "const row = document.querySelector('#banner > div'); \
-            const [r, g, b] = getComputedStyle(row).color.match(/\\d+/g).map(Number); \
+            const [r, g, b] = getComputedStyle(row.firstChild).color.match(/\\d+/g).map(Number); \
             return row.checkVisibility() && r > g + 60 && r > b + 60 \
                 && !row.querySelector('button')";
         assert_eq!(
@@ -418,11 +418,12 @@ fn removed_board_is_not_offered_as_a_ring_to_join() {
         ring.board(1).kill();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait_for_text("#banner", "Remove attic");
-        browser.click("#banner button:last-of-type");
+        browser.wait_for_text("#banner", "attic is offline");
+        browser.click("#banner summary");
+        browser.click("#banner details button");
         browser.wait_for_text("#sure-title", "Remove attic?");
         browser.click("#sure-go");
-        browser.wait_for_text("#banner", "only one replica is left");
+        browser.wait_for_text("#banner", "attic was removed");
         // The page looks for other rings every four seconds.
         roundel_test_support::wait::holds("no offer", DEADLINE / 3, DEADLINE / 30, || {
             let text = browser.text("#banner");

@@ -103,7 +103,7 @@ fn page_shows_board_joining_going_offline_and_returning() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         assert_shows_three(&browser);
         ring.add("cellar");
         let join_lag = display_lag(
@@ -164,7 +164,7 @@ fn suspicion_recovery_and_leave_appear_within_a_second() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         browser.wait(
             "four boards",
             &format!("{} === 4", count_boards("[data-tone=good]")),
@@ -222,7 +222,7 @@ fn ring_merge_appears_on_page() {
             }
         });
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         browser.wait("one board", &format!("{} === 1", count_boards("")));
         // The ring with the higher cluster id joins the other, whichever of the two receives the
         // request.
@@ -251,7 +251,7 @@ fn lookup_marks_primary_and_replicas_and_draws_route() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         browser.wait("four boards", &format!("{} === 4", count_boards("")));
         // Find a key whose primary is another board, so that there is a route to draw.
         let this = ring.board(0).call("get_node_state", json!({})).unwrap()["hash"].clone();
@@ -307,7 +307,7 @@ fn page_reconnects_after_board_restart() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         browser.wait(
             "a live feed",
             "document.getElementById('link').innerText === 'live'",
@@ -415,7 +415,7 @@ fn offline_board_can_be_removed_from_page() {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(2).kill();
         let browser = Browser::start();
-        browser.open(&ring.board(0).view("boards"));
+        browser.open(&ring.board(0).view("boards/details"));
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the remedy",
@@ -425,16 +425,21 @@ fn offline_board_can_be_removed_from_page() {
             browser.run("return document.getElementById('verdict').dataset.tone"),
             "warn"
         );
-        assert_eq!(browser.text("#banner > :last-child button"), "Show boards");
+        assert_eq!(
+            browser.text("#banner > :last-child button"),
+            "Get it running"
+        );
         browser.wait_for_text("#strip", "Needs you");
         browser.click("[aria-label='Remove attic']");
         browser.wait("the question", "document.getElementById('sure').open");
         assert_eq!(browser.text("#sure-title"), "Remove attic?");
         browser.click("#sure-go");
         browser.go("overview");
+        browser.wait_for_text("#banner > :last-child > button", "Add a board");
+        browser.click("#banner > :last-child summary");
         browser.wait_for_text("#banner", "attic was removed, so two replicas are left");
         assert!(!browser.text("#banner").contains("--forget"));
-        browser.click("#banner > :last-child button");
+        browser.click("#banner > :last-child details button");
         browser.wait_for_text("#sure-title", "Accept the smaller ring?");
         browser.click("#sure-go");
         browser.wait("it is gone", &format!("!{banner}.includes('attic')"));

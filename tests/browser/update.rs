@@ -84,7 +84,7 @@ fn page_accepts_signed_update_and_rejects_foreign_key() {
         let layer = image_of(&ours);
         let ring = Ring::from_image("calm-heron", layer.path());
         let browser = Browser::start();
-        browser.open(&ring.boards()[0].view("boards"));
+        browser.open(&ring.boards()[0].view("boards/details"));
         let shown = "!document.getElementById('image-update').hidden";
         browser.wait("the board's image", shown);
         let state = browser.text("#image-state");

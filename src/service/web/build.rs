@@ -17,10 +17,12 @@ const SOURCES: &str = "web/assets";
 const MODULES: &str = "wire.js word.js dom.js dialog.js router.js ring.js lookup.js activity.js \
     health.js owner.js failover.js key.js space.js check.js machine.js board.js cards.js \
     image.js message.js run.js rule.js script.js zone.js backup.js merged.js editor.js bucket.js \
-    privacy.js notify.js retention.js access.js object.js restic.js computer.js total.js \
-    summary.js setup.js listing.js viewer.js job.js transfer.js upload.js change.js undo.js \
-    earlier.js drive.js menu.js exif.js thumbnail.js row.js file.js site-form.js site.js \
-    remedy.js verdict.js page.js";
+    privacy.js notify.js retention.js access.js object.js restic.js repository.js computer.js \
+    computers.js total.js summary.js setup.js listing.js viewer.js job.js transfer.js \
+    upload.js change.js undo.js earlier.js drive.js menu.js exif.js thumbnail.js row.js file.js \
+    site-form.js site.js remedy.js verdict.js page.js";
+/// The scripts for computers. Each replaces its own name as a string in the modules.
+const SCRIPTS: &str = "backup/setup.sh backup/job.sh backup/setup.ps1 backup/job.ps1";
 
 fn read(name: &str) -> Result<String, String> {
     let path = Path::new(SOURCES).join(name);
@@ -32,8 +34,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let modules = MODULES.split(' ').map(|name| Ok((name, read(name)?)));
     let modules: Vec<(&str, String)> = modules.collect::<Result<_, String>>()?;
     let output = env::var_os("OUT_DIR").ok_or("Cargo has not set OUT_DIR")?;
+    let mut script = bundle::link(&modules)?;
+    for name in SCRIPTS.split(' ') {
+        // JavaScript reads Rust's escapes.
+        script = script.replace(&format!("'{name}'"), &format!("{:?}", read(name)?));
+    }
     for (name, text) in [
-        ("page.js", bundle::link(&modules)?),
+        ("page.js", script),
         ("page.css", bundle::strip(&read("page.css")?)),
         ("page.html", bundle::strip(&read("page.html")?)),
         ("plain.css", read("plain.css")?),

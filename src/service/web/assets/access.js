@@ -143,10 +143,13 @@ export function newS3Key(proposed) {
   });
 }
 
-/** @param {string} bucket */
-export async function isRestic(bucket) {
-  const page = await call('_list_objects', { bucket, prefix: 'keys/', limit: 1 }).catch(() => null);
-  return /^keys\/[\da-f]{64}$/.test(page?.objects[0]?.key);
+/**
+ * @param {string} bucket
+ * @param {string} [folder] Empty, or with its slash.
+ */
+export async function isRestic(bucket, folder = '') {
+  const page = await call('_list_objects', { bucket, prefix: `${folder}keys/`, limit: 1 }).catch(() => null);
+  return /keys\/[\da-f]{64}$/.test(page?.objects[0]?.key);
 }
 
 /**

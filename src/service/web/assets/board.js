@@ -97,7 +97,7 @@ export async function ask() {
       // If it does not answer, its row keeps what was known.
       const stats = node.hash !== self && await poll('get_node_stats', node.hash);
       if (stats) tell(stats);
-      if (router.isShown('boards')) await machine.load(node);
+      if (router.isShown('boards') || owner.rules()) await machine.load(node);
     }
   };
   await Promise.all(Array.from({ length: ASKED_AT_ONCE }, worker));
@@ -108,7 +108,7 @@ export async function ask() {
 function paint() {
   if (page * ROWS_MAX >= nodes.length) page = Math.max(0, Math.ceil(nodes.length / ROWS_MAX) - 1);
   const visible = onPage();
-  machine.show(withMachines(), nodes.length <= 1);
+  machine.show(withMachines(), nodes.length <= 1, statsOf);
   const several = nodes.length > ROWS_MAX;
   find('boards-pager').hidden = !several;
   find('boards-back').disabled = page === 0;

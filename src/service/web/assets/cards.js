@@ -1,6 +1,6 @@
 // The boards as cards on the Overview.
 
-import { bytes, called, icon, make, many, minute, standingOf } from './word.js';
+import { bytes, called, icon, make, minute, standingOf } from './word.js';
 import { byId, render } from './dom.js';
 import * as board from './board.js';
 
@@ -25,12 +25,12 @@ export function show({ node, cluster, stats: own }, clusterMs) {
     return {
       name: called(it), standing: standingOf(it), place: it.hash === node.hash ? `${it.addr} · this board` : it.addr ?? '',
       share: Math.ceil((100 * used) / (used + free)) || 0,
-      storage: stats ? `${many(stats.items, 'key')} · ${bytes(used)} used · ${bytes(free)} free` : it.alive ? '\u00a0' : since,
+      storage: stats ? `${bytes(used)} used · ${bytes(free)} free` : it.alive ? '\u00a0' : since,
     };
   });
   const more = cluster.nodes.length - cards.length;
   render(byId('cards'), [cards, more], () => [...cards.map(({ name, standing, place, share, storage }) => make('li', { class: 'card', 'data-tone': standing.tone },
-    make('div', { class: 'head' }, make('h3', {}, name),
+    make('div', { class: 'head' }, make('h3', {}, make('a', { href: '#/boards' }, name)),
       make('span', { class: 'state' }, icon(standing.shape, standing.tone), standing.word === 'active' ? 'online' : standing.word)),
     make('p', { class: 'quiet' }, place),
     make('progress', { max: 100, value: share, 'aria-label': `Storage used on ${name}` }),

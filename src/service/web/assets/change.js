@@ -8,6 +8,7 @@ import { each, run } from './job.js';
 import { LIST_ENTRIES_MAX, isMarker, listFirst, pagesOf, routeOf, titleOf, urlOf } from './object.js';
 import * as access from './access.js';
 import * as owner from './owner.js';
+import * as repository from './repository.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
 
@@ -140,7 +141,8 @@ async function move(file, key) {
  * @param {(to: Place) => Promise<void>} rename Called only with a key that differs.
  * @param {(text: string) => string | Promise<string>} keyOf
  */
-function askForName(place, rename, keyOf) {
+async function askForName(place, rename, keyOf) {
+  if (!await repository.mayChange([place])) return;
   // A text field drops line breaks, which must not count as a change.
   const value = place.key.replace(/[\r\n]/g, '');
   edit({
@@ -179,7 +181,8 @@ export function renameFolder(folder) {
 }
 
 /** @param {Place} file */
-export function removeFile(file) {
+export async function removeFile(file) {
+  if (!await repository.mayChange([file])) return;
   ask(`Remove ${titleOf(file)}?`, [`The file is removed from every board. ${retention.consequence(file.bucket)}`], 'Remove', async () => {
     await call('_remove_object', file);
     finish(`Removed ${titleOf(file)}.`);
@@ -191,6 +194,7 @@ export function removeFile(file) {
  * @param {Place} folder
  */
 export async function removeFolder(folder) {
+  if (!await repository.mayChange([folder])) return;
   const listing = await listFirst(folder, LIST_ENTRIES_MAX).catch(() => null);
   const files = listing?.objects.filter((it) => !isMarker(it)) ?? [];
   const contents = `${listing?.next ? 'more than ' : ''}${many(files.length, 'file')} (${bytes(files.reduce((sum, it) => sum + it.size, 0))})`;
@@ -206,7 +210,8 @@ export async function removeFolder(folder) {
 }
 
 /** @param {import('./listing.js').Row[]} rows */
-export function removeAll(rows) {
+export async function removeAll(rows) {
+  if (!await repository.mayChange(rows.map((it) => it.place))) return;
   const title = `Remove ${many(rows.length, 'item')}`;
   const folders = rows.some((it) => it.kind === 'folder') ? ' Folders are removed with all their files.' : '';
   ask(`${title}?`, [rows.slice(0, 5).map((it) => keyText(it.name, 40)).join(', ') + (rows.length > 5 ? ` and ${rows.length - 5} more` : ''), `They are removed from every board.${folders} ${retention.consequence(rows[0].place.bucket)}`], 'Remove', () => {
@@ -218,7 +223,8 @@ export function removeAll(rows) {
  * @param {Place} folder The folder that the rows are in.
  * @param {import('./listing.js').Row[]} rows
  */
-export function moveAll({ bucket, key: from }, rows) {
+export async function moveAll({ bucket, key: from }, rows) {
+  if (!await repository.mayChange(rows.map((it) => it.place))) return;
   const title = `Move ${many(rows.length, 'item')}`;
   edit({
     title,

@@ -5,18 +5,20 @@ import { Failure, call } from './wire.js';
 import { make, say } from './word.js';
 import { button, byId, copyable, quoted } from './dom.js';
 import { edit, reveal } from './dialog.js';
-import { LIST_ENTRIES_MAX, listFirst } from './object.js';
+import { listFirst } from './object.js';
 import { assignments, blockOf } from './restic.js';
 import * as access from './access.js';
 import * as failover from './failover.js';
 import * as notify from './notify.js';
+import * as repository from './repository.js';
 import * as retention from './retention.js';
 
 const POLL_MS = 2000;
+const ANOTHER = '+';
 const SYSTEMS = [['linux', 'Linux'], ['mac', 'macOS'], ['windows', 'Windows']];
 /** @type {Record<string, string>} */
 const STEPS = {
-  linux: 'Install restic, for example with `sudo apt install restic`. Then paste this into a terminal with bash or zsh:',
+  linux: 'Install restic, for example with `sudo apt install restic curl`. Then paste this into a terminal with bash or zsh:',
   mac: 'Install restic with `brew install restic`. In System Settings, give Full Disk Access to Terminal and to `/bin/sh`, or macOS keeps documents and photos out of the backup. Then paste this into Terminal:',
   windows: 'Install restic with `winget install restic.restic`. Then paste this into a new PowerShell window:',
 };
@@ -28,7 +30,7 @@ const paragraph = (text) => make('p', {}, ...quoted(text));
 const bucketNames = () => call('_list_objects', {}).then(({ buckets }) => buckets.map((/** @type {any} */ it) => it.name), () => []);
 
 /** @param {string} bucket */
-const snapshotsOf = async (bucket) => (await listFirst({ bucket, key: 'snapshots/' }, LIST_ENTRIES_MAX)).objects.map((it) => it.key);
+const hasSnapshot = async (bucket) => (await listFirst({ bucket, key: 'snapshots/' }, 1)).objects.length > 0;
 
 /** @param {string} bucket */
 const hasFiles = async (bucket) => (await listFirst({ bucket, key: '' }, 1)).objects.length > 0;
@@ -38,7 +40,7 @@ const hasFiles = async (bucket) => (await listFirst({ bucket, key: '' }, 1)).obj
  * @returns {Promise<'arrived' | 'awaited' | 'other'>} The state of its first snapshot. `other` means that it holds other files.
  */
 export async function stateOf(bucket) {
-  if (await access.isRestic(bucket)) return (await snapshotsOf(bucket)).length > 0 ? 'arrived' : 'awaited';
+  if (await access.isRestic(bucket)) return await hasSnapshot(bucket) ? 'arrived' : 'awaited';
   return await hasFiles(bucket) ? 'other' : 'awaited';
 }
 
@@ -49,77 +51,101 @@ function unusedName(name, taken) {
   return candidate;
 }
 
+/** @param {string} bucket */
+const keyName = (bucket) => bucket.slice(0, 40).replaceAll('.', '-');
+
 /**
- * Creates a key, and returns restic's environment. With TLS, it keeps working if the ring becomes private.
  * @param {string} bucket
  * @param {string} scope
+ * @returns {Promise<{access_key: string, secret_key: string}>}
  */
-async function environment(bucket, scope) {
+async function makeKey(bucket, scope) {
   const [{ keys }] = await Promise.all([call('_list_s3_keys', {}), failover.load()]);
-  const name = unusedName(`${bucket.slice(0, 40).replaceAll('.', '-')}${scope === 'read' ? '-sheet' : ''}`, keys.map((/** @type {any} */ it) => it.name));
-  const key = await call('_make_s3_key', { name, scope, bucket });
-  return { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` };
+  const name = unusedName(`${keyName(bucket)}${scope === 'read' ? '-sheet' : ''}`, keys.map((/** @type {any} */ it) => it.name));
+  const { access_key, secret_key } = await call('_make_s3_key', { name, scope, bucket });
+  return { access_key, secret_key };
+}
+
+/**
+ * Revokes the keys of earlier blocks. The job has reported the one that it uses, and no other is in use now.
+ * @param {string} bucket
+ * @param {string} [used]
+ */
+async function revokeEarlierKeys(bucket, used) {
+  const { keys } = await call('_list_s3_keys', {});
+  const usedMs = keys.find((/** @type {any} */ it) => it.access_key === used)?.time_ms ?? 0;
+  for (const it of keys) {
+    const isOurs = it.bucket === bucket && it.scope === 'write' && new RegExp(`^${keyName(bucket)}(-\\d+)?$`).test(it.name);
+    // A newer key belongs to a block that was never pasted, unless its first backup still runs.
+    if (isOurs && it.access_key !== used && (it.time_ms < usedMs || it.last_used_ago_s === null)) await call('_remove_s3_key', { access_key: it.access_key });
+  }
+}
+
+/** Returns the hosts at which a job looks for the ring. */
+async function addresses() {
+  const [{ cluster }, { name }] = await Promise.all([call('get_cluster_state', {}), call('_get_failover', {})]);
+  const boards = cluster.nodes.filter((/** @type {any} */ it) => /^[\d.]+$/.test(it.addr)).slice(0, 8).map((/** @type {any} */ it) => `${it.addr}:${it.port}`);
+  return [...new Set([access.host(), name, ...boards].filter(Boolean))].join(' ');
 }
 
 /** @param {string} [proposed] The bucket of an earlier attempt. */
 export async function backUp(proposed) {
-  const [names] = await Promise.all([bucketNames(), retention.load(), notify.load()]);
+  const [names, backups] = await Promise.all([bucketNames(), repository.all().catch(() => []), retention.load(), notify.load()]);
+  const states = await Promise.all(notify.expectedBuckets().map((it) => stateOf(it).catch(() => 'other')));
+  const known = [...new Set([...proposed ? [proposed] : [], ...backups.map((it) => it.bucket), ...notify.expectedBuckets().filter((_, at) => states[at] !== 'other')])];
+  /** @type {(values: import('./dialog.js').Values) => boolean} */
+  const isNew = ({ computer }) => computer === ANOTHER;
+  const keep = retention.keepField(true);
   edit({
     title: 'Back up this computer',
     word: 'Continue',
-    fields: [{ name: 'system', label: 'It runs', options: SYSTEMS, value: /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
-      { name: 'bucket', label: 'Name of the backup', spelling: 'bucket', value: proposed ?? unusedName('computer', names), hint: 'Give each computer its own. It is also the name of the bucket.' },
+    fields: [{ name: 'computer', label: 'This computer is', options: [...known.map((it) => [it, it]), [ANOTHER, 'Another one']], when: () => known.length > 0 },
+      { name: 'bucket', label: 'Its name', spelling: 'bucket', value: unusedName('computer', names), when: isNew },
+      { name: 'system', label: 'It runs', options: SYSTEMS, value: /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
       { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
-      { ...notify.daysField(3), when: ({ bucket }) => !notify.expectationOf(bucket) }, retention.keepField(true)],
+      { ...notify.daysField(3), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],
     async submit(values) {
-      const { system, bucket, folder, days } = values;
+      const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
       await call('_set_bucket', { bucket });
-      const [exists, earlier] = await Promise.all([access.isRestic(bucket), snapshotsOf(bucket)]);
-      if (!exists && await hasFiles(bucket)) throw new Failure(`The bucket ${bucket} holds other files. Choose another name.`);
-      await retention.apply(values);
+      const [exists, report] = await Promise.all([access.isRestic(bucket), repository.reportOf(bucket)]);
+      if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
+      if (isNew(values)) await retention.apply(values);
       if (days && !notify.expectationOf(bucket)) await notify.expect(bucket, days);
-      showBlock({ system, bucket, folder: folder.trim(), exists, variables: await environment(bucket, 'write') }, earlier);
+      if (report || !exists) await revokeEarlierKeys(bucket, report?.key);
+      showBlock({ system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...await makeKey(bucket, 'write'), addresses: await addresses() });
     },
   });
 }
 
-/**
- * @param {import('./restic.js').Plan} plan
- * @param {string[]} earlier The snapshots that the bucket has already.
- */
-function showBlock(plan, earlier) {
+/** @param {import('./restic.js').Plan} plan */
+function showBlock(plan) {
   const block = copyable(blockOf(plan));
   block.classList.add('block');
   const state = make('p', { id: 'backup-state', class: 'notice', role: 'status' }, 'Waiting for the first backup. A large folder takes hours; this page need not stay open.');
   const fault = make('p', { class: 'fault', role: 'alert', hidden: true });
-  /** @type {Record<string, string> | undefined} */
-  let reader;
-  const openSheet = async () => showSheet(plan.bucket, reader ??= await environment(plan.bucket, 'read'));
   reveal('Back up this computer', [paragraph(STEPS[plan.system]), block,
-    make('p', { class: 'quiet' }, `It backs up to ${access.host()}, now and every day. ${failover.advice()}`),
     'The terminal shows the backup’s password. Write it on the recovery sheet: the ring does not have it, and cannot reset it.',
-    button('Recovery sheet', () => openSheet().catch((error) => Object.assign(fault, { textContent: error.message, hidden: false })), null, 'Recovery sheet'), fault, state]);
+    button('Recovery sheet', () => openSheet(plan.bucket).catch((error) => Object.assign(fault, { textContent: error.message, hidden: false })), null, 'Recovery sheet'), fault, state]);
   const check = async () => {
-    if ((await snapshotsOf(plan.bucket).catch(() => [])).some((it) => !earlier.includes(it))) {
-      say(state, 'The first backup has arrived.');
-      state.classList.add('good');
+    const report = await repository.reportOf(plan.bucket).catch(() => null);
+    if (report?.key === plan.access_key) {
+      await revokeEarlierKeys(plan.bucket, report.key).catch(() => null);
+      say(state, report.state === 'good' ? 'The first backup has arrived.' : 'The first backup has a problem. The terminal says what to do.');
+      state.classList.toggle('good', report.state === 'good');
     } else if (state.isConnected) setTimeout(check, POLL_MS);
   };
   check();
 }
 
-/** Offers the sheet of a backup that exists. */
-export async function chooseSheet() {
-  const names = [];
-  for (const name of await bucketNames()) if (await access.isRestic(name)) names.push([name, name]);
-  if (names.length === 0) return reveal('Recovery sheet', ['No backup of restic was found. Choose Back up this computer first.']);
-  return edit({
-    title: 'Recovery sheet',
-    word: 'Show',
-    fields: [{ name: 'bucket', label: 'Backup', options: names, hint: 'Each sheet gets a key that can only read this backup. You can revoke it under Access.' }],
-    submit: async ({ bucket }) => showSheet(bucket, await environment(bucket, 'read')),
-  });
+/** @type {Map<string, {access_key: string, secret_key: string}>} A sheet's key can only read, and stays valid for the printed sheet. */
+const readers = new Map();
+
+/** @param {string} bucket */
+export async function openSheet(bucket) {
+  const key = readers.get(bucket) ?? await makeKey(bucket, 'read');
+  readers.set(bucket, key);
+  showSheet(bucket, { AWS_ACCESS_KEY_ID: key.access_key, AWS_SECRET_ACCESS_KEY: key.secret_key, RESTIC_REPOSITORY: `s3:https://${access.host()}/${bucket}` });
 }
 
 /**
@@ -141,7 +167,7 @@ function showSheet(bucket, variables) {
     commands(...assignments('linux', variables), `restic --insecure-tls ${restore}`),
     paragraph('On Windows, in PowerShell:'),
     commands(...assignments('windows', variables), `restic --insecure-tls ${restore}`),
-    paragraph('Your files appear in the folder `restored`. For an earlier day, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, open the ring’s page (`roundel.local`), and get a new sheet under Files.'),
+    paragraph('Your files appear in the folder `restored`. For an earlier day, or if files are missing, run `restic --insecure-tls --no-lock snapshots`, and put its id in place of `latest`. If the address or the key no longer works, open the ring’s page (`roundel.local`), and get a new sheet under Backups.'),
     make('h3', {}, 'Restore from a disk, if no board works'),
     paragraph('Attach a board’s disk or SD card to a Linux computer that has roundel and restic. Do not format it. `lsblk` shows its largest partition, here `sdb1`:'),
     commands('sudo mount -o ro /dev/sdb1 /mnt', `sudo roundel extract /mnt --to saved --prefix ${bucket}/`, 'sudo chown -R "$USER" saved', `restic -r saved/files/${bucket} ${restore}`));

@@ -25,6 +25,8 @@ import { byId, quoted, report } from './dom.js';
  * @property {() => void} [remove]
  */
 
+const OTHER_ANSWERS = ['sure-other', 'sure-third'];
+
 /** @type {(id: string) => HTMLDialogElement} */
 const dialogOf = (id) => /** @type {HTMLDialogElement} */ (byId(id));
 
@@ -85,7 +87,7 @@ function open(id, title, word, work) {
  */
 export function ask(title, texts, word, work) {
   byId('sure-texts').replaceChildren(...texts.map((text) => make('p', {}, text)));
-  byId('sure-other').hidden = true;
+  for (const id of OTHER_ANSWERS) byId(id).hidden = true;
   open('sure', title, word, work);
   byId('sure-cancel').focus();
 }
@@ -96,20 +98,22 @@ export function ask(title, texts, word, work) {
  * @param {string} title
  * @param {string[]} texts
  * @param {string} word
- * @param {string} [other] The label of a second answer.
+ * @param {(string | undefined)[]} others The labels of up to two more answers.
  * @returns {Promise<string>}
  */
-export async function choose(title, texts, word, other) {
+export async function choose(title, texts, word, ...others) {
   const dialog = dialogOf('sure');
   const closed = () => new Promise((resolve) => { dialog.addEventListener('close', resolve, { once: true }); });
   while (dialog.open) await closed();
   let answer = '';
   ask(title, texts, word, () => { answer = word; });
-  report('sure-other', other ?? '');
-  byId('sure-other').onclick = () => {
-    answer = other ?? '';
-    dialog.close();
-  };
+  OTHER_ANSWERS.forEach((id, at) => {
+    report(id, others[at] ?? '');
+    byId(id).onclick = () => {
+      answer = others[at] ?? '';
+      dialog.close();
+    };
+  });
   await closed();
   return answer;
 }

@@ -100,8 +100,8 @@ export async function showVersions({ bucket, key }) {
   };
   /** @type {{versions: Version[], next: ?string} | void} */
   const page = await call('_list_versions', { bucket, key, limit: VERSIONS_MAX }).catch(fail);
-  reveal(`Versions of ${title}`, [make('ul', { class: 'list', id: 'versions' }, ...(page?.versions ?? []).map(itemOf)), fault,
-    ...(page?.next ? ['For older versions, choose Go back in time.'] : [])]);
+  reveal(`History of ${title}`, [make('ul', { class: 'list', id: 'versions' }, ...(page?.versions ?? []).map(itemOf)), fault,
+    ...(page?.next ? ['For older versions, choose An earlier time in the folder’s History.'] : [])]);
 }
 
 /**
@@ -127,20 +127,22 @@ export function show(folder) {
   const { bucket } = folder;
   const history = retention.of(bucket);
   const { isTrash, timeMs } = past;
+  const configure = () => retention.configure(bucket, () => reload(false));
   render(byId('file-past'), [folder, past, history?.oldest_ms, owner.rules()], () => (bucket === '' ? [] : [
-    history && !isTrash ? button('Trash', () => go({ isTrash: true })) : null,
-    history ? button('Go back in time…', () => pickTime(history)) : null,
-    history ? button('Changes', () => showChanges(bucket)) : null,
-    owner.rules() && button(history ? 'History…' : 'Keep history…', () => retention.configure(bucket, () => reload(false))),
+    history && !isShown() ? button('History', () => go({ isTrash: true })) : null,
+    !history && owner.rules() && button('Keep history…', configure),
   ]));
   const warnings = history?.warnings ?? [];
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
   render(byId('file-notice'), [folder, past, warnings, owner.rules()], () => {
     if (isShown()) {
-      return [make('p', {}, isTrash ? 'This is the trash, with the times of removal. A moved file leaves its old name here.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
+      return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
         past.isThinned && make('p', {}, undo.THINNED),
         button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
-        isTrash && owner.rules() && button('Empty the trash…', () => undo.purge(bucket))];
+        make('div', { class: 'pager', id: 'history-actions' },
+          isTrash ? null : button('Removed files', () => go({ isTrash: true }), 'plain'),
+          history ? button('An earlier time…', () => pickTime(history), 'plain') : null, button('Hour by hour', () => showChanges(bucket), 'plain'),
+          ...owner.rules() ? [button('How long to keep…', configure, 'plain'), button('Empty the history…', () => undo.purge(bucket), 'plain')] : [])];
     }
     return history ? [warnings.length > 1 && make('p', {}, 'Accept the changes that you meant, and undo the earliest of the others.'),
       ...warnings.flatMap((it) => noticeOf(history, it))] : [];

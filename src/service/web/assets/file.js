@@ -9,9 +9,7 @@ import { forgetTotal, totalOf } from './total.js';
 import { NO_NAME, rowOf } from './row.js';
 import { isPicture } from './thumbnail.js';
 import { view } from './viewer.js';
-import * as access from './access.js';
 import * as change from './change.js';
-import * as computer from './computer.js';
 import * as drive from './drive.js';
 import * as earlier from './earlier.js';
 import * as job from './job.js';
@@ -79,9 +77,6 @@ export function start() {
   byId('file-new-folder').onclick = () => change.newFolder(folder);
   byId('file-public').onclick = () => change.setPublic(folder.bucket, !currentBucket()?.public);
   byId('file-drive').onclick = drive.connect;
-  byId('file-connect').onclick = () => access.newS3Key('backup');
-  byId('file-computer').onclick = () => computer.backUp();
-  byId('file-sheet').onclick = computer.chooseSheet;
   byId('file-layout').onclick = () => {
     wantsGrid = !isGrid;
     showRows();
@@ -253,9 +248,7 @@ function showControls() {
   for (const id of ['file-upload', 'file-upload-folder', 'file-new-folder']) byId(id).hidden = !mayUpload();
   byId('file-public').hidden = !bucket || folder.key !== '' || !owner.rules() || !isKeyed;
   say(byId('file-public'), bucket?.public ? 'Make private…' : 'Make public…');
-  byId('file-connect').hidden = isKeyed ? !owner.rules() : !owner.writes();
-  byId('file-drive').hidden = byId('file-connect').hidden;
-  for (const id of ['file-computer', 'file-sheet']) byId(id).hidden = !isKeyed || !owner.rules();
+  byId('file-drive').hidden = isKeyed ? !owner.rules() : !owner.writes();
   byId('file-more').hidden = !bucket || !owner.writes();
   byId('file-layout').hidden = !bucket;
   byId('file-visitor').hidden = owner.writes() || bucket !== undefined;
@@ -307,8 +300,8 @@ function showRows() {
 
 function emptyText() {
   if (searched) return folder.bucket === '' ? 'No bucket has this name. Open one to search its files.' : 'No name here has this text.';
-  if (earlier.isShown()) return earlier.current().isTrash ? 'The trash has nothing from here.' : 'Nothing was stored here then.';
-  if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its trash.';
+  if (earlier.isShown()) return earlier.current().isTrash ? 'Nothing was removed from here.' : 'Nothing was stored here then.';
+  if (currentBucket()?.isRemoved) return 'This bucket was removed. Its files are in its History.';
   if (currentBucket()) return `Nothing is stored here.${mayUpload() ? ' Drop files or folders on this page, or choose Upload files.' : ''}`;
   if (!owner.writes()) return '';
   return folder.bucket === '' ? 'No files are stored yet. Choose New bucket to make a place for photos, recordings or backups.'

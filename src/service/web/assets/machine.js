@@ -1,7 +1,7 @@
-// The computers of the boards that run the SD card image: which is which, their power and their disks.
+// One card for each board: its state and room and, with the SD card image, its power and its disks.
 
 import { Failure, call, poll } from './wire.js';
-import { bytes, called, make } from './word.js';
+import { bytes, called, icon, make, standingOf } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import * as owner from './owner.js';
@@ -40,8 +40,10 @@ const STORE_NOTES = {
 /** @type {Record<string, string>} */
 const DISK_NOTES = { failing: ' It is failing: plug in a new disk, and choose Erase and use for that.', missing: ' It cannot be read now.' };
 
-/** @type {Map<string, {report: Report, card: HTMLElement}>} */
+/** @type {Map<string, {board: Board, report: Report}>} */
 const machines = new Map();
+/** @type {Map<string, HTMLElement>} */
+const cards = new Map();
 
 /**
  * Fetches a board's report. A board that does not answer keeps its last one.
@@ -49,26 +51,59 @@ const machines = new Map();
  */
 export async function load(board) {
   const report = await poll('_get_machine', board.hash);
-  if (!report?.storage) return;
-  const card = machines.get(board.hash)?.card
-    ?? make('section', { class: 'card', 'data-board': board.hash }, make('div', { class: 'head' }), make('p', { class: 'quiet' }),
-      make('ul', { class: 'disks' }), make('div', { role: 'status' }));
-  machines.set(board.hash, { report, card });
+  if (report?.storage) machines.set(board.hash, { board, report });
 }
+
+/**
+ * Returns the disk that a board should use instead of its SD card, preferring a blank one.
+ * @param {Report} report
+ */
+function spareOf({ storage: { disks } }) {
+  const spare = disks.some((it) => it.in_use && !it.boot) ? [] : disks.filter((it) => !it.boot && it.old_stores.length === 0);
+  return spare.sort((a, b) => a.volumes.length - b.volumes.length || b.bytes - a.bytes)[0];
+}
+
+/** @param {Board} board */
+export async function useSpareDisk(board) {
+  await load(board);
+  const report = machines.get(board.hash)?.report;
+  const disk = report && spareOf(report);
+  if (disk) erase(board, disk, report.storage.state ?? 'working');
+}
+
+/** @returns {[isDone: boolean, title: string, text: string, ...import('./dom.js').Action][]} A step of the set-up for each board with a disk. */
+export const diskSteps = () => [...machines.values()].sort((a, b) => called(a.board).localeCompare(called(b.board))).flatMap(({ board, report }) => {
+  const { disks, task, state = 'working' } = report.storage;
+  const [spare, isRunning] = [state === 'working' && spareOf(report), task?.state === 'running'];
+  const text = task && task.state !== 'done' ? sentence(task.text) : 'Otherwise its files stay on the SD card, which is small and wears out.';
+  if (!spare && !disks.some((it) => it.in_use && !it.boot)) return [];
+  return [[!spare, `Use the disk of ${called(board)}`, text, isRunning ? '' : 'Erase and use…', () => useSpareDisk(board)]];
+});
+
+/** @param {string} text */
+const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 
 /**
  * @param {Board[]} boards The boards in view.
  * @param {boolean} isAlone Whether the ring has only one board.
+ * @param {(hash: string) => any} statsOf
  */
-export function show(boards, isAlone) {
-  const cards = boards.flatMap((board) => {
-    const machine = machines.get(board.hash);
-    if (!machine || !board.alive) return [];
-    fill(machine.card, board, machine.report, isAlone);
-    return machine.card;
+export function show(boards, isAlone, statsOf) {
+  for (const hash of machines.keys()) if (!boards.some((it) => it.hash === hash)) machines.delete(hash);
+  const shown = boards.map((board) => {
+    const card = cards.get(board.hash) ?? make('section', { class: 'card', 'data-board': board.hash }, make('div', { class: 'head' }), make('div'),
+      make('div', {}, make('p', { class: 'quiet' }), make('ul', { class: 'disks' }), make('div'), make('div', { role: 'status' })));
+    cards.set(board.hash, card);
+    const [[head, room, hardware], report, { shape, tone, word }] = [card.children, machines.get(board.hash)?.report, standingOf(board)];
+    const { store_disk_bytes: used, store_free_bytes: free } = (board.alive && statsOf(board.hash)?.counters) || {};
+    render(head, [called(board), word], () => [make('h2', {}, called(board)), make('span', { class: 'state' }, icon(shape, tone), word === 'active' ? 'online' : word)]);
+    render(room, [used, free], () => (free === undefined ? [] : [make('progress', { value: used / (used + free) || 0, 'aria-label': `Room used on ${called(board)}` }),
+      make('p', {}, `${bytes(used)} used · ${bytes(free)} free`)]));
+    hardware.hidden = !report || !board.alive;
+    if (report) fill(hardware, board, report, isAlone);
+    return card;
   });
-  byId('machines').hidden = cards.length === 0;
-  render(byId('machines'), cards.map((card) => card.dataset.board), () => cards);
+  render(byId('machines'), boards.map((it) => it.hash), () => shown);
 }
 
 /**
@@ -78,11 +113,11 @@ export function show(boards, isAlone) {
  * @param {boolean} isAlone
  */
 function fill(card, board, report, isAlone) {
-  const [head, hardware, list, status] = card.children;
+  const [hardware, list, buttons, status] = card.children;
   const { disks, task, state = 'working' } = report.storage;
   const isOwner = owner.rules();
   const mayChange = isOwner && task?.state !== 'running';
-  render(head, [called(board), isOwner, report.has_led], () => [make('h2', {}, called(board)), isOwner && controls(board, report)]);
+  render(buttons, [called(board), isOwner, report.has_led], () => [isOwner && controls(board, report)]);
   const facts = [report.model, report.host_name, ...report.macs, report.temperature_c !== null && `${report.temperature_c} °C`];
   render(hardware, facts, () => [facts.filter(Boolean).join(' · ')]);
   render(list, [disks, state, mayChange, isAlone], () => disks.flatMap((disk) => [
@@ -93,7 +128,7 @@ function fill(card, board, report, isAlone) {
         button('Delete…', () => remove(board, store))] : [])),
   ]));
   render(status, [task, isOwner], () => [
-    task && make('p', { class: TASK_STYLES[task.state] }, `${task.text.charAt(0).toUpperCase()}${task.text.slice(1)}.`),
+    task && make('p', { class: TASK_STYLES[task.state] }, sentence(task.text)),
     !isOwner && make('p', { class: 'quiet' }, 'Log in as the owner to set up a disk or to restart this board.')]);
 }
 

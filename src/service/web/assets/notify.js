@@ -23,7 +23,7 @@ let onChange = () => {};
 /** @param {() => void} showAll */
 export function start(showAll) {
   onChange = showAll;
-  byId('notify-new').onclick = add;
+  byId('notify-new').onclick = () => add();
   setInterval(() => (router.isShown('settings') || router.isShown('overview')) && load(), REFRESH_MS);
 }
 
@@ -77,7 +77,8 @@ async function test(name) {
   if (targets()?.some((it) => it.name === name && it.error)) showResult('', '');
 }
 
-export function add() {
+/** @param {() => unknown} [onTested] Keeps the form open until the test has passed, and the page in its view. */
+export function add(onTested) {
   const topic = [...crypto.getRandomValues(new Uint32Array(3))].map((it) => it.toString(36)).join('');
   edit({
     title: 'Notify me',
@@ -87,8 +88,17 @@ export function add() {
         hint: 'A heartbeat (healthchecks.io, Uptime Kuma) is pinged while all is well, so it also notices a ring without power.' }],
     async submit({ url, service }) {
       const { name } = await call('_add_notification', { url: url.trim(), service: service || undefined });
-      router.go('settings');
-      test(name);
+      if (!onTested) {
+        test(name);
+        return;
+      }
+      try {
+        report('setup-done', `A test was sent. ${(await call('_test_notification', { name })).next}`);
+      } catch (error) {
+        await call('_remove_notification', { name });
+        throw error;
+      }
+      await onTested();
     },
   });
 }

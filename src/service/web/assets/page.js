@@ -8,6 +8,7 @@ import * as backup from './backup.js';
 import * as board from './board.js';
 import * as bucket from './bucket.js';
 import * as cards from './cards.js';
+import * as computers from './computers.js';
 import * as failover from './failover.js';
 import * as file from './file.js';
 import * as health from './health.js';
@@ -32,8 +33,8 @@ import * as zone from './zone.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
 const LOADERS = {
-  overview: () => [setup, summary, notify].map((it) => it.load()), files: file.load, data: bucket.load,
-  automations: script.load, boards: board.ask, sites: site.load,
+  overview: () => [setup, summary, notify].map((it) => it.load()), backups: computers.load, files: file.load, data: bucket.load,
+  automations: script.load, boards: showBoards, sites: site.load,
   access: access.load, settings: () => [zone, notify, failover].map((it) => it.load()),
 };
 const state = { node: null, cluster: null, stats: null, health: null };
@@ -48,11 +49,16 @@ function showAll() {
   document.body.classList.add('loaded');
   if (!isKnown) return;
   say(find('name'), called(state.node));
-  document.title = `${view.title} · ${called(state.node)} · roundel`;
+  document.title = `${view.title} · ${state.node.cluster}`;
   health.show({ ...state, stats: { ...state.stats, problems: state.health.problems }, age: performance.now() - clusterAt });
   cards.show(state, Date.now() - (performance.now() - clusterAt));
   summary.show();
   setup.show();
+}
+
+function showBoards() {
+  if (router.subpath() === 'details') find('board-details').open = true;
+  board.ask();
 }
 
 function choose(hash) {
@@ -73,13 +79,14 @@ function refresh() {
 
 owner.start(refresh);
 if (!owner.isLocked) {
+  find('board-details').open = false;
   ring.start(choose);
   privacy.start(owner.look);
   key.start(showAll);
   check.start();
   space.start(showAll);
   notify.start(summary.show);
-  for (const part of [lookup, board, bucket, file, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
+  for (const part of [lookup, board, bucket, file, computers, backup, activity, image, message, script, site, access, summary, setup, failover]) part.start();
   router.start((name, title) => {
     const isFirst = view.name === '';
     view = { name, title };

@@ -2,10 +2,12 @@
 
 import { Failure, call } from './wire.js';
 import { bytes, named } from './word.js';
-import { ask, edit } from './dialog.js';
+import { ask, edit, reveal } from './dialog.js';
 import { purge } from './undo.js';
+import * as computers from './computers.js';
 import * as failover from './failover.js';
 import * as key from './key.js';
+import * as machine from './machine.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
 import * as router from './router.js';
@@ -18,6 +20,8 @@ import * as space from './space.js';
  * @property {string} subject
  * @property {string} severity
  * @property {string} text
+ * @property {string} [headline]
+ * @property {string} [advice] One sentence.
  * @property {?string} [node] The id of the subject, if it is a member or is awaited.
  * @property {number} [cause] The index of the alert whose remedy comes first.
  * @property {boolean} [hidden] The reader may not know the subject.
@@ -45,9 +49,9 @@ const revoke = ({ subject: name }) => [show('access'), confirmed('Revoke', `The 
 async function chooseTrash() {
   await retention.load();
   const names = [...retention.all()].sort((a, b) => b.bytes - a.bytes).map((it) => it.name);
-  if (names.length === 0) return ask('No bucket has a trash', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
+  if (names.length === 0) return ask('No bucket has a history', ['Remove files to make room.'], 'Show files', async () => router.go('files'));
   return edit({
-    title: 'Empty a trash',
+    title: 'Empty a history',
     word: 'Count the files',
     fields: [{ name: 'bucket', label: 'Bucket', value: names[0], options: names.map((it) => [it, `${it} (${bytes(retention.of(it)?.bytes ?? 0)} at the last count)`]) }],
     async submit({ bucket }) {
@@ -57,13 +61,28 @@ async function chooseTrash() {
   });
 }
 
+const NEW_BOARD = 'Write the roundel image to an SD card, put it into a Raspberry Pi with a disk, and connect that to your router. When it appears on this page, choose Accept.';
+/** @type {Action} */
+const ADD_BOARD = ['Add a board', () => reveal('Add a board', ['If the old board still works, plug it in again.', NEW_BOARD])];
+/** @type {Action} */
+const LARGER_DISK = ['Use a larger disk', () => ask('Use a larger disk', ['Plug it into the board that is full, beside the old one. Then choose Erase and use for the new disk, and the files move to it.'],
+  'Show boards', () => router.go('boards'))];
+
+/** @type {(alert: Alert) => Action} */
+const bringBack = ({ subject }) => ['Get it running', () => reveal(`Get ${named(subject)} running`, [
+  'Check its network cable. Unplug its power, plug it in again, and wait two minutes.', `If it stays offline, replace it, and keep its disk. ${NEW_BOARD}`])];
+
+/** @type {(alert: Alert) => Action[]} */
+const repairBackup = ({ subject: bucket }) => [['Repair…', () => computers.repair(bucket)], show('backups'),
+  confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))];
+
 /** @returns {Action[]} */
-const makeRoom = () => [show('files'), ['Empty a trash…', chooseTrash], ...space.remedies()];
+const makeRoom = () => [LARGER_DISK, show('files'), ['Empty a history…', chooseTrash], ...space.remedies()];
 
 /** @type {Record<string, (alert: Alert) => Action[]>} */
 const REMEDIES = {
-  board_offline: (it) => [show('boards'), ...remove(it)],
-  board_removed: (it) => [...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
+  board_offline: (it) => [bringBack(it), ...remove(it)],
+  board_removed: (it) => [ADD_BOARD, ...remove(it), dismiss('board', 'Accept the smaller ring', 'Your data keeps fewer replicas, and you are not warned of that again.')],
   backups_stopped: () => [['Continue with this board…', failover.carryOn]],
   ring_address: () => [['Confirm or change the address…', failover.change]],
   network: () => [],
@@ -75,11 +94,13 @@ const REMEDIES = {
   disk_full: makeRoom,
   room_low: makeRoom,
   ring_full: makeRoom,
-  records_lost: () => [dismiss('records')],
+  records_lost: () => [show('files'), dismiss('records')],
   files_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
   unverified: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
   bucket_changed: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
-  backup_overdue: ({ subject: bucket }) => [confirmed('Stop watching', `Nobody is told when backups to ${bucket} stop.`, () => call('_expect_writes', { bucket, every_s: 0 }))],
+  backup_overdue: repairBackup,
+  backup_failed: repairBackup,
+  disk_unused: ({ node, subject }) => [node ? ['Erase and use…', () => machine.useSpareDisk({ hash: node, name: named(subject), alive: true })] : show('boards')],
   near_limit: () => ['access', 'automations'].map(show),
   script: () => [show('automations')],
   site: () => [show('sites')],

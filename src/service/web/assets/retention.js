@@ -64,7 +64,7 @@ const keepText = (seconds) => (seconds % DAY_S ? duration(seconds * 1000) : many
  */
 export function consequence(bucket) {
   const seconds = of(bucket)?.keep_s;
-  return seconds ? `You can restore from the trash for ${keepText(seconds)}.` : 'This cannot be undone.';
+  return seconds ? `You can restore from the history for ${keepText(seconds)}.` : 'This cannot be undone.';
 }
 
 /**
@@ -110,7 +110,7 @@ export function configure(bucket, onChange) {
     async submit({ keep, warn }) {
       const isShorter = Number(keep) < (old?.keep_s ?? 0);
       if (isShorter && (await count(bucket, AbortSignal.timeout(60000))).buckets[0].warning) {
-        throw new Failure('Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change first.');
+        throw new Failure('Much of this bucket has changed, and its history may hold the only good files. Undo or accept that change first.');
       }
       if (isShorter && !await choose('Keep them for a shorter time?', ['Older versions are dropped for good.'], 'Remove')) return;
       await call('_set_history', { bucket, keep_s: Number(keep), warn });

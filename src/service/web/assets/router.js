@@ -5,7 +5,7 @@ import { byId } from './dom.js';
 
 /** Anchors of the former single page, which may still be bookmarked.
  * @type {Record<string, string>} */
-const ANCHORS = { '#bucket': 'data', '#ring': 'boards', '#boards': 'boards', '#scripts': 'automations' };
+const ANCHORS = { '#bucket': 'data', '#ring': 'boards/details', '#boards': 'boards', '#scripts': 'automations' };
 const links = [...document.querySelectorAll('nav a')];
 let current = '';
 let rest = '';

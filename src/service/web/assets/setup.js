@@ -6,6 +6,7 @@ import { button, byId, render, report } from './dom.js';
 import { forgetTotal } from './total.js';
 import * as computer from './computer.js';
 import * as key from './key.js';
+import * as machine from './machine.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
@@ -16,9 +17,10 @@ import * as zone from './zone.js';
 /** Remembers in this browser that the optional steps were done or skipped. */
 const FINISHED = 'roundel-set-up';
 const POLL_MS = 3000;
+const OPTIONAL_STEPS = 4;
 /** @type {?{hasZone: boolean, hasTarget: boolean, hasBackup: boolean, awaited?: string}} Known only to the owner. */
 let optional = null;
-/** @type {Set<number>} */
+/** @type {Set<string>} */
 const skipped = new Set();
 /** Returns the bucket that is watched, while no backup has arrived. */
 const awaited = () => (optional?.hasBackup === false ? optional.awaited : undefined);
@@ -43,7 +45,7 @@ export async function load() {
     const states = await Promise.all(buckets.map((it) => computer.stateOf(it).catch(() => it === awaited() && 'awaited')));
     const filled = buckets[states.indexOf('arrived')];
     if (filled && optional?.hasBackup === false) {
-      report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Files.`);
+      report('setup-done', `The first backup has arrived in ${filled}. Its recovery sheet is under Backups.`);
       forgetTotal(filled);
       summary.load();
     }
@@ -70,22 +72,27 @@ export function show() {
     [session.claimed, 'Set a password', 'It makes you the owner, on every board of this ring.', 'Set a password', owner.enter],
     [session.access === 'keyed', 'Confirm your boards', `From then on, writing needs your permission.${key.fingerprint()}`,
       isOwner ? 'Confirm this ring' : 'Log in to confirm', isOwner ? key.confirm : owner.enter],
-    [optional?.hasZone === true, 'Set the time zone', 'Timers and scripts then follow your clock.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
-    [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', notify.add],
-    [retention.isUsed(), 'Protect your files from mistakes', 'Replicas do not help when you, a sync or malware removes the wrong files. With history, you can undo that for 30 days.',
+    ...machine.diskSteps(),
+    [optional?.hasZone === true, 'Set the time zone', 'Messages then show your own time.', `Use ${zone.BROWSER_ZONE}`, () => zone.choose(load)],
+    [optional?.hasTarget === true, 'Get notified', 'The ring tells you when a board or a disk fails, or a backup stops.', 'Notify me', () => notify.add(load)],
+    [retention.isUsed(), 'Protect your files from mistakes', 'If you or a program removes the wrong files, you can undo that for 30 days.',
       'Keep history', () => retention.recommend(load)],
     [optional?.hasBackup === true, 'Back up this computer', awaited() ? `Waiting for the first backup in ${awaited()}.` : 'Paste one block into a terminal, and your files are backed up every day.',
       awaited() ? 'Show the steps again' : 'Back up this computer', () => computer.backUp(awaited())],
   ];
-  const next = steps.findIndex(([isDone], at) => !isDone && !skipped.has(at));
+  // The disk of a board that is accepted later is the only step that is left.
+  if (isFinished) steps.splice(-OPTIONAL_STEPS);
+  const next = steps.findIndex(([isDone, title]) => !isDone && !skipped.has(title));
   if (next < 0 && !isFinished) finish();
-  const skip = () => (isOwner && next > 0 ? skipped.add(next) && show() : finish());
+  const skip = () => (isOwner && next > 0 ? skipped.add(steps[next][1]) && show() : finish());
   const isRequired = next === 0 ? session.access === 'provisional' || !isFinished : next === 1;
-  const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 1 && isOwner && optional !== null));
+  const isShown = session.access !== 'open' && !key.isWaiting() && (isRequired || (next > 1 && (isFinished ? isOwner : optional !== null)));
+  // A board restarts when it moves to its disk, which ends a session at its own address.
+  if (next > 1 && !isOwner) steps[next].splice(3, 2, 'Log in to continue', owner.enter);
   byId('setup').hidden = !isShown;
   render(byId('setup-steps'), [steps, next, isShown], () => steps.map(([isDone, title, text, label, action], at) => isShown && make('li',
     { class: isDone ? 'finished' : null, 'aria-current': at === next && 'step' },
     make('div', {}, make('b', {}, title, isDone ? make('span', { class: 'unseen' }, ' (done)') : null), at === next ? make('p', { class: 'quiet' }, text) : null),
     at === next && session.access === 'keyed' ? button('Skip', skip, 'plain') : null,
-    at === next ? button(label, action, 'strong') : null)));
+    at === next && label ? button(label, action, 'strong') : null)));
 }

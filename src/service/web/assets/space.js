@@ -109,7 +109,7 @@ function show() {
       ...(now.unfinished_bytes > 0 ? [make('p', {}, `Unfinished uploads take ${bytes(now.unfinished_bytes)}. `,
         ...(owner.writes() ? [button('Drop them…', dropUploads, 'plain')] : []))] : []),
       ...now.damaged_buckets.map((name) => make('p', {}, `The bucket ${name} has damaged files.`)),
-      ...[...hints(), ...alerts].map(({ text }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(text))))),
+      ...[...hints(), ...alerts].map(({ text, headline, advice }) => make('div', { class: 'fact' }, icon('diamond', 'warn'), make('p', {}, ...quoted(named(headline ? `${headline}. ${advice}` : text))))),
       ...(owner.rules() && (isUnequal(now) || now.accepts_two_replicas) ? [make('div', { class: 'buttons' }, now.accepts_two_replicas
         ? button('Warn about two replicas again', () => wantReplicas(3)) : button('Accept two replicas…', acceptTwo))] : []),
     ];

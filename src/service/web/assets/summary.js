@@ -44,7 +44,7 @@ function verified() {
   if (states.includes('damaged') || states.includes('failed')) return [['bad', 'Damage was found. See Boards.']];
   if (states.includes('unknown')) return [['', 'Not known while a board does not answer.']];
   if (!data.verified_ms) return [['', 'Not yet. The boards check their data by themselves.']];
-  return [[states.every((it) => it === 'verified') ? 'good' : 'warn', `Every replica was checked ${ago(data.verified_ms)}`]];
+  return [[states.every((it) => it === 'verified') ? 'good' : 'warn', `Everything was checked ${ago(data.verified_ms)}`]];
 }
 
 /** @returns {Fact[]} */
@@ -85,7 +85,7 @@ export function show() {
       total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
     return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: expected?.stale, mayWatch: notify.targets() !== undefined };
   });
-  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Files.' : 'Log in to see them.';
+  const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
     make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: isStale ? 'fault' : 'quiet' }, text)),
     mayWatch ? button('Watch…', () => notify.askForDays(bucket), 'plain', `Watch ${bucket}`) : null)),

@@ -9,8 +9,8 @@ import * as retention from './retention.js';
 
 /** @typedef {Record<string, number>} Sums */
 
-export const THINNED = 'Some file was written so often in that hour that its version of this time may be gone, and you get an earlier one. See its Versions.';
-const [WITH_ALL, WITH_REMOVAL] = ['Restore those too', 'Restore, and trash newer files'];
+export const THINNED = 'Some file was written so often in that hour that its version of this time may be gone, and you get an earlier one. See its History.';
+const [WITH_ALL, WITH_REMOVAL] = ['Restore those too', 'Restore, and remove newer files'];
 
 /**
  * Runs all steps of a method, and adds up the numbers in its results.
@@ -38,15 +38,15 @@ async function repeat(method, params, signal, onStep) {
  * @param {Sums} sums
  */
 const leftOut = ({ renamed, temporary, earlier, later, thinned }) => [
-  renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the Trash.`,
-  temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the Trash.`,
+  renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the History.`,
+  temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the History.`,
   earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Changes.`,
   later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Changes.`,
   thinned && THINNED,
 ].filter(Boolean).map(String);
 
 /**
- * Restores a file or a folder from the trash or from a time.
+ * Restores a file or a folder from the history or from a time.
  * @param {import('./object.js').Place} place
  * @param {{timeMs?: number, isPartial?: boolean}} past
  */
@@ -61,7 +61,7 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const texts = [next && `Much was changed again after ${moment(next.time_ms)}. If only that was not meant, cancel, and undo that warning.`,
     restored && `This brings back ${many(restored, 'removed file')}.`,
     reverted && `It gives ${many(reverted, 'file')} the content of ${moment(timeMs)}. The present content stays in the history.`,
-    newer && `Restore keeps ${many(newer, 'newer file')}.${other === WITH_REMOVAL ? ' After an attack, move such files to the trash.' : ''}`];
+    newer && `Restore keeps ${many(newer, 'newer file')}.${other === WITH_REMOVAL ? ' After an attack, remove such files.' : ''}`];
   const answer = !signal.aborted && await choose(`Restore ${titleOf(place)}?`, [...texts.filter(Boolean).map(String), ...leftOut(plan)], 'Restore', other);
   if (!answer) return '';
   const describe = (/** @type {Sums} */ it) => `${many(it.restored + it.reverted, 'file')} restored`;
@@ -74,11 +74,11 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
  * those that the undone change has written.
  * @param {string} bucket
  */
-export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({ signal }) => {
+export const purge = (bucket) => run(`Emptying the history of ${bucket}`, async ({ signal }) => {
   const [history] = (await retention.count(bucket, signal)).buckets;
   const afterMs = history.unwanted_after_ms ?? undefined;
   if (history.warning && !afterMs) {
-    throw new Failure('Much of this bucket has changed, and its trash may hold the only good files. Undo or accept that change on the Overview first.');
+    throw new Failure('Much of this bucket has changed, and its history may hold the only good files. Undo or accept that change on the Overview first.');
   }
   const isRisky = !afterMs && history.needed_until_ms !== null;
   const walk = async (/** @type {object} */ more) => {
@@ -86,10 +86,10 @@ export const purge = (bucket) => run(`Emptying the trash of ${bucket}`, async ({
     return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})`;
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];
-  const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the trash whatever you stored since.`
+  const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the history whatever you stored since.`
     : `This drops all removed and replaced files of the whole bucket: ${amount}.`,
   isRisky && `Your undo did not restore the files that were lost after ${moment(history.needed_until_ms)}. They would be gone for good.`,
   other && `S3 versioning keeps ${many(history.numbered, 'more version')} (${bytes(history.numbered_bytes)}) without a time limit.`, 'It cannot be undone.'];
-  const answer = !signal.aborted && await choose(`Empty the trash of ${bucket}?`, texts.filter(Boolean).map(String), 'Remove', other);
+  const answer = !signal.aborted && await choose(`Empty the history of ${bucket}?`, texts.filter(Boolean).map(String), 'Remove', other);
   return answer ? `Dropped ${await walk({ versions: answer === other })}. The room comes back within about 20 minutes.` : 'Nothing was dropped.';
 });

@@ -6,6 +6,7 @@ import { choose } from './dialog.js';
 import { each, run } from './job.js';
 import { pagesOf, titleOf } from './object.js';
 import { send, untilWritable } from './transfer.js';
+import * as repository from './repository.js';
 import * as retention from './retention.js';
 
 /**
@@ -90,7 +91,7 @@ function enqueue(folder, find) {
     const found = await find(job.signal);
     if (found.length === 0 && !job.signal.aborted) throw new Failure('There are no files to upload. For an empty folder, choose New folder.');
     await untilWritable(job.signal, job.report);
-    const sources = job.signal.aborted ? [] : await approved(folder, found, job.signal);
+    const sources = job.signal.aborted ? [] : await approved(folder, renamed(found, new Set()), job.signal);
     return sources.length === 0 ? 'Upload cancelled.' : sendAll(folder, sources, job);
   });
   queue = Promise.allSettled([earlier, ended]);
@@ -119,10 +120,47 @@ async function approved(folder, sources, signal) {
   const others = sources.filter((it) => !taken.has(it.path));
   const names = [...taken].slice(0, NAMES_SHOWN_MAX).map((path) => keyText(path, 60)).join(', ');
   const more = taken.size > NAMES_SHOWN_MAX ? ` and ${count(taken.size - NAMES_SHOWN_MAX)} more` : '';
-  const answer = await choose(`Replace ${many(taken.size, 'file')}?`,
-    [`${titleOf(folder)} already has ${names}${more}.`, retention.of(folder.bucket)?.keep_s ? 'Each stays among the versions of its name.' : 'Replacing a file cannot be undone.'],
-    'Replace', others.length > 0 ? 'Skip existing' : undefined);
-  return answer === 'Replace' ? sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) })) : answer ? others : [];
+  const answer = await choose(`${many(taken.size, 'file')} with the same name`,
+    [`${titleOf(folder)} already has ${names}${more}.`, retention.of(folder.bucket)?.keep_s ? 'A replaced file stays in the history.' : 'Replacing a file cannot be undone.'],
+    'Keep both', others.length > 0 ? 'Skip existing' : undefined, 'Replace');
+  if (answer === 'Keep both') return keepBoth(folder, sources, taken, signal);
+  if (answer !== 'Replace') return answer ? others : [];
+  const isAgreed = await repository.mayChange([...taken].map((path) => ({ ...folder, key: folder.key + path })));
+  return isAgreed ? sources.map((it) => ({ ...it, mayReplace: taken.has(it.path) })) : [];
+}
+
+/**
+ * Numbers each file whose name is taken, or is that of an earlier one: `photo (2).jpg`.
+ * @param {Source[]} sources
+ * @param {Set<string>} taken
+ */
+function renamed(sources, taken) {
+  const [wanted, used] = [new Set(sources.map((it) => it.path)), new Set(taken)];
+  return sources.map((source) => {
+    let { path } = source;
+    for (let number = 2; used.has(path) || (path !== source.path && wanted.has(path)); number += 1) {
+      path = source.path.replace(/([^/])(\.[^./]*)?$/u, `$1 (${number})$2`);
+    }
+    used.add(path);
+    return { ...source, path };
+  });
+}
+
+/**
+ * Returns the files under names that the folder does not have.
+ * @param {Place} folder
+ * @param {Source[]} sources
+ * @param {Set<string>} taken Grows with each name that is tried in vain.
+ * @param {AbortSignal} signal
+ */
+async function keepBoth(folder, sources, taken, signal) {
+  while (!signal.aborted) {
+    const candidates = renamed(sources, taken);
+    const clashes = await existing(folder, candidates.map((it) => it.path), signal);
+    if (clashes.size === 0) return candidates;
+    for (const path of clashes) taken.add(path);
+  }
+  return [];
 }
 
 /**

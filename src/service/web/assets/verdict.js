@@ -14,7 +14,9 @@ import * as space from './space.js';
  * @typedef {{node: any, cluster: any, stats: any, health: Health}} State The latest messages of the feed.
  * @typedef {object} Finding
  * @property {string} tone `warn` or `bad`.
- * @property {string} text
+ * @property {string} text With a headline, these are the details.
+ * @property {string} [headline]
+ * @property {string} [advice]
  * @property {import('./dom.js').Action[]} [actions]
  */
 
@@ -39,7 +41,7 @@ function alertsOf({ alerts }) {
   const rank = (/** @type {{kind: string}} */ it) => Number(it.kind !== router.subpath());
   // The page's own rows have the buttons for each waiting board.
   return alerts.filter((it) => it.kind !== 'board_waiting' || !key.showsWaiting()).sort((a, b) => rank(a) - rank(b))
-    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
+    .map((it) => ({ tone: it.severity === 'degraded' ? 'warn' : 'bad', text: it.text, headline: it.headline, advice: it.advice, actions: actionsOf(alerts[it.cause ?? -1] ?? it) }));
 }
 
 /**
@@ -60,10 +62,25 @@ export function show(state, isConnected) {
   byId('strip').dataset.tone = tone;
   render(byId('verdict-word'), [word, tone], () => [icon({ good: 'circle', warn: 'diamond', bad: 'cross' }[tone], tone), word]);
   say(byId('verdict-text'), all.length ? ''
-    : `All ${boards} boards are online, and every file and key has ${many(Math.min(state.cluster.copies, boards), 'replica')}.`);
+    : `All ${boards} boards are online, and every file is on ${many(Math.min(state.cluster.copies, boards), 'board')}.`);
   byId('strip').hidden = all.length === 0;
-  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].text).split('. ')[0].replace(/\.$/, '')}.` : '');
+  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].text).split('. ')[0].replace(/\.$/, '')}.` : '');
   byId('banner').hidden = all.length === 0;
-  render(byId('banner'), all, () => all.map((it, row) => make('div', { 'data-tone': it.tone }, make('p', {}, ...quoted(named(it.text))),
-    ...(it.actions ?? []).map(([label, action], at) => button(label, action, at || row ? null : 'strong')))));
+  render(byId('banner'), all, () => all.map(rowOf));
+}
+
+/** @type {Set<string>} The headlines whose details are open. A figure in the text may change meanwhile. */
+const unfolded = new Set();
+
+/**
+ * @param {Finding} finding
+ * @param {number} row
+ */
+function rowOf({ tone, text, headline, advice = '', actions = [] }, row) {
+  const buttons = actions.map(([label, action], at) => button(label, action, at || row ? null : 'strong'));
+  const whole = make('p', {}, ...quoted(named(text)));
+  if (!headline) return make('div', { 'data-tone': tone }, whole, ...buttons);
+  const details = make('details', { open: unfolded.has(headline) }, make('summary', {}, 'Details'), whole, make('div', { class: 'pager' }, ...buttons.slice(1)));
+  details.ontoggle = () => unfolded[details.open ? 'add' : 'delete'](headline);
+  return make('div', { 'data-tone': tone }, make('p', {}, make('b', {}, named(headline)), ...quoted(named(advice))), buttons[0] ?? null, details);
 }

@@ -14,7 +14,7 @@ const TAGS = Object.entries({
   audio: /\.(mp3|m4a|aac|flac|ogg|opus|wav)$/i,
   pre: /\.(txt|md|log|csv|tsv|jsonl?|xml|ya?ml|toml|ini|conf|html?|css|js|py|sh|srt)$/i,
 });
-const UNREADABLE = 'The file is damaged, or this browser cannot show its format. Download it instead.';
+const UNREADABLE = 'This browser cannot show this file. Download it instead.';
 const dialog = /** @type {HTMLDialogElement} */ (byId('viewer'));
 
 /**

@@ -1,0 +1,112 @@
+# Sets up the daily backup on Linux or macOS. Running it again is harmless. The web page puts these
+# variables before it, and a function `job` that prints job.sh.
+# shellcheck shell=sh
+: "${system:?}" "${bucket:?}" "${folder?}" "${exists?}" "${access_key:?}" "${secret_key:?}" "${addresses:?}"
+set -eu
+umask 077
+directory=.config/roundel/backups/$bucket name=roundel-backup-$bucket
+
+fail() {
+    echo "$1"
+    exit 1
+}
+
+remind() {
+    printf '\n%s\n%s\n\n' 'Write this password on the recovery sheet. Without it, nobody can restore the backup:' "$(cat password)"
+}
+
+# The computer generates the password, so that neither the ring nor the page has it.
+open_repository() {
+    ./restic.new --no-lock cat config >/dev/null 2>opened && return
+    if [ -z "$exists" ]; then
+        [ -s password ] || od -An -N12 -tx2 /dev/urandom | xargs | tr ' ' - >password
+        ./restic.new init || fail 'No backup was made, for the reason above. Each computer needs a block of its own from the page.'
+        rm -f damaged files bytes snapshot good_s verified_s
+        return
+    fi
+    if [ -s password ]; then grep 'wrong password' opened || fail "$(cat opened)"; fi
+    printf 'This backup exists already. Restore its files first, or press Ctrl-C and choose another name. To continue it, type its password: '
+    head -n 1 </dev/tty >typed
+    ./restic.new --password-file typed --no-lock cat config >/dev/null
+    cat password >>earlier-passwords 2>/dev/null || :
+    mv typed password
+}
+
+# set_cron MINUTE
+set_cron() {
+    { crontab -l 2>/dev/null | grep -avF "$directory/run" || :; echo "$1 * * * * \"\$HOME/$directory/run\""; } >crontab.txt
+    crontab - <crontab.txt
+}
+
+wait_for_start() {
+    for _ in $(seq 90); do [ -e result ] || sleep 1; done
+}
+
+# The first run comes from the scheduler, which proves the schedule and its permissions.
+schedule() {
+    if [ "$system" = mac ]; then
+        mkdir -p ~/Library/LaunchAgents
+        cat >~/"Library/LaunchAgents/$name.plist" <<END
+<?xml version="1.0"?><plist version="1.0"><dict><key>Label</key><string>$name</string>
+<key>ProgramArguments</key><array><string>/bin/sh</string><string>-c</string><string>"\$HOME/$directory/run"</string></array>
+<key>StartCalendarInterval</key><dict><key>Minute</key><integer>17</integer></dict></dict></plist>
+END
+        launchctl print "gui/$(id -u)/$name" >/dev/null 2>&1 || launchctl bootstrap "gui/$(id -u)" ~/"Library/LaunchAgents/$name.plist"
+        launchctl kickstart "gui/$(id -u)/$name" && wait_for_start
+    elif systemctl --user show-environment >/dev/null 2>&1; then
+        units=${XDG_CONFIG_HOME:-$HOME/.config}/systemd/user
+        mkdir -p "$units"
+        printf '%s\n' '[Service]' Type=oneshot Nice=10 "ExecStart=/bin/sh \"%h/$directory/run\"" >"$units/$name.service"
+        printf '%s\n' '[Timer]' OnCalendar=hourly '[Install]' WantedBy=timers.target >"$units/$name.timer"
+        loginctl --no-ask-password enable-linger || echo 'Backups run only while you are logged in.'
+        systemctl --user daemon-reload && systemctl --user enable --now "$name.timer" &&
+            systemctl --user start --no-block "$name.service" && wait_for_start
+    elif command -v crontab >/dev/null; then
+        echo 'Waiting up to a minute for cron ...'
+        set_cron '*' && wait_for_start && set_cron 17
+    fi
+}
+
+cd
+restic --insecure-tls version || fail 'Install restic 0.13 or later, and paste this again.'
+curl --aws-sigv4 aws --version >/dev/null || fail 'Install curl 7.75 or later, and paste this again.'
+case $folder in /*) chosen=$folder ;; *) chosen=./$folder ;; esac
+chosen=$(cd "$chosen" && [ "$(find . -type f ! -name .DS_Store ! -name desktop.ini -print -quit)" ] && pwd) ||
+    fail 'That folder is empty or cannot be opened. Choose Back up this computer again, and correct it.'
+program=$(command -v restic)
+mkdir -p "$directory"
+cd "./$directory"
+(flock -n 9 || perl -e 'open L, ">&=9"; exit !flock L, 6') 9>lock 2>/dev/null || fail 'A backup is running. Paste this again when it has ended.'
+printf '%s\n' "${program%/*}" >path
+if [ -n "$folder" ] || [ ! -s folders ]; then grep -qsxF "$chosen" folders || printf '%s\n' "$chosen" >>folders; fi
+echo "$addresses" | tr ' ' '\n' >addresses
+head -n 1 addresses >host
+{
+    printf '%s\n' '#!/bin/sh' "bucket='$bucket'" "export AWS_ACCESS_KEY_ID='$access_key' AWS_SECRET_ACCESS_KEY='$secret_key'"
+    cat <<'END'
+unset RESTIC_PASSWORD_COMMAND RESTIC_REPOSITORY_FILE AWS_SESSION_TOKEN
+export RESTIC_REPOSITORY="s3:https://${ROUNDEL_HOST:-$(cat "${0%/*}/host")}/$bucket" RESTIC_PASSWORD_FILE="${0%/*}/password"
+PATH=$(cat "${0%/*}/path"):$PATH:/usr/local/bin
+exec restic --insecure-tls "$@"
+END
+} >restic.new
+job >run.new
+chmod +x restic.new run.new
+open_repository
+printf '%s\n' "user = $access_key:$secret_key" 'aws-sigv4 = aws:amz:roundel:s3' 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >login
+mv restic.new restic
+mv run.new run
+remind
+rm -f last result
+schedule || :
+if [ ! -e result ]; then
+    ./run now || :
+    remind
+    fail 'NO DAILY BACKUP is set up: the scheduler did not start it. On Linux, install and start cron, and paste this again.'
+fi
+echo 'The first backup is running. You may close this window.'
+until [ -s result ]; do sleep 1; done
+cat log
+if grep -qx 0 result; then echo 'These folders are backed up, now and every day:' && cat found; fi
+remind
+grep -qx 0 result
