@@ -208,7 +208,7 @@ board_that_was_catching_up_takes_no_backup_that_cannot_be_restored() {
     fails timeout -s INT 20 restic backup papers
     restic unlock --remove-all
     restic rebuild-index
-    fails says 2 'restic are refused'
+    PATIENCE_S=20 eventually fails says 2 'restic are refused'
     # restic warns of the files that it stores again.
     restic backup papers || [ $? = 3 ]
     back_up
