@@ -28,6 +28,17 @@ const BOARDS: &str = r#"
     eventually sh -c '"$ROUNDEL" status --node 10.77.0.1:38400 | grep "Safe to unplug *yes"'
     touch ready; wait"#;
 
+/// Changes bytes at the start of every pack, which only the weekly read notices.
+const CORRUPT_AND_REPAIR: &str = r#"
+    cd $backup
+    for id in $(./restic --quiet list packs); do
+        url=https://$(cat host)/computer/data/$(printf %.2s $id)/$id
+        curl -fksK login $url -o changed; echo junk | dd of=changed conv=notrunc
+        curl -fksK login $url -T changed
+    done
+    rm verified_s; ./run now | grep DAMAGED
+    echo y | ./run repair; ls damaged-*"#;
+
 /// Runs a script as a user for whom permissions count.
 #[track_caller]
 fn as_user(root: &Path, script: &str) -> String {
@@ -184,6 +195,8 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         browser.wait_for_text("#file-done", "removed");
         assert_alarm(&browser, root, "damaged");
         paste(&browser, root, "y");
+        assert_restores(&browser, root);
+        as_user(root, CORRUPT_AND_REPAIR);
         assert_restores(&browser, root);
     });
 }

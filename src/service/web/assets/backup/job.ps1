@@ -72,6 +72,7 @@ function ListFolders {
         elseif ($it -in $seen) { if (HasFile (Resolve $it)) { $found += Resolve $it } else { $unplugged += "The link leads to no files: $it" } }
         elseif ((Resolve $it) -notin $found) { $links += "NOT in the backup, because it is a link: $it" }
     }
+    $errors = @()
     if ($found) { Get-ChildItem -Directory -Recurse -LiteralPath $found -ErrorAction SilentlyContinue -ErrorVariable errors >$null }
     Save denied ($unplugged + @($errors | Where-Object { $_.CategoryInfo.Category -eq 'PermissionDenied' } | ForEach-Object { "Cannot open $($_.TargetObject)" }))
     Save found $found; Save missing $missing; Save links $links; Save seen $seen; Save closed @(Load denied).Count
@@ -92,6 +93,23 @@ function Check([string[]]$options = @()) {
     if (-not ($text -match '^pack .*does not exist|contains errors|LoadIndex returned|index is damaged')) { Finish failed 'The backup could not be checked.' }
     Save damaged yes
     $false
+}
+
+# restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
+function SetDamagedPacksAside {
+    $said = "$(& $restic check --read-data 2>&1)"
+    foreach ($id in @(& $restic --quiet list packs) | Where-Object { $said -match "(pack|want) $($_.Substring(0, 8))" }) {
+        $pack = "$bucket/data/$($id.Substring(0, 2))/$id"
+        Request (Load host) $pack '-K', 'login', '-o', 'pack'
+        if ($LASTEXITCODE -or (Get-FileHash pack -ErrorAction Stop).Hash -eq $id) { continue }
+        Move-Item -Force pack "damaged-$id" -ErrorAction Stop
+        Request (Load host) $pack '-K', 'login', '-X', 'DELETE'
+    }
+}
+
+function RebuildIndex([string[]]$options = @()) {
+    & $restic repair index @options 2>$null
+    if ($LASTEXITCODE) { & $restic rebuild-index @options }
 }
 
 function Verify {
@@ -133,8 +151,9 @@ function BackUp {
     & $restic --quiet unlock
     $force = @()
     if ($mode -eq 'repair' -and ((Load damaged) -or -not (Check))) {
-        & $restic repair index --read-all-packs 2>$null
-        if ($LASTEXITCODE) { & $restic rebuild-index --read-all-packs }
+        RebuildIndex '--read-all-packs'
+        SetDamagedPacksAside
+        RebuildIndex
         $force = @('--force')
     }
     $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp @force 2>&1 | ForEach-Object { "$_" })

@@ -106,6 +106,22 @@ check() {
     return 1
 }
 
+# restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
+set_damaged_packs_aside() {
+    ./restic check --read-data 2>&1 | grep -oE '(pack|want) [0-9a-f]{8}' | sed 's/.* /^/' >suspects
+    [ -s suspects ] || return 0
+    for id in $(./restic --quiet list packs | grep -f suspects); do
+        pack=$bucket/data/$(printf %.2s "$id")/$id
+        request "$pack" -K login -o pack || continue
+        hash=$(sha256sum pack 2>/dev/null || shasum -a 256 pack)
+        [ "${hash%% *}" = "$id" ] || { mv pack "damaged-$id" && request "$pack" -K login -X DELETE; }
+    done
+}
+
+rebuild_index() {
+    ./restic repair index "$@" 2>/dev/null || ./restic rebuild-index "$@"
+}
+
 drop_damaged_snapshots() {
     ./restic repair snapshots --forget 2>/dev/null && return
     for id in $(./restic --quiet list snapshots); do
@@ -188,7 +204,9 @@ if [ -s missing ]; then
 fi
 ./restic --quiet unlock || :
 if [ "$mode" = repair ] && { [ -e damaged ] || ! check; }; then
-    ./restic repair index --read-all-packs 2>/dev/null || ./restic rebuild-index --read-all-packs
+    rebuild_index --read-all-packs
+    set_damaged_packs_aside
+    rebuild_index
     back_up --force
 else
     back_up
