@@ -31,6 +31,14 @@ pub fn counted(count: impl Display, noun: &str) -> String {
     }
 }
 
+/// Returns what the text of a problem says after the sentences that its summary repeats.
+pub fn details<'a>(text: &'a str, summary: &str) -> &'a str {
+    let repeated = text
+        .split_inclusive(". ")
+        .take_while(|sentence| summary.contains(sentence.trim_end()));
+    &text[repeated.map(str::len).sum::<usize>()..]
+}
+
 /// Strips a leading byte-order mark, if there is one.
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes)

@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::file::state::{self, FileState, Severity};
 use super::key::ring::JoinCodeState;
 use super::output::out::{Out, Paint, escaped, format_ms};
-use roundel_base::text::counted;
+use roundel_base::text::{counted, details};
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -61,6 +61,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let health = client.call_as("_get_health", &serde_json::json!({})).await;
     let health: serde_json::Value = health.unwrap_or_default();
     evidence.has_alerts = health["alerts"].is_array();
+    evidence.alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
     let mut alerts = health["alerts"].as_array().into_iter().flatten();
     evidence.is_board_waiting = alerts.any(|it| it["kind"] == "board_waiting");
     evidence.is_waiting = crate::client::shape::is_waiting_to_join(&results[0]);
@@ -111,6 +112,14 @@ struct KeyState {
     code: Option<JoinCodeState>,
 }
 
+/// A problem in the result of `get_health`.
+#[derive(Deserialize)]
+struct Alert {
+    headline: String,
+    advice: String,
+    text: String,
+}
+
 /// What a board of an older release does not report.
 #[derive(Default, Deserialize)]
 struct Evidence {
@@ -119,6 +128,8 @@ struct Evidence {
     verified: Option<String>,
     #[serde(skip)]
     kept: Vec<String>,
+    #[serde(skip)]
+    alerts: Vec<Alert>,
     /// The board lists the problems of files itself, so their figures are shown without a verdict.
     #[serde(skip)]
     has_alerts: bool,
@@ -197,21 +208,40 @@ fn status_lines(
         let text = "not set since power-on, so tokens with an expiry date are rejected";
         lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
-    lines.extend(problem_lines(stats, paint));
+    lines.extend(problem_lines(stats, &evidence.alerts, paint));
     lines
 }
 
-fn problem_lines(stats: &NodeStats, paint: Paint) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut problems = stats.problems.iter();
-    match problems.next() {
-        None => lines.push(format!("{:<15} {}", "Problems", paint.good("none"))),
-        Some(first) => {
-            lines.push(format!("{:<15} {}", "Problems", paint.bad(&escaped(first))));
-            lines.extend(problems.map(|p| format!("{:<15} {}", "", paint.bad(&escaped(p)))));
-        }
+/// Gives each problem a line with its headline and advice, and one with any further details.
+fn problem_lines(stats: &NodeStats, alerts: &[Alert], paint: Paint) -> Vec<String> {
+    let mut values = Vec::new();
+    for Alert {
+        headline,
+        advice,
+        text,
+    } in alerts
+    {
+        let headline = format!("{headline}.");
+        let rest = details(text, &format!("{headline} {advice}"));
+        values.push(format!(
+            "{} {}",
+            paint.bad(&escaped(&headline)),
+            escaped(advice)
+        ));
+        values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(rest))));
     }
-    lines
+    if alerts.is_empty() {
+        values.extend(stats.problems.iter().map(|text| paint.bad(&escaped(text))));
+    }
+    if values.is_empty() {
+        values.push(paint.good("none"));
+    }
+    let names = std::iter::once("Problems").chain(std::iter::repeat(""));
+    Vec::from_iter(
+        names
+            .zip(values)
+            .map(|(name, value)| format!("{name:<15} {}", value.trim_end())),
+    )
 }
 
 /// Describes the store's state and location. `None` for an older board whose store is open.

@@ -1,6 +1,7 @@
 //! The short form of an alert: a headline, and one sentence without commands.
 
 use super::alert::{Alert, AlertKind, Subject};
+use super::report::Report;
 
 /// A headline ends at the first of these. A sentence from elsewhere may begin with a name and a
 /// colon, so only the first two count there.
@@ -38,6 +39,21 @@ impl Alert {
             first.make_ascii_uppercase();
         }
         sentence
+    }
+}
+
+impl Report {
+    /// Returns the headline and the advice of an alert that has been reworded as `text`.
+    pub(crate) fn summary(&self, alert: &Alert, text: &str) -> String {
+        let board = text.strip_suffix(&alert.text).unwrap_or_default();
+        let reworded = Alert {
+            text: text[board.len()..].to_owned(),
+            ..alert.clone()
+        };
+        let is_cause = |other: &&Alert| alert.cause.as_ref() == Some(&other.key);
+        let advice = reworded.advice(self.alerts.iter().find(is_cause));
+        let summary = format!("{board}{}. {advice}", reworded.headline());
+        summary.trim_end().to_owned()
     }
 }
 

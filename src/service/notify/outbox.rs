@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use roundel_base::text::details;
+
 use super::format::{Event, Undelivered};
 use super::problem::Problems;
 use crate::health::OUTAGE;
@@ -29,6 +31,8 @@ const RETRY_AFTER_S_MAX: u64 = 86_400;
 #[serde(default)]
 struct Entry {
     text: String,
+    /// Empty if a board of an older release has described the problem.
+    summary: String,
     is_present: bool,
     /// The last change of `is_present`.
     changed_s: u64,
@@ -55,6 +59,12 @@ impl Entry {
     fn line(&self, now_s: u64, ending: Option<String>) -> Option<String> {
         let text = &self.text;
         let first = text.split_inclusive(". ").next().unwrap_or(text).trim_end();
+        // A phone shows the first line, and folds the rest away.
+        let text = match details(text, &self.summary) {
+            _ if self.summary.is_empty() => text.clone(),
+            "" => self.summary.clone(),
+            rest => format!("{}\nDetails: {rest}", self.summary),
+        };
         let is_old = self
             .sent_s
             .is_some_and(|it| now_s.saturating_sub(it) >= REPEAT_S);
@@ -63,7 +73,7 @@ impl Entry {
                 "{text} This keeps coming and going, so it counts as resolved only after a quiet \
                  hour."
             ),
-            (true, true) => text.clone(),
+            (true, true) => text,
             (true, false) if is_old => format!("Still open: {text}"),
             (false, true) => format!("Resolved before it could be sent: {first}"),
             (false, false) if self.is_reported => ending.unwrap_or(format!("Resolved: {first}")),
@@ -112,11 +122,9 @@ impl Outbox {
                     score: 1,
                     ..Entry::default()
                 };
-                self.entries
-                    .entry(key.clone())
-                    .or_insert(new)
-                    .text
-                    .clone_from(text);
+                let entry = self.entries.entry(key.clone()).or_insert(new);
+                entry.text.clone_from(text);
+                entry.summary = problems.summaries.get(key).cloned().unwrap_or_default();
             }
         }
         let mut known = Vec::new();
@@ -275,6 +283,19 @@ mod tests {
             "650120 Resolved: a fails.",
         ];
         assert_eq!(messages(state, 0), expected);
+    }
+
+    #[test]
+    fn message_begins_with_the_summary_and_does_not_repeat_it() {
+        for (summary, expected) in [
+            ("a fails. Fix it.", "a fails. Fix it."),
+            ("a fails. Look.", "a fails. Look.\nDetails: Fix it."),
+        ] {
+            let (mut outbox, mut now) = (Outbox::default(), problems(&["a".into()]));
+            now.summaries.insert("a".into(), summary.into());
+            outbox.observe(0, 0, &now);
+            assert_eq!(outbox.message(0, |_| None).text, expected);
+        }
     }
 
     #[test]

@@ -32,6 +32,9 @@ pub(super) struct Problems {
     /// The address of each on the web page of a board that sees it. Older releases send none.
     #[serde(default)]
     pub(super) links: BTreeMap<String, String>,
+    /// The headline and the advice of each. Older releases send none.
+    #[serde(default)]
+    pub(super) summaries: BTreeMap<String, String>,
     /// As [`Report::undecided`].
     pub(super) undecided: Vec<String>,
 }
@@ -43,20 +46,26 @@ impl Problems {
     }
 
     /// Adds a problem, unless it is described already.
-    pub(super) fn add(&mut self, key: String, text: &str, link: Option<String>) {
+    pub(super) fn add(
+        &mut self,
+        key: String,
+        text: &str,
+        summary: Option<&String>,
+        link: Option<String>,
+    ) {
         if let Some(link) = link {
             self.links.entry(key.clone()).or_insert(link);
         }
-        let kept = text.char_indices().take_while(|it| it.0 < TEXT_BYTES_MAX);
-        let line = kept.map(|(_, it)| {
-            if it.is_control() || it.is_whitespace() {
-                ' '
-            } else {
-                it
-            }
-        });
-        self.texts.entry(key).or_insert_with(|| line.collect());
+        if !self.texts.contains_key(&key) {
+            (self.summaries).extend(summary.map(|it| (key.clone(), one_line(it))));
+            self.texts.insert(key, one_line(text));
+        }
     }
+}
+
+fn one_line(text: &str) -> String {
+    let kept = &text[..text.ceil_char_boundary(TEXT_BYTES_MAX)];
+    kept.replace(|it: char| it.is_control() || it.is_whitespace(), " ")
 }
 
 impl<B: Backend> Notifier<'_, B> {
@@ -124,7 +133,13 @@ impl<B: Backend> Notifier<'_, B> {
             };
             let kind = serde_json::json!(alert.kind);
             let link = |kind| format!("http://{}/presentation#/overview/{kind}", overview.endpoint);
-            problems.add(alert.key.clone(), &text, kind.as_str().map(link));
+            let summary = report.summary(alert, &text);
+            problems.add(
+                alert.key.clone(),
+                &text,
+                Some(&summary),
+                kind.as_str().map(link),
+            );
         }
         problems.undecided.clone_from(&report.undecided);
         problems

@@ -128,7 +128,8 @@ impl<B: Backend> Notifier<'_, B> {
         for (id, theirs) in reports.into_iter().flatten() {
             for (key, text) in theirs.texts {
                 let link = theirs.links.get(&key).cloned();
-                problems.add(key, &text, link);
+                let summary = theirs.summaries.get(&key);
+                problems.add(key, &text, summary, link);
             }
             peers.push(id);
         }
