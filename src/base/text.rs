@@ -31,12 +31,11 @@ pub fn counted(count: impl Display, noun: &str) -> String {
     }
 }
 
-/// Returns what the text of a problem says after the sentences that its summary repeats.
-pub fn details<'a>(text: &'a str, summary: &str) -> &'a str {
-    let repeated = text
-        .split_inclusive(". ")
-        .take_while(|sentence| summary.contains(sentence.trim_end()));
-    &text[repeated.map(str::len).sum::<usize>()..]
+/// Returns the sentences of a problem's text that its summary does not repeat.
+pub fn details(text: &str, summary: &str) -> String {
+    let sentences = text.split_inclusive(". ");
+    let rest = String::from_iter(sentences.filter(|it| !summary.contains(it.trim_end())));
+    rest.trim_end().to_owned()
 }
 
 /// Strips a leading byte-order mark, if there is one.

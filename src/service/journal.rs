@@ -152,7 +152,7 @@ impl JournalState {
                 ("node_removed", Some(*id), text.to_owned())
             }
             Event::NodeSuspected(id) => {
-                let text = "may be offline: it did not answer direct or indirect probes".to_owned();
+                let text = "may be offline: it does not answer".to_owned();
                 ("node_suspected", Some(*id), text)
             }
             Event::NodeDown(id) => {
@@ -184,12 +184,9 @@ fn describe_ring_event(event: &Event) -> (&'static str, String) {
     match event {
         Event::Founded(_) => (
             "founded",
-            "This board found no other board of its cluster and started a new ring.".to_owned(),
+            "This board found no other board and started a new ring.".to_owned(),
         ),
-        Event::Joined(_) => (
-            "joined",
-            "This board joined the ring of its cluster.".to_owned(),
-        ),
+        Event::Joined(_) => ("joined", "This board joined the ring.".to_owned()),
         Event::ModeAdopted(mode) => (
             "mode_adopted",
             format!(

@@ -28,7 +28,7 @@ const BOARDS: &str = r#"
     eventually sh -c '"$ROUNDEL" status --node 10.77.0.1:38400 | grep "Safe to unplug *yes"'
     touch ready; wait"#;
 
-/// Changes bytes at the start of every pack, which only the weekly read notices.
+/// Changes bytes at the start of every pack, which a restore is the first to notice.
 const CORRUPT_AND_REPAIR: &str = r#"
     cd $backup
     for id in $(./restic --quiet list packs); do
@@ -36,8 +36,9 @@ const CORRUPT_AND_REPAIR: &str = r#"
         curl -fksK login $url -o changed; echo junk | dd of=changed conv=notrunc
         curl -fksK login $url -T changed
     done
-    rm verified_s; ./run now | grep DAMAGED
-    echo y | ./run repair; ls damaged-*"#;
+    rm -r ~/.cache; ./run restore | grep 'NOT ALL'; rm -rf ~/restored*
+    echo n | ./run repair | grep 'newer restic'; test "$(echo damaged-*)" = 'damaged-*'
+    yes | ./run repair; ls damaged-*"#;
 
 /// Runs a script as a user for whom permissions count.
 #[track_caller]
@@ -184,7 +185,7 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
             $backup/run now | grep INCOMPLETE; $backup/run restore | grep NEWER
             rm -rf restored* own/Pictures; mv unplugged own/Pictures",
         );
-        as_user(root, "rm ~/own/[abc]");
+        as_user(root, "rm ~/own/[abc] $backup/files $backup/bytes");
         assert_alarm(&browser, root, "shrunk");
         paste(&browser, root, "y");
 

@@ -23,7 +23,7 @@ fn is_open(id: &str) -> String {
 /// Opens the page, switches to HTTPS, claims the ring and waits until it has a cluster key.
 fn claim(browser: &Browser, ring: &mut Ring) {
     browser.open("http://10.0.0.1:38400/presentation");
-    browser.wait("a stranger", &has_text("reader-https", "Claim over https"));
+    browser.wait("a stranger", &has_text("reader-https", "Set a password"));
     browser.click("#reader-https");
     browser.wait(
         "what comes",

@@ -252,7 +252,7 @@ fn read_only_data_directory_runs_diskless() {
         assert_healthy(&mut holder);
         let text = status(&diskless);
         for hint in [
-            "This board has no data partition",
+            "This board has no working disk",
             &path,
             "Read-only file system",
             "stores no replicas",

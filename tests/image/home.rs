@@ -52,7 +52,7 @@ fn set_up_disk(page: SocketAddr, id: &str) {
     };
     browser.open(&format!("https://{page}/presentation#/boards"));
     let card = format!("[data-board='{id}']");
-    wait_for(&card, "No partition or file system");
+    wait_for(&card, "It seems to be blank");
     wait_for("#machines", "Raspberry Pi 3 Model B · roundel-");
     assert!(!browser.text(&card).contains("Erase and use"));
     browser.click("#reader-act");

@@ -98,7 +98,7 @@ fn diskless_board_serves_clients_and_its_loss_degrades_nothing() {
     let line = line.unwrap_or_else(|| panic!("{output}"));
     assert!(line.contains('!') && line.contains("diskless"), "{output}");
     let output = lab.board(0).output(binary, &["status", "--node", &at]);
-    assert!(output.contains("runs without a data partition"), "{output}");
+    assert!(output.contains("has no working disk"), "{output}");
 
     let id = diskless.id.clone();
     diskless.kill();

@@ -96,7 +96,7 @@ async fn expect(minutes: u32, texts: &[&str]) -> usize {
     sleep(MINUTE * minutes).await;
     let messages = take_messages();
     let fits =
-        |(message, text): (&String, &&str)| message.contains(text) && !message.contains('\n');
+        |(message, text): (&String, &&str)| message.contains(text) && !message.contains("\n\n");
     assert!(
         messages.len() == texts.len() && messages.iter().zip(texts).all(fits),
         "{texts:?}: {messages:?}"

@@ -228,7 +228,7 @@ fn problem_lines(stats: &NodeStats, alerts: &[Alert], paint: Paint) -> Vec<Strin
             paint.bad(&escaped(&headline)),
             escaped(advice)
         ));
-        values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(rest))));
+        values.extend((!rest.is_empty()).then(|| format!("Details: {}", escaped(&rest))));
     }
     if alerts.is_empty() {
         values.extend(stats.problems.iter().map(|text| paint.bad(&escaped(text))));

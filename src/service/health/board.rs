@@ -175,7 +175,7 @@ impl Alert {
             (Some(HealthProblem::Data { finding, .. }), Subject::Board(board)) => {
                 return describe_finding(Some(&label(board)), finding);
             }
-            (_, Subject::Board(board)) => *board == me,
+            (_, Subject::Board(board)) => *board == me && !self.text.starts_with(board),
             (source, _) => matches!(source, Some(HealthProblem::Unreached { .. })),
         };
         match is_own {

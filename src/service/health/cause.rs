@@ -1,5 +1,7 @@
 //! Problems that another problem causes or blocks. They show that one's remedy first.
 
+use roundel_base::member::Standing;
+
 use super::alert::{Alert, AlertKind};
 use super::report::Report;
 
@@ -69,8 +71,34 @@ impl Dependency {
     }
 }
 
+/// Drops the outage of a board that runs without its disk, under a temporary identity. The alert
+/// about the disk has the remedy.
+fn drop_outages_of_disks(report: &mut Report) {
+    let members = &report.overview.members;
+    for running in members
+        .iter()
+        .filter(|it| it.alive && it.standing == Standing::Diskless)
+    {
+        let offline = members
+            .iter()
+            .find(|it| !it.alive && it.endpoint == running.endpoint);
+        let name = offline.unwrap_or(running).name.as_ref();
+        let Some(prefix) = name.map(|name| format!("{}{name} (", super::OUTAGE)) else {
+            continue;
+        };
+        let exact = offline.map(|it| format!("{prefix}{})", it.id.short()));
+        report.alerts.retain(|alert| match alert.kind {
+            AlertKind::BoardOffline => exact.as_ref() != Some(&alert.key),
+            AlertKind::BoardRemoved => !alert.key.starts_with(&prefix),
+            _ => true,
+        });
+        report.undecided.push(prefix);
+    }
+}
+
 /// Puts the text of each cause between the fact and the remedy of its effects.
 pub(super) fn link(report: &mut Report) {
+    drop_outages_of_disks(report);
     for dependency in [ROUTER, FREEING, DISK, BACKUPS] {
         let Some(cause) = dependency.cause(report).cloned() else {
             continue;

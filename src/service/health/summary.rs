@@ -60,6 +60,7 @@ impl Report {
 fn fixed_advice(kind: AlertKind) -> Option<&'static str> {
     use AlertKind as K;
     Some(match kind {
+        K::BoardOffline => "Check its power and cable.",
         K::BoardRemoved => "Your files are on fewer boards until a new one has taken its place.",
         K::BackupsStopped => "Get the other board running, or continue without it.",
         K::DiskFailed => "Check the disk and its cable, or replace it.",
@@ -81,7 +82,7 @@ mod tests {
     fn text_is_cut_into_a_headline_and_a_sentence_without_commands() {
         for (kind, text, headline, advice) in [
             (
-                AlertKind::BoardOffline,
+                AlertKind::Network,
                 "a is offline. Check it. Run `x`.",
                 "a is offline",
                 "Check it.",

@@ -136,12 +136,12 @@ pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
             limit.remedy()
         ),
         HealthProblem::Diskless(reason) => format!(
-            "This board has no data partition: {reason}. It stores no replicas, and runs under \
+            "This board has no working disk: {reason}. It stores no replicas, and runs under \
              a temporary identity. While no other board is online, it serves what it can still \
              read. Check the device that holds its data (`dmesg`), and restart the board."
         ),
         HealthProblem::DisklessMember(name) => format!(
-            "{name} runs without a data partition and stores no replicas. Run `roundel status` \
+            "{name} has no working disk, so it stores no replicas. Run `roundel status` \
              on it for the cause."
         ),
         HealthProblem::Unreached { name, id, endpoint } => format!(

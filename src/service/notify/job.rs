@@ -46,6 +46,7 @@ pub(super) fn fault_of(report: &[u8]) -> Option<Fault> {
             format!("is incomplete. It lacks {what} that the computer cannot read.")
         }
         "shrunk" => "has shrunk by over a third. Check whether the computer has lost files.".into(),
+        "unscheduled" => "does not run daily. Start its scheduler, and set it up again.".into(),
         "damaged" => "is damaged. It cannot be fully restored until you repair it.".into(),
         _ => "has failed. Newer files are not backed up.".into(),
     };

@@ -60,7 +60,7 @@ impl Entry {
         let text = &self.text;
         let first = text.split_inclusive(". ").next().unwrap_or(text).trim_end();
         // A phone shows the first line, and folds the rest away.
-        let text = match details(text, &self.summary) {
+        let text = match details(text, &self.summary).as_str() {
             _ if self.summary.is_empty() => text.clone(),
             "" => self.summary.clone(),
             rest => format!("{}\nDetails: {rest}", self.summary),

@@ -84,8 +84,8 @@ impl<B: Backend> Notifier<'_, B> {
                 continue;
             };
             let text = format!(
-                "No backup has finished in the bucket {bucket} since {}. Newer data is not backed \
-                 up. Check the computer and the program that write to it.",
+                "The backup of {bucket} is overdue. No backup has finished in the bucket {bucket} \
+                 since {}. Check the computer and the program that write to it.",
                 self.local_time(*written_ms)
             );
             let key = format!("bucket {bucket}");

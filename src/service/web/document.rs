@@ -91,7 +91,7 @@ fn banner(access: Access) -> &'static str {
     match access {
         Access::Keyed => "",
         Access::Provisional => {
-            "<div data-tone=\"warn\"><p>This ring trusts everyone on this LAN until you confirm \
+            "<div data-tone=\"warn\"><p>This ring trusts everyone on this network until you confirm \
              it.</p></div>"
         }
         Access::Open => {

@@ -25,7 +25,7 @@ const INFORMATION: [&str; 13] = [
     "The copy of the bucket photos",
     "is being resynchronised",
     "Replicas are missing for",
-    "runs without a data partition",
+    "has no working disk",
     "Strong keys and locks are unavailable",
 ];
 

@@ -1,6 +1,6 @@
 // The boards as cards on the Overview.
 
-import { bytes, called, icon, make, minute, standingOf } from './word.js';
+import { bytes, called, icon, make, minute, physical, plainState, standingOf } from './word.js';
 import { byId, render } from './dom.js';
 import * as board from './board.js';
 
@@ -14,7 +14,7 @@ const CARDS_MAX = 6;
 export function show({ node, cluster, stats: own }, clusterMs) {
   /** @type {(it: any) => number} */
   const rank = (it) => (it.hash === node.hash ? 0 : standingOf(it).tone === 'good' ? 2 : 1);
-  const boards = [...cluster.nodes].sort((a, b) => rank(a) - rank(b) || called(a).localeCompare(called(b))).slice(0, CARDS_MAX);
+  const boards = physical(cluster.nodes).sort((a, b) => rank(a) - rank(b) || called(a).localeCompare(called(b))).slice(0, CARDS_MAX);
   board.want(boards);
   const cards = boards.map((it) => {
     const stats = it.alive ? board.statsOf(it.hash) : undefined;
@@ -28,10 +28,10 @@ export function show({ node, cluster, stats: own }, clusterMs) {
       storage: stats ? `${bytes(used)} used · ${bytes(free)} free` : it.alive ? '\u00a0' : since,
     };
   });
-  const more = cluster.nodes.length - cards.length;
+  const more = physical(cluster.nodes).length - cards.length;
   render(byId('cards'), [cards, more], () => [...cards.map(({ name, standing, place, share, storage }) => make('li', { class: 'card', 'data-tone': standing.tone },
     make('div', { class: 'head' }, make('h3', {}, make('a', { href: '#/boards' }, name)),
-      make('span', { class: 'state' }, icon(standing.shape, standing.tone), standing.word === 'active' ? 'online' : standing.word)),
+      make('span', { class: 'state' }, icon(standing.shape, standing.tone), plainState(standing.word))),
     make('p', { class: 'quiet' }, place),
     make('progress', { max: 100, value: share, 'aria-label': `Storage used on ${name}` }),
     make('p', { class: 'quiet' }, storage))),

@@ -18,7 +18,7 @@ const ANOTHER = '+';
 const SYSTEMS = [['linux', 'Linux'], ['mac', 'macOS'], ['windows', 'Windows']];
 /** @type {Record<string, string>} */
 const STEPS = {
-  linux: 'Install restic, for example with `sudo apt install restic curl`. Then paste this into a terminal with bash or zsh:',
+  linux: 'Install restic, for example with `sudo apt install restic curl`. Then paste this into a terminal:',
   mac: 'Install restic with `brew install restic`. In System Settings, give Full Disk Access to Terminal and to `/bin/sh`, or macOS keeps documents and photos out of the backup. Then paste this into Terminal:',
   windows: 'Install restic with `winget install restic.restic`. Then paste this into a new PowerShell window:',
 };

@@ -16,7 +16,7 @@ import * as router from './router.js';
 
 const REFRESH_MS = 5000;
 /** @type {Record<string, string>} */
-const FAULTS = { missing: 'A folder is missing', incomplete: 'Incomplete', shrunk: 'Much smaller than before', damaged: 'Damaged', failed: 'The last attempt failed' };
+const FAULTS = { missing: 'A folder is missing', incomplete: 'Incomplete', shrunk: 'Much smaller than before', damaged: 'Damaged', unscheduled: 'Does not run daily', failed: 'The last attempt failed' };
 /** @type {Record<string, string>} */
 const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 
@@ -35,6 +35,7 @@ export async function load() {
     const [backups] = await Promise.all([repository.all(), notify.load()]);
     const rows = backups.map((backup) => ({ backup, state: stateOf(backup), facts: factsOf(backup) }));
     render(byId('computer-rows'), rows, () => rows.map(rowOf));
+    byId('file-computer').classList.toggle('strong', rows.length === 0);
     byId('computer-empty').hidden = rows.length > 0;
     tell('computer-fault', '');
   } catch (error) {

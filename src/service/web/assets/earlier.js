@@ -136,7 +136,7 @@ export function show(folder) {
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
   render(byId('file-notice'), [folder, past, warnings, owner.rules()], () => {
     if (isShown()) {
-      return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
+      return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here. For a replaced file, choose History in its own menu.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
         past.isThinned && make('p', {}, undo.THINNED),
         button('Restore all here…', () => restore(folder), 'strong'), button('Back to the current files', () => go({})),
         make('div', { class: 'pager', id: 'history-actions' },

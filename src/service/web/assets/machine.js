@@ -1,7 +1,7 @@
 // One card for each board: its state and room and, with the SD card image, its power and its disks.
 
 import { Failure, call, poll } from './wire.js';
-import { bytes, called, icon, make, standingOf } from './word.js';
+import { bytes, called, icon, make, plainState, physical, standingOf } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
 import * as owner from './owner.js';
@@ -71,6 +71,20 @@ export async function useSpareDisk(board) {
   if (disk) erase(board, disk, report.storage.state ?? 'working');
 }
 
+/**
+ * Offers a new disk of a board whose own has failed, or says how to get one.
+ * @param {Board} board
+ */
+export async function replaceDisk(board) {
+  await load(board);
+  const { disks = [], state = 'working' } = machines.get(board.hash)?.report.storage ?? {};
+  const spare = disks.find((it) => !it.boot && !it.in_use && it.old_stores.length === 0);
+  const steps = ['Check the cable and the power of its disk, plug it in again, and restart the board if this stays for two minutes.',
+    'If the disk is broken, keep it. Plug a new one into that board, and choose this button again.'];
+  if (!spare) reveal(`Fix the disk of ${called(board)}`, steps);
+  else ask(`Fix the disk of ${called(board)}`, [steps[0], `If the disk is broken, keep it, and use ${spare.name} (${describe(spare)}) instead.`], 'Use the new disk', () => { setTimeout(() => erase(board, spare, state)); });
+}
+
 /** @returns {[isDone: boolean, title: string, text: string, ...import('./dom.js').Action][]} A step of the set-up for each board with a disk. */
 export const diskSteps = () => [...machines.values()].sort((a, b) => called(a.board).localeCompare(called(b.board))).flatMap(({ board, report }) => {
   const { disks, task, state = 'working' } = report.storage;
@@ -90,20 +104,21 @@ const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
  */
 export function show(boards, isAlone, statsOf) {
   for (const hash of machines.keys()) if (!boards.some((it) => it.hash === hash)) machines.delete(hash);
-  const shown = boards.map((board) => {
+  const sorted = physical(boards).sort((/** @type {Board} */ a, /** @type {Board} */ b) => called(a).localeCompare(called(b)));
+  const shown = sorted.map((/** @type {Board} */ board) => {
     const card = cards.get(board.hash) ?? make('section', { class: 'card', 'data-board': board.hash }, make('div', { class: 'head' }), make('div'),
       make('div', {}, make('p', { class: 'quiet' }), make('ul', { class: 'disks' }), make('div'), make('div', { role: 'status' })));
     cards.set(board.hash, card);
     const [[head, room, hardware], report, { shape, tone, word }] = [card.children, machines.get(board.hash)?.report, standingOf(board)];
     const { store_disk_bytes: used, store_free_bytes: free } = (board.alive && statsOf(board.hash)?.counters) || {};
-    render(head, [called(board), word], () => [make('h2', {}, called(board)), make('span', { class: 'state' }, icon(shape, tone), word === 'active' ? 'online' : word)]);
+    render(head, [called(board), word], () => [make('h2', {}, called(board)), make('span', { class: 'state' }, icon(shape, tone), plainState(word))]);
     render(room, [used, free], () => (free === undefined ? [] : [make('progress', { value: used / (used + free) || 0, 'aria-label': `Room used on ${called(board)}` }),
       make('p', {}, `${bytes(used)} used · ${bytes(free)} free`)]));
     hardware.hidden = !report || !board.alive;
     if (report) fill(hardware, board, report, isAlone);
     return card;
   });
-  render(byId('machines'), boards.map((it) => it.hash), () => shown);
+  render(byId('machines'), sorted.map((/** @type {Board} */ it) => it.hash), () => shown);
 }
 
 /**
@@ -151,7 +166,7 @@ function contents(disk) {
   if (disk.in_use) return 'It holds this board’s data.';
   const volumes = disk.volumes.map((it) => `${FILE_SYSTEMS[it.kind] ?? it.kind}${it.label && ` “${it.label}”`} (${bytes(it.bytes)})`);
   if (disk.old_stores.length) volumes.push('with an old store of roundel');
-  return volumes.length ? `It holds ${volumes.join(', ')}.` : 'No partition or file system was recognised on it. If it ever held your data, a computer may still find that.';
+  return volumes.length ? `It holds ${volumes.join(', ')}.` : 'It seems to be blank. If it ever held your data, a computer may still find that.';
 }
 
 /**
@@ -180,10 +195,10 @@ function controls(board, report) {
 function erase(board, disk, state) {
   const next = state === 'missing' ? 'then starts empty on it, because its own disk is missing. Only other boards can refill it' : 'then moves its data to it';
   const hasOldStore = machines.get(board.hash)?.report.storage.disks.some((it) => it.id !== disk.id && it.old_stores.length > 0);
-  const hint = `${describe(disk)}. ${contents(disk)} Everything on this disk is lost for good. ${called(board)} ${next}.`
+  const hint = `${describe(disk)}. ${contents(disk)} ${called(board)} ${next}. It restarts, so you may have to log in again.`
     + (hasOldStore ? ' An old store is not moved: if you want its files, first choose Continue with it.' : '');
   edit({
-    title: `Erase ${disk.name}?`,
+    title: `Erase everything on ${disk.name} of ${called(board)} for good?`,
     word: 'Erase and use',
     fields: [{ name: 'disk', label: `Type ${disk.name} to confirm`, hint }],
     submit: (values) => call('_erase_disk', { disk: disk.id, name: values.disk }, board.hash),

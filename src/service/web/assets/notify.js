@@ -83,9 +83,9 @@ export function add(onTested) {
   edit({
     title: 'Notify me',
     word: 'Send a test',
-    fields: [{ name: 'url', label: 'URL', hint: `For a phone, subscribe to a secret topic in the ntfy app, such as \`ntfy.sh/roundel-${topic}\`.` },
+    fields: [{ name: 'url', label: 'URL', hint: `For a phone, install the free app ntfy, and subscribe to a name that nobody can guess, such as \`ntfy.sh/roundel-${topic}\`.` },
       { name: 'service', label: 'Service', options: SERVICES, isOptional: true,
-        hint: 'A heartbeat (healthchecks.io, Uptime Kuma) is pinged while all is well, so it also notices a ring without power.' }],
+        hint: 'A service such as healthchecks.io also tells you when all boards have lost power.' }],
     async submit({ url, service }) {
       const { name } = await call('_add_notification', { url: url.trim(), service: service || undefined });
       if (!onTested) {

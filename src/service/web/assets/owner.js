@@ -23,7 +23,7 @@ const WAYS = {
   first: {
     title: 'Make this ring yours', go: 'Make it mine', path: 'claim', fields: ['new', 'again'],
     note: 'Choose the owner’s password. It works on every board of this ring. The ring also '
-      + 'gets a cluster key; clients without credentials can then only read.',
+      + 'protects your files from then on.',
   },
   card: {
     title: 'Claim this ring', go: 'Claim', path: 'claim', fields: ['code', 'new', 'again'],
@@ -91,8 +91,8 @@ const claiming = () => ({ first: 'first', card: 'card' }[session.claimed_by] ?? 
 function warn(event) {
   event?.preventDefault();
   dialog.ask('Your browser will warn you', [
-    'Passwords are only sent over https. This board’s certificate is self-signed, so '
-      + 'your browser shows a warning, once for each board.',
+    'Your password is sent encrypted. Your browser does not know this board yet, so '
+      + 'it shows a warning, once for each board.',
     'Choose “Advanced” or “Show details” there, then continue to the page.',
   ], 'Continue', () => { location.href = `${session.https}?enter${location.hash}`; });
 }
@@ -121,7 +121,7 @@ function take(next) {
   const link = find('reader-https');
   link.hidden = session.private;
   link.href = session.https;
-  say(link, session.claimed ? 'Log in over https' : 'Claim over https');
+  say(link, session.claimed ? 'Log in' : 'Set a password');
   document.body.classList.toggle('admin', rules());
   document.body.classList.toggle('keyed', session.access === 'keyed');
   const label = session.claimed ? 'Log in' : 'Set a password';

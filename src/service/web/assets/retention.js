@@ -26,7 +26,7 @@ import * as owner from './owner.js';
 
 const DAY_S = 86400;
 const KEEP_S = 30 * DAY_S;
-const UPGRADE = 'The first use upgrades the storage format of all boards. Older releases of roundel cannot open it afterwards.';
+const UPGRADE = 'Afterwards, the boards cannot go back to a release of roundel without history.';
 /** @type {?{raised: boolean, default_keep_s: ?number, buckets: History[]}} Null for a reader who may not write. */
 let state = null;
 
@@ -130,7 +130,7 @@ export function recommend(onChange) {
     fields: [{
       name: 'scope',
       label: 'For',
-      options: [['all', 'All buckets, now and later'], ['new', 'Only buckets that are created later']],
+      options: [['all', 'All files, now and later'], ['new', 'Only buckets that are created later']],
       hint: `Removed and replaced files then take room for 30 days. For a recorder that makes room by deleting, switch it off under Files. ${state?.raised ? '' : UPGRADE}`,
     }],
     async submit({ scope }) {

@@ -81,7 +81,7 @@ function describeReplicas(now) {
 
 /** @returns {import('./verdict.js').Finding[]} */
 export const hints = () => (storedBytes() > 0 && owner.current().access === 'provisional'
-  ? [{ tone: 'warn', text: 'Anyone on this LAN can read and delete your files until you confirm this ring.' }] : []);
+  ? [{ tone: 'warn', text: 'Anyone on this network can read and delete your files until you confirm this ring.' }] : []);
 
 /** Returns the buttons that make room without removing a file. */
 export function remedies() {

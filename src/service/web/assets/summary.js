@@ -88,7 +88,7 @@ export function show() {
   const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
     make('div', {}, make('a', { href: `#/${routeOf({ bucket, key: '' })}` }, bucket), make('p', { class: isStale ? 'fault' : 'quiet' }, text)),
-    mayWatch ? button('Watch…', () => notify.askForDays(bucket), 'plain', `Watch ${bucket}`) : null)),
+    mayWatch ? button('Warn if it stops…', () => notify.askForDays(bucket), 'plain', `Warn if it stops: ${bucket}`) : null)),
   names.length > rows.length && make('li', {}, make('a', { href: '#/files' }, `${names.length - rows.length} more`)),
   rows.length === 0 && make('li', { class: 'quiet' }, empty)]);
 }

@@ -190,7 +190,7 @@ async function existing({ bucket, key }, paths, signal) {
  */
 async function sendAll({ bucket, key }, sources, job) {
   const total = sources.reduce((sum, it) => sum + it.file.size, 0);
-  /** @type {string[]} */
+  /** @type {{name: string, reason: string}[]} */
   const failures = [];
   let [sent, stored, waiting] = [0, 0, ''];
   const samples = [{ ms: performance.now(), sent }];
@@ -210,11 +210,13 @@ async function sendAll({ bucket, key }, sources, job) {
       stored += 1;
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      if (!job.signal.aborted) failures.push(`${keyText(path, 60)}: ${error.message}`);
+      if (!job.signal.aborted) failures.push({ name: keyText(path, 60), reason: error.message });
     }
   }).finally(() => clearInterval(timer));
   if (stored === sources.length) return `Uploaded ${many(stored, 'file')} (${bytes(total)}).`;
   const outcome = `${count(stored)} of ${many(sources.length, 'file')} uploaded.`;
-  if (failures.length > 0) throw new Failure(`${outcome} ${failures.join(' ')}`);
+  const reasons = [...new Set(failures.map((it) => it.reason))]
+    .map((reason) => `${failures.filter((it) => it.reason === reason).map((it) => it.name).join(', ')}: ${reason}`);
+  if (failures.length > 0) throw new Failure(`${outcome} ${reasons.join(' ')}`);
   return `Upload cancelled: ${outcome}`;
 }

@@ -64,7 +64,8 @@ export function show(state, isConnected) {
   say(byId('verdict-text'), all.length ? ''
     : `All ${boards} boards are online, and every file is on ${many(Math.min(state.cluster.copies, boards), 'board')}.`);
   byId('strip').hidden = all.length === 0;
-  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].text).split('. ')[0].replace(/\.$/, '')}.` : '');
+  say(byId('strip-text'), all.length ? `${word}: ${named(all[0].headline ?? all[0].text).split('. ')[0].replace(/\.$/, '')}${all.length > 1 ? `, and ${all.length - 1} more` : ''}.` : '');
+  if (tone === 'bad' && byId('setup').hidden) byId('setup-done').hidden = true;
   byId('banner').hidden = all.length === 0;
   render(byId('banner'), all, () => all.map(rowOf));
 }

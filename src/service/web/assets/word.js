@@ -56,6 +56,13 @@ export function standingOf(node) {
   }
 }
 
+/** @type {(word: string) => string} The word of `standingOf` for a board's card. */
+export const plainState = (word) => ({ active: 'online', diskless: 'no disk' }[word] ?? word);
+
+/** @type {(nodes: any[]) => any[]} Leaves out the offline identity of a board that runs without its disk. */
+export const physical = (nodes) => nodes.filter((node) => node.alive
+  || !nodes.some((it) => it.alive && it.standing === 'diskless' && it.addr === node.addr && it.port === node.port));
+
 /** The mark of a shape, beside text. */
 export function icon(shape, tone) {
   return draw('svg', { viewBox: '-10 -10 20 20', 'aria-hidden': 'true', focusable: 'false' },

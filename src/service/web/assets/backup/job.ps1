@@ -39,7 +39,7 @@ function Finish([string]$state, [string]$message) {
     Write-Host $message
     $counts = 'good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed' | ForEach-Object { "$_=$(Number $_)" }
     $folders = @(Load missing | ForEach-Object { "missing=$_" }) + @(Load folders | ForEach-Object { "folder=$_" })
-    $text = (@("state=$state", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
+    $text = (@("state=$state", "key=$((Load login)[0] -replace 'user = |:.*')", 'system=Windows', "snapshot=$(Load snapshot)", "links=$(@(Load links).Count)") + $counts + $folders) -join "`n"
     [IO.File]::WriteAllBytes("$here/report", [Text.Encoding]::UTF8.GetBytes($text)[0..3999])
     Request (Load host) "$bucket/roundel-report.txt" '-K', 'login', '-T', 'report' >$null
     if ($LASTEXITCODE) { Write-Host 'The ring did not take the report.'; Save last }
@@ -96,14 +96,15 @@ function Check([string[]]$options = @()) {
 }
 
 # restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
+# restic 0.17 saves the intact parts.
 function SetDamagedPacksAside {
     $said = "$(& $restic check --read-data 2>&1)"
     foreach ($id in @(& $restic --quiet list packs) | Where-Object { $said -match "(pack|want) $($_.Substring(0, 8))" }) {
         $pack = "$bucket/data/$($id.Substring(0, 2))/$id"
         Request (Load host) $pack '-K', 'login', '-o', 'pack'
         if ($LASTEXITCODE -or (Get-FileHash pack -ErrorAction Stop).Hash -eq $id) { continue }
-        Move-Item -Force pack "damaged-$id" -ErrorAction Stop
-        Request (Load host) $pack '-K', 'login', '-X', 'DELETE'
+        & $restic repair packs $id
+        if ($LASTEXITCODE) { Finish damaged 'The backup is DAMAGED. Run "winget upgrade restic.restic", and repair it again.' }
     }
 }
 
@@ -142,20 +143,26 @@ function Judge([object]$summary) {
 
 function BackUp {
     FindRing
+    # A new computer compares its first backup with the last good one of the old computer.
+    if (-not (Load files)) {
+        $earlier = @(Request (Load host) "$bucket/roundel-report.txt" '-K', 'login')
+        'good_s', 'snapshot', 'bytes', 'files' | ForEach-Object { Save $_ ($earlier -match "^$_=" -replace '.*=') }
+    }
     ListFolders
     if (Load missing) {
         'These folders are missing, empty or unreadable:'; Load missing
-        if (-not ((Load found) -and (Agrees 'Stop backing them up?'))) { Finish missing 'NO BACKUP was made. Bring them back.' }
+        if (-not ((Load found) -and (Agrees 'Stop backing them up?'))) { Finish missing 'NO BACKUP was made. Bring them back. If they have moved, choose Add a folder on the web page, and then Repair.' }
         Save folders (Load folders | Where-Object { $_ -notin @(Load missing) }); Save missing
     }
     & $restic --quiet unlock
     $force = @()
-    if ($mode -eq 'repair' -and ((Load damaged) -or -not (Check))) {
+    if ($mode -eq 'repair' -and ((Load damaged) -or -not (Check @(Load check-options)))) {
         RebuildIndex '--read-all-packs'
         SetDamagedPacksAside
         RebuildIndex
         $force = @('--force')
     }
+    if ($mode -eq 'repair') { Save check-options }
     $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp @force 2>&1 | ForEach-Object { "$_" })
     $summary = $lines -match '"snapshot_id"' | ConvertFrom-Json
     # Running programs always lock their own files.
@@ -163,7 +170,7 @@ function BackUp {
     $lines -notmatch '"message_type":"(summary|status)"' -replace '.*"item":(".*")}$', 'Cannot read $1' | Select-Object -First 50
     Verify
     if ($summary) { Save last $today }
-    if ((Load damaged) -and $mode -eq 'repair') { Finish damaged 'The backup is still DAMAGED. Keep it, and set up one with a new name.' }
+    if ((Load damaged) -and $mode -eq 'repair') { Finish damaged 'The backup is still DAMAGED. Repair it again, and give up the damaged files. If that fails, keep it and set up one with a new name.' }
     if (Load damaged) { Finish damaged 'The backup is DAMAGED. Choose Repair on the web page.' }
     if (-not $summary) { Finish failed 'NO BACKUP was made, for the reason above.' }
     Judge $summary
@@ -178,10 +185,15 @@ if ($mode -eq 'restore') {
     $target = Join-Path $HOME "restored-$(Get-Date -Format yyyy-MM-dd-HHmmss)"
     # A repair may have replaced the snapshot.
     $ids = @(& $restic --no-lock list snapshots) -like "$((@(Load snapshot) + 'none')[0])*"
+    [IO.File]::WriteAllText("$([IO.Directory]::CreateDirectory($target).FullName)/CACHEDIR.TAG", 'Signature: 8a477f597d28d172789f06886806bc55')
     & $restic --no-lock restore ($ids + 'latest')[0] --target $target
-    if ($LASTEXITCODE) { exit $LASTEXITCODE }
+    if ($LASTEXITCODE) {
+        Save check-options '--read-data'
+        "NOT ALL files are in $target. Keep that folder, choose Repair on the web page, and restore again."
+        exit 1
+    }
     "Your files are in $target"
-    'Move what you need out of that folder. Then delete it, or it may be backed up too.'
+    'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     if ((Load report) -match '^state=(incomplete|shrunk|damaged)$') {
         "A NEWER backup exists, which lacks files. To get it too, run: & `"$restic`" restore latest --target newer"
     }

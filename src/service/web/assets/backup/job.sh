@@ -46,6 +46,7 @@ finish() {
     {
         printf '%s\n' "state=$1" "key=$(sed -n 's/^user = \(.*\):.*/\1/p' login)" "system=$(uname)"
         for name in good_s verified_s files bytes locked closed; do echo "$name=$(number $name)"; done
+        echo "snapshot=$(grep -s . snapshot)"
         echo "links=$(grep -c . links)"
         sed 's/^/missing=/' missing
         sed 's/^/folder=/' folders
@@ -77,13 +78,25 @@ follow_links() {
     done
 }
 
+# Many hidden folders are closed to their user, so only one that was open before counts.
+check_hidden() {
+    for sub in "$1"/.[!.]*/; do
+        [ "$sub" != "$1/.Trash/" ] || continue
+        if ls "$sub" >/dev/null 2>&1; then
+            grep -qsxF "$sub" seen || printf '%s\n' "$sub" >>seen
+        elif grep -qsxF "$sub" seen; then
+            printf 'Cannot open %s\n' "$sub" >>unplugged
+        fi
+    done
+}
+
 # Writes the folders to back up to `found`, and those within them that cannot be opened to `denied`.
 list_folders() {
     grep -a . folders | while IFS= read -r it; do
         (cd -P "$it" && has_file && pwd) || printf '%s\n' "$it" >>missing
     done >roots
     cp roots found && : >unplugged
-    while IFS= read -r it; do follow_links "$it"; done <roots >links
+    while IFS= read -r it; do follow_links "$it"; check_hidden "$it"; done <roots >links
     while IFS= read -r it; do
         (cd "$it" && LC_ALL=C find . \( -name '.?*' -o -name lost+found -o -path ./Library \) -prune -o -size -1 >/dev/null) || :
     done <found 2>&1 | grep -aE '(denied|permitted)$' | sort - unplugged >denied
@@ -107,6 +120,7 @@ check() {
 }
 
 # restic keeps using a pack with wrong bytes. Its name is its hash, which proves the damage. A copy stays here.
+# restic 0.17 saves the intact parts.
 set_damaged_packs_aside() {
     ./restic check --read-data 2>&1 | grep -oE '(pack|want) [0-9a-f]{8}' | sed 's/.* /^/' >suspects
     [ -s suspects ] || return 0
@@ -114,8 +128,21 @@ set_damaged_packs_aside() {
         pack=$bucket/data/$(printf %.2s "$id")/$id
         request "$pack" -K login -o pack || continue
         hash=$(sha256sum pack 2>/dev/null || shasum -a 256 pack)
-        [ "${hash%% *}" = "$id" ] || { mv pack "damaged-$id" && request "$pack" -K login -X DELETE; }
+        if [ "${hash%% *}" = "$id" ] || ./restic repair packs "$id" </dev/null 2>/dev/null; then continue; fi
+        [ "${accepts_loss:-}" ] || agrees 'restic 0.17 or later saves more of a damaged backup. This one may lose earlier backups. Go on with it?' ||
+            finish damaged 'The backup is DAMAGED. Install a newer restic, and repair it again.'
+        accepts_loss=yes
+        mv pack "damaged-$id" && request "$pack" -K login -X DELETE
     done
+}
+
+# After a failed restore, all data is read.
+is_damaged() {
+    [ ! -e damaged ] || return 0
+    if [ -e unrestored ]; then set -- --read-data; fi
+    check "$@" || return 0
+    rm -f unrestored
+    return 1
 }
 
 rebuild_index() {
@@ -144,7 +171,7 @@ back_up() {
 verify() {
     if [ "$mode" = repair ] && [ -e damaged ]; then
         check --read-data || { agrees 'Earlier backups lack files. Give up those that are damaged? restic before 0.16 deletes each of them whole.' && drop_damaged_snapshots && check --read-data; } || return
-        rm damaged
+        rm -f damaged unrestored
     elif [ $(($(date +%s) - $(number verified_s))) -lt 604800 ]; then
         check
         return
@@ -178,9 +205,14 @@ if [ "$mode" = restore ]; then
     target=$HOME/restored-$(date +%F-%H%M%S)
     # A repair may have replaced the snapshot.
     id=$(./restic --no-lock list snapshots | grep "^$(grep -s . snapshot || echo none)") || id=latest
-    ./restic --no-lock restore "$id" --target "$target"
+    mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
+    if ! ./restic --no-lock restore "$id" --target "$target"; then
+        : >unrestored
+        printf 'NOT ALL files are in %s. Keep that folder, choose Repair on the web page, and restore again.\n' "$target"
+        exit 1
+    fi
     echo "Your files are in $target"
-    echo 'Move what you need out of that folder. Then delete it, or it may be backed up too.'
+    echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     grep -qsxE 'state=(incomplete|shrunk|damaged)' report || exit 0
     printf 'A NEWER backup exists, which lacks files. To get it too, run: "%s/restic" restore latest --target ~/newer\n' "$PWD"
     exit
@@ -195,15 +227,19 @@ if [ "$mode" = scheduled ]; then
     trap 'echo $? >result' EXIT
 fi
 find_ring
+# A new computer compares its first backup with the last good one of the old computer.
+if [ ! -e files ] && request "$bucket/roundel-report.txt" -K login -o earlier; then
+    for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
+fi
 : >missing
 list_folders
 if [ -s missing ]; then
     echo 'These folders are missing, empty or unreadable:' && cat missing
-    { [ -s roots ] && agrees 'Stop backing them up?'; } || finish missing 'NO BACKUP was made. Bring them back.'
+    { [ -s roots ] && agrees 'Stop backing them up?'; } || finish missing 'NO BACKUP was made. Bring them back. If they have moved, choose Add a folder on the web page, and then Repair.'
     grep -avxFf missing folders >folders.new && mv folders.new folders && : >missing
 fi
 ./restic --quiet unlock || :
-if [ "$mode" = repair ] && { [ -e damaged ] || ! check; }; then
+if [ "$mode" = repair ] && is_damaged; then
     rebuild_index --read-all-packs
     set_damaged_packs_aside
     rebuild_index
@@ -213,10 +249,11 @@ else
 fi
 verify || :
 [ ! -s summary ] || date +%F >last
-[ ! -e damaged ] || [ "$mode" != repair ] || finish damaged 'The backup is still DAMAGED. Keep it, and set up one with a new name.'
+[ ! -e damaged ] || [ "$mode" != repair ] || finish damaged 'The backup is still DAMAGED. Repair it again, and give up the damaged files. If that fails, keep it and set up one with a new name.'
 [ ! -e damaged ] || finish damaged 'The backup is DAMAGED. Choose Repair on the web page.'
 [ -s summary ] || finish failed 'NO BACKUP was made, for the reason above.'
 judge
 # Snapshots with other folders expire with the rest. The last ones of an earlier computer stay.
 ./restic --quiet forget --group-by host --keep-within 7d --keep-weekly 5 --keep-monthly 12 --prune || echo 'Old backups were not removed.'
+[ -e result ] || finish unscheduled 'The backup was made, but NO DAILY BACKUP is set up. On Linux, install and start cron. Then set it up again on the web page.'
 finish good "The backup is good: $files files."

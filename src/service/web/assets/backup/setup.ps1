@@ -20,7 +20,7 @@ function OpenRepository([string]$restic) {
         $bytes = [byte[]]::new(12); [Security.Cryptography.RandomNumberGenerator]::Create().GetBytes($bytes)
         if (-not (Load password)) { Save password ([BitConverter]::ToString($bytes).ToLower() -replace '(..)-(..)', '$1$2') }
         & $restic init
-        if (-not $LASTEXITCODE) { Remove damaged, files, bytes, snapshot, good_s, verified_s }
+        if (-not $LASTEXITCODE) { Remove damaged, bytes, snapshot, good_s, verified_s; Save files 0 }
     }
     if ($LASTEXITCODE) { throw 'No backup was made, for the reason above. Each computer needs a block of its own from the page.' }
 }

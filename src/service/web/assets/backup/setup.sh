@@ -21,7 +21,7 @@ open_repository() {
     if [ -z "$exists" ]; then
         [ -s password ] || od -An -N12 -tx2 /dev/urandom | xargs | tr ' ' - >password
         ./restic.new init || fail 'No backup was made, for the reason above. Each computer needs a block of its own from the page.'
-        rm -f damaged files bytes snapshot good_s verified_s
+        rm -f damaged bytes snapshot good_s verified_s && echo 0 >files
         return
     fi
     if [ -s password ]; then grep 'wrong password' opened || fail "$(cat opened)"; fi
