@@ -14,6 +14,9 @@ use roundel_base::{limit, text};
 
 /// The maximum size of a line, with room for a request and a version.
 const LINE_BYTES_MAX: u64 = 2 * limit::MESSAGE_BYTES_MAX as u64;
+/// The import ends after this many bytes, or lines, without a valid one.
+const INVALID_BYTES_MAX: u64 = 8 * LINE_BYTES_MAX;
+const INVALID_LINES_MAX: u64 = 100_000;
 /// The maximum number of parsed lines in the channel to the importer.
 const READ_AHEAD_MAX: usize = 16;
 /// Compressed formats: magic bytes, name, and the command that decompresses them.
@@ -122,7 +125,7 @@ fn read(
     let bom_len = first.len() - text::without_mark(first).len();
     input.consume(bom_len);
     let mut total = bom_len as u64;
-    let mut line = Vec::new();
+    let (mut line, mut valid_bytes, mut valid_lines) = (Vec::new(), 0, 0);
     for number in 1u64.. {
         line.clear();
         let read = (&mut input)
@@ -135,7 +138,21 @@ fn read(
         total += read as u64;
         let content = parse(&line).transpose();
         if !line.ends_with(b"\n") && read as u64 == LINE_BYTES_MAX {
-            total += skip_line(&mut input).map_err(unreadable(number))?;
+            total +=
+                skip_line(&mut (&mut input).take(INVALID_BYTES_MAX)).map_err(unreadable(number))?;
+        }
+        if matches!(content, Some(Ok(_))) {
+            (valid_bytes, valid_lines) = (total, number);
+        } else if total - valid_bytes > INVALID_BYTES_MAX
+            || number - valid_lines > INVALID_LINES_MAX
+        {
+            return Err(Failure::usage(
+                format!(
+                    "from line {} on, the input has no item, so the rest was not read",
+                    valid_lines + 1
+                ),
+                "give a file from `roundel backup` or `roundel export`; `roundel cp` stores other files",
+            ));
         }
         let Some(content) = content else {
             continue;
@@ -247,6 +264,15 @@ fn skip_line(input: &mut impl BufRead) -> std::io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn endless_input_without_items_is_refused() {
+        for byte in [0, b'\n', b' '] {
+            let input = BufReader::new(std::io::repeat(byte));
+            let failure = super::read(input, &mpsc::channel(1).0).unwrap_err();
+            assert!(format!("{failure:?}").contains("from line 1 on"));
+        }
+    }
 
     #[test]
     fn invalid_line_is_reported_with_its_reason() {
