@@ -111,6 +111,8 @@ pub struct StreamRequest {
     pub length: Option<u64>,
     /// The bucket in the Host of an S3 request of the form `BUCKET.NAME`.
     pub(crate) host_bucket: Option<BucketName>,
+    /// See `http/login_probe`.
+    pub(crate) may_be_login_probe: bool,
     pub(crate) account: Arc<Account>,
     /// The mutex is never locked. It lets futures hold a shared reference to the request.
     body: Mutex<Box<dyn Pieces>>,
@@ -159,6 +161,7 @@ impl StreamRequest {
             headers,
             length,
             host_bucket: None,
+            may_be_login_probe: false,
             account: Arc::new(account),
             body: Mutex::new(body),
         }

@@ -333,6 +333,12 @@ impl<B: Backend> Service<B> {
         // curl sends this type with --data-binary, whatever the data is.
         metadata.retain(|it| it.0 != "content-type" || it.1 != "application/x-www-form-urlencoded");
         let mut condition = Condition::None;
+        if request.may_be_login_probe {
+            let current = objects.current(name).await?.and_then(|it| it.entry.object);
+            if current.is_some_and(|file| file.size() > 0) {
+                return Err(Rejection::Refused(401, super::login_probe::REFUSAL.into()));
+            }
+        }
         if has_condition(&request.headers) {
             let current = objects.current(name).await?.and_then(|it| it.entry.object);
             condition =

@@ -30,6 +30,7 @@ mod file;
 pub(crate) mod guard;
 mod health;
 mod kv;
+mod login_probe;
 mod metrics;
 mod notation;
 mod path;

@@ -46,15 +46,19 @@ pub fn is_s3(authorization: Option<&str>, target: &str) -> bool {
 
 impl<B: Backend> Service<B> {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
-    pub async fn handle_stream(&self, request: StreamRequest) -> StreamAnswer {
+    pub async fn handle_stream(&self, mut request: StreamRequest) -> StreamAnswer {
+        super::login_probe::classify(&mut request);
         let target = &request.head.target;
         if is_gateway_path(path(target)) && !s3::is_s3(request.header("authorization"), target) {
             return self.route_gateway(request).await;
         }
         let is_s3 = s3::is_s3(request.header("authorization"), target);
-        let account = request.account.clone();
+        let (account, may_be_probe) = (request.account.clone(), request.may_be_login_probe);
         let routed = self.route_stream(request).await;
         let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
+        if may_be_probe {
+            super::login_probe::challenge(&mut answer);
+        }
         answer.body = match (answer.body, account.grant()) {
             (_, Some(grant)) if answer.status == 400 && !is_s3 && !grant() => {
                 return self.refuse_with(403, REVOKED).into();

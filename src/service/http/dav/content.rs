@@ -51,6 +51,9 @@ impl<B: Backend> DavCall<B> {
         }
         let md5 = expected_md5(&self.request)?;
         let old = self.old_file(&name).await?;
+        if self.request.may_be_login_probe && old.as_ref().is_some_and(|file| file.size() > 0) {
+            return refused(401, crate::http::login_probe::REFUSAL);
+        }
         let condition = self.condition(old.clone().map(Resource::File).as_ref())?;
         let write = [(
             &name,
