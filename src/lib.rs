@@ -103,6 +103,7 @@
 //! | authenticated and encrypted links | `proto/session/`, `proto/board/link/` |
 //! | cluster keys, pairing, the owner's password | `proto/{keyring,fingerprint,owner}` |
 //! | boards that wait to be accepted; cloned cards | `proto/board/{waiting,identity}` |
+//! | whether a board serves, waits or is out | `proto/board/{activity,exclusion}` |
 //! | membership: the roster (a CRDT), join, merge, leave | `proto/roster/`, `proto/board/member/` |
 //! | failure detection (SWIM) | `proto/detector/` |
 //! | the replicas of a key; Chord routing | `proto/placement/`, `proto/ring/` |
@@ -174,6 +175,7 @@
 //!   on trial. Only an administrator's choice raises a ring to format 4.
 //! - A timestamp is never issued twice, even across power cuts: each commit stores the highest one.
 //! - Discovery only provides hints. A board is trusted only after its signed hello is verified.
+//! - A board is out only on the signed word of a member. An unknown cluster key is only reported.
 //! - No payload of a link or datagram is parsed before its tag is verified, and none is accepted
 //!   twice. The cluster key leaves a board only encrypted for another board, or when the owner
 //!   exports it.

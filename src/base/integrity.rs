@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::activity::{ExcludedBoard, KeyCall};
 use crate::id::Id;
 use crate::item::Key;
 use crate::member::{ClusterId, IncarnationId};
@@ -235,6 +236,8 @@ pub enum CheckCall {
     Incomplete,
     /// Gives the waiting board of two the mark.
     CarryOn,
+    /// Answered by `Reply::Keys` or [`CheckReply::Excluded`].
+    Key(KeyCall),
     /// The service executes this. Answered by [`CheckReply::Failover`].
     Failover(Option<Box<FailoverChange>>),
     /// A call on claims or locks of files, which a marked board may execute by itself. Answered
@@ -259,6 +262,8 @@ pub enum CheckReply {
     Replicas(Box<FileReplicas>),
     /// The availability of the files in a ring of two.
     Pair(PairState),
+    /// The boards that take no part in the ring.
+    Excluded(Vec<ExcludedBoard>),
     /// The settings and the state of the failover, as JSON.
     Failover(String),
     /// `None` while a board that is left alone has yet to find out.

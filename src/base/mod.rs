@@ -4,6 +4,7 @@
 //! another layer.
 
 pub mod access;
+pub mod activity;
 pub mod call;
 pub mod cell;
 pub mod code;

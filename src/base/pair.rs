@@ -10,7 +10,7 @@ use crate::id::Id;
 
 /// Meta name of the mark, which says that this board has every file without its peer.
 pub const META_MARK: &str = "pair_mark";
-/// The meta that exists while the other board has a cluster key that this one lacks.
+/// Meta name of the ids of a revoked board and of the member that has proved that.
 pub const META_LOCKED_OUT: &str = "pair_locked_out";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
@@ -26,8 +26,6 @@ pub const COUNTER_MARKED: &str = "pair_marked";
 pub const COUNTER_DECIDING: &str = "pair_deciding";
 /// The same while two boards that have both written alone compare their files.
 pub const COUNTER_COMPARING: &str = "pair_comparing";
-/// The same while the other board has a cluster key that this one lacks.
-pub const COUNTER_LOCKED_OUT: &str = "pair_locked_out";
 /// The same while the owner can give the mark. It holds the time of the last sync, or 0.
 pub const COUNTER_WAITING: &str = "pair_waiting_since_ms";
 /// The same while a paired board could not tell a dead peer from a pulled cable. It holds the

@@ -15,6 +15,7 @@ mod event;
 mod failover;
 mod failure;
 pub mod key_file;
+pub mod key_import;
 mod media;
 mod members;
 mod notify;

@@ -117,7 +117,7 @@ impl Start {
         let mut first = false;
         let fresh = Identity::generate().map_err(|_| RunError::NoEntropy)?;
         if has_yielded {
-            // The old key is not lost: the other board has proved that it holds it.
+            // Another board has proved that it holds the old key, or that the key is revoked.
             identity_file::replace(&directory, &fresh)?;
         }
         let document = identity_file::read_or_create(&directory, || {
@@ -136,6 +136,7 @@ impl Start {
                 "the counters file was lost; the boot counter skips ahead to avoid reusing a value"
             );
         }
+        super::key_import::finish(&directory).map_err(system("cannot import the cluster key"))?;
         let (keys, problems) = access::origin(&directory, config, joining)?;
         Ok(Start {
             keys,

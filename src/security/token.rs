@@ -51,7 +51,8 @@ pub struct Token {
 pub enum TokenError {
     /// The token is malformed, forged or from another cluster. The client is not told which.
     #[error(
-        "the token is not valid for this ring; create one on the page or with `roundel key token`"
+        "the token is not valid for this ring, or its cluster key was replaced; create one on the \
+         page or with `roundel key token`"
     )]
     Foreign,
     /// The token has expired.
@@ -137,6 +138,12 @@ impl Token {
         Token::parse(text).map_or((None, None), |it| {
             (it.is_revocable.then_some(it.id), it.expires)
         })
+    }
+
+    /// Returns the id of a token's cluster key. It does not verify the token.
+    #[doc(hidden)]
+    pub fn kid_of(text: &str) -> Option<Kid> {
+        Token::parse(text).map(|token| token.kid)
     }
 
     /// Parses a token without verifying it.

@@ -8,6 +8,7 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_script::RunId;
 use roundel_script::queue::Source;
+use roundel_security::key::Kid;
 
 use super::Failure;
 use super::cause::RunEvent;
@@ -109,6 +110,18 @@ impl CallContext {
             source: Source::new(true, name),
             ..CallContext::from(Caller::Script(Scope::Write))
         }
+    }
+
+    /// Returns this context for a request whose cluster key was replaced while it waited.
+    pub(super) fn with_replaced_key(&self, kid: Option<Kid>) -> Self {
+        let mut context = self.clone();
+        if matches!(self.caller, Caller::Member | Caller::Token(Scope::Admin)) {
+            context.caller = Caller::Token(Scope::Write);
+        }
+        if matches!(context.caller, Caller::Token(_) | Caller::Limited(..)) {
+            context.token.replaced_key = self.token.replaced_key.or(kid.map(|kid| kid.0));
+        }
+        context
     }
 
     /// Returns whether a run that is refused at this point will be retried on this board.

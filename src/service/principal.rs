@@ -30,6 +30,9 @@ pub(super) struct TokenLifetime {
     pub(super) id: Option<[u8; 8]>,
     /// Seconds since 1970.
     pub(super) expires: Option<u64>,
+    /// The id of the cluster key behind the credentials, if that key has been replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replaced_key: Option<[u8; 8]>,
 }
 
 /// The refusal of a request.

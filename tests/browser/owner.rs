@@ -306,12 +306,10 @@ fn join_code_from_page_admits_board() {
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         let banner = "document.getElementById('banner').innerText";
-        browser.wait(
-            "the offer",
-            &format!("{banner}.includes('admit a board with a join code')"),
-        );
-        browser.click("#banner div:nth-child(2) button");
+        browser.wait("the offer", &format!("{banner}.includes('asks to join')"));
+        browser.click("#banner button");
         browser.wait("the question", "document.getElementById('sure').open");
+        browser.click("#sure-other");
         browser.click("#sure-go");
         let shown = format!("/Join code \\d{{4}}-\\d{{4}}: on the new board/.test({banner})");
         browser.wait("the code", &shown);
@@ -336,7 +334,7 @@ fn unconfirmed_ring_shows_banner() {
         let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the banner",
-            &format!("{banner}.includes('trusts everyone on this LAN until you confirm it')"),
+            &format!("{banner}.includes('trusts everyone on this network until you confirm it')"),
         );
         browser.wait("it is on the board itself", &has_role("may write"));
         browser.capture_page("provisional", Some(600));

@@ -22,6 +22,7 @@ mod gateway;
 mod hello;
 mod keyed;
 mod kv;
+mod leak;
 mod link;
 mod lock;
 mod log;

@@ -188,19 +188,16 @@ fn wrong_codes_are_reported_and_a_correct_sixth_attempt_fails() {
 }
 
 #[test]
-fn codes_of_two_boards_are_independent() {
+fn new_code_ends_that_of_another_board() {
     let mut world = ring_and_newcomer(4);
-    let first = make_code(&mut world, 0);
-    let mut second = make_code(&mut world, 2);
-    while second == first {
-        second = make_code(&mut world, 2);
-    }
+    make_code(&mut world, 0);
+    world.run_for(SECOND);
+    let second = make_code(&mut world, 2);
     enter_code(&mut world, 3, &second).unwrap();
     world.run_for(SECOND * 10);
     assert!(is_one_ring(&mut world, &[0, 1, 2, 3]));
     assert_eq!(attempts(&mut world, 2), None);
-    // The code may have been tried at the other board first.
-    assert!(attempts(&mut world, 0).is_some_and(|left| left >= 4));
+    assert_eq!(attempts(&mut world, 0), None);
 }
 
 #[test]
@@ -506,6 +503,8 @@ fn replaced_key_with_a_pending_code_is_not_admitted() {
     hello.contact.id = attacker().id();
     hello.door = PairingState::Code;
     world.request(0, Call::Rotate { without: None }).unwrap();
+    assert_eq!(attempts(&mut world, 0), None, "a rotation ends the code");
+    make_code(&mut world, 0);
     let keys = world.board(0).keys();
     let replaced = keys.keyring().previous.as_ref();
     assert!(replaced.is_some());

@@ -1,11 +1,11 @@
 //! The rule of joining: boards pair until their ring is confirmed, and wait for the owner after
 //! that.
 
+use roundel_base::activity::Activity;
 use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::CheckCall;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
-use roundel_base::pair::COUNTER_LOCKED_OUT;
 
 use crate::driver::World;
 use crate::key::{current_kid, is_one_ring};
@@ -160,7 +160,7 @@ fn board_whose_peer_was_accepted_waits_and_is_not_locked_out() {
     world.request(0, Call::Accept { id }).unwrap();
     run_searches(&mut world, 2);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    assert_eq!(world.counter(3, COUNTER_LOCKED_OUT), 0);
+    assert_ne!(world.board(3).activity(), Activity::Out);
     assert_eq!(world.counter(3, COUNTER_LEFT_BEHIND), 1);
     assert_eq!(waiting(&mut world, 2), [world.nodes[3].id]);
 }
@@ -191,7 +191,7 @@ fn board_that_missed_the_confirmation_brings_no_other_board_and_no_password() {
         run_searches(&mut world, 3);
         assert!(is_one_ring(&mut world, &[0, 1]));
         assert_ne!(current_kid(&world, 2), current_kid(&world, 0));
-        assert_eq!(world.counter(2, COUNTER_LOCKED_OUT), 0);
+        assert_ne!(world.board(2).activity(), Activity::Out);
         let id = world.nodes[2].id;
         assert_eq!(waiting(&mut world, 0), [id]);
         world.request(0, Call::Accept { id }).unwrap();

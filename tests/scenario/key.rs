@@ -252,7 +252,7 @@ fn board_that_misses_the_key_switch_catches_up_on_its_next_link() {
         world.run_for(Duration::from_micros(50));
     }
     world.partition(&[&[0, 1], &[2]]);
-    world.run_for(SECOND * 10);
+    world.run_for(SECOND * 5);
     assert!(matches!(world.reply(call), Some(Ok(_))));
     assert_ne!(
         current_kid(&world, 2),

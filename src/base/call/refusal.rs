@@ -251,7 +251,7 @@ pub enum Rejection {
     /// A revoked board cannot be accepted again.
     #[error(
         "this board was revoked, and its private key may be compromised; give it a new identity: \
-         stop it, move its data directory away and start it"
+         run `roundel key reset --join` on it"
     )]
     BoardRevoked,
     /// The board to accept is already a member.
@@ -304,7 +304,7 @@ pub enum Rejection {
     /// A join code cannot replace a configured or confirmed cluster key.
     #[error(
         "this board's cluster key was set or confirmed by its owner, so a join code cannot \
-         replace it. If it was revoked, stop it, move its data directory away, start it and enter \
+         replace it. If it was revoked, run `roundel key reset --join` here and enter \
          a new code. Otherwise run `roundel key export` on a board of the ring that was not \
          revoked, then `roundel key import` here"
     )]

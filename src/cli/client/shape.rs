@@ -22,6 +22,12 @@ pub(crate) fn is_waiting_to_join(node_state: &serde_json::value::RawValue) -> bo
     state.is_ok_and(|it| it["waiting_to_join"] == true)
 }
 
+/// Returns whether a result of `get_node_state` is that of a board that its ring refuses.
+pub(crate) fn is_excluded(node: &serde_json::value::RawValue) -> bool {
+    let node: serde_json::Value = serde_json::from_str(node.get()).unwrap_or_default();
+    node["activity"] == "out" || node["activity"] == "waits_for_acceptance"
+}
+
 /// The result of `get_node_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeState {

@@ -152,6 +152,9 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
         Ok(node) => node,
         Err(error) => return vec![unreachable_finding(&error)],
     };
+    if let Some(finding) = check_exclusion(client).await {
+        return vec![finding];
+    }
     let mut findings = vec![check_state(&node, client)];
     findings.extend(node.medium.as_ref().map(check_store));
     let mut is_alone = false;
@@ -182,6 +185,15 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
     let odd = |problem| Finding::odd(problem, "run `roundel status` for details");
     findings.extend(problems.into_iter().map(odd));
     findings
+}
+
+/// Returns the problem of a board that its ring refuses, which explains all other symptoms.
+async fn check_exclusion(client: &mut Client) -> Option<Finding> {
+    crate::client::shape::is_excluded(&client.call("get_node_state", &json!({})).await.ok()?)
+        .then_some(())?;
+    let stats: NodeStats = client.call_as("get_node_stats", &json!({})).await.ok()?;
+    let (fact, remedy) = stats.problems.first()?.split_once(". ")?;
+    Some(Finding::bad(fact, remedy))
 }
 
 /// Returns whether the board knows of a revocation.

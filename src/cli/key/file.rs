@@ -12,10 +12,9 @@ use crate::client::credential::key;
 use crate::failure::Failure;
 use crate::output::out::{Out, note};
 use crate::path::default_data_dir;
+use roundel_node::key_import;
 use roundel_proto::keyring::StoredKeyring;
-use roundel_runtime::datadir::{make, write_atomically};
 use roundel_runtime::keyring::read_text;
-use roundel_runtime::owner::remove_password;
 use roundel_security::key::ClusterKey;
 
 /// Arguments of `roundel key new`.
@@ -101,19 +100,6 @@ fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
     })
 }
 
-/// Writes a file into the data directory, and creates the directory if needed.
-fn write(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, Failure> {
-    let path = directory.join(name);
-    let written = make(directory).and_then(|()| write_atomically(&path, bytes));
-    written.map_err(|error| {
-        Failure::failed(format!(
-            "cannot write {}: {error}; pass the board's data directory with --data DIR",
-            path.display()
-        ))
-    })?;
-    Ok(path)
-}
-
 /// Generates a cluster key and writes it to a new file.
 ///
 /// # Errors
@@ -137,8 +123,7 @@ pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
 pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     let key = key(&args.file)?;
     let data = directory(&args.data);
-    let stored = read_text(&data.join("keyring")).ok().flatten();
-    let stored = stored.and_then(|text| StoredKeyring::from_text(&text).ok());
+    let stored = key_import::stored_keyring(&data);
     let may_be_ended =
         |it: &StoredKeyring| !it.revoked.is_empty() && key.epoch() < it.keyring.current.epoch();
     if stored.as_ref().is_some_and(may_be_ended) {
@@ -147,18 +132,18 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
             crate::remove::ask("Import it anyway?")?;
         }
     }
-    let path = write(&data, "cluster.key", key.to_text().as_bytes())?;
-    // At startup a key file older than the current key is ignored, so update the keyring too.
-    if let Some(stored) = stored.filter(|stored| stored.keyring.current != key) {
-        remove_password(&data).map_err(|error| {
-            Failure::failed(format!(
-                "cannot delete the old password in {}: {error}; run this as the user that the \
-                 board runs as",
-                data.display()
-            ))
-        })?;
-        let imported = stored.imported(key.clone());
-        write(&data, "keyring", imported.to_text().as_bytes())?;
+    let path = data.join("cluster.key");
+    key_import::import(&data, &key).map_err(|error| {
+        Failure::failed(format!(
+            "cannot write {}: {error}; run this as the board's user, and pass its data directory \
+             with --data DIR",
+            path.display()
+        ))
+    })?;
+    if stored.is_some_and(|it| it.confirmed && it.keyring.current != key) && !args.json {
+        note(
+            "this changes only this board; to give a whole ring a new key, use `roundel key rotate`",
+        );
     }
     report(&path, &key, args.json, out)?;
     if !args.json {

@@ -5,6 +5,7 @@ use clap::Subcommand;
 use super::failure::Failure;
 use super::output::out::Out;
 
+mod exclusion;
 pub mod file;
 mod hook;
 pub mod join_code;
@@ -34,9 +35,11 @@ enum Verb {
     /// Show the state of the cluster key, and the boards that are waiting to join.
     Show(ring::PlainArgs),
     /// Replace the cluster key without interrupting the ring.
-    Rotate(ring::PlainArgs),
-    /// Remove a board permanently, and replace the cluster key so that it cannot rejoin.
+    Rotate(ring::RotateArgs),
+    /// Shut out a present or former board, and replace the cluster key so that it cannot rejoin.
     Revoke(ring::BoardArgs),
+    /// Give a revoked board a new id and make it a new ring, or let it ask to join again.
+    Reset(exclusion::ResetArgs),
     /// Admit boards that do not have the cluster key.
     Accept(ring::AcceptArgs),
     /// Create a join code that admits one new board within ten minutes.
@@ -66,7 +69,9 @@ impl Args {
         match &self.verb {
             Verb::OwnerCode(args) => args.json,
             Verb::Token(args) => args.client.json,
-            Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
+            Verb::Show(args) | Verb::Confirm(args) => args.client.json,
+            Verb::Rotate(args) => args.client.json,
+            Verb::Reset(args) => args.client.json,
             Verb::Revoke(args) => args.client.json,
             Verb::Accept(args) => args.client.json,
             Verb::S3(args) => args.client.json,
@@ -98,6 +103,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Hook(args) => return hook::run(args, out).await,
         Verb::Token(args) if args.is_named() => return token::run_named(args, out).await,
         Verb::Token(args) => return token::run(args, out),
+        Verb::Reset(args) => return exclusion::reset(args, out).await,
         Verb::Show(args) => KeyRequest::Show(args),
         Verb::Rotate(args) => KeyRequest::Rotate(args),
         Verb::Confirm(args) => KeyRequest::Confirm(args),

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::exclusion;
 use crate::client::args::ClientArgs;
 use crate::client::rpc;
 use crate::client::shape::{ClusterState, is_waiting_to_join};
@@ -29,6 +30,17 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Arguments of the verbs that name no board.
 #[derive(Debug, clap::Args)]
 pub struct PlainArgs {
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Arguments of `roundel key rotate`.
+#[derive(Debug, clap::Args)]
+pub(super) struct RotateArgs {
+    /// End the old key and its tokens at once, as after a leak. Otherwise they can read and write
+    /// for one more day.
+    #[arg(long)]
+    now: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -118,7 +130,7 @@ struct KeyState {
 /// A key subcommand that calls a board.
 pub(super) enum KeyRequest<'a> {
     Show(&'a PlainArgs),
-    Rotate(&'a PlainArgs),
+    Rotate(&'a RotateArgs),
     Confirm(&'a PlainArgs),
     Accept(&'a AcceptArgs),
     Revoke(&'a BoardArgs),
@@ -141,11 +153,20 @@ impl KeyRequest<'_> {
         if let KeyRequest::Accept(_) = self {
             advice.push("accepted; a board is shown as waiting until it has joined".into());
         } else if let KeyRequest::Revoke(_) = self {
-            let text = "if the revoked board is still on your network, switch it off: it may \
-                        answer for the ring's name and address";
+            let text = "if the revoked board is still on your network, switch it off. After a \
+                        theft, also replace the S3 keys and the web page's password";
             advice.push(text.into());
             advice.extend(site::revocation_advice(board).await);
             advice.extend(crate::certificate::revocation_advice(board).await);
+        } else if let KeyRequest::Rotate(RotateArgs { now: false, .. }) = self {
+            let text = "the old key and its tokens can read and write for a day; after a leak, end \
+                        that with `roundel key rotate --now`";
+            advice.push(text.into());
+        }
+        if let KeyRequest::Revoke(_) | KeyRequest::Rotate(_) = self {
+            let text = "download the new key under Access on the web page, or run `roundel key \
+                        export FILE` on a board";
+            advice.push(text.into());
         }
         if matches!(self, KeyRequest::Revoke(_) | KeyRequest::Rotate(_))
             && crate::client::address::failover(board).await["fingerprint"].is_string()
@@ -172,6 +193,7 @@ impl KeyRequest<'_> {
     /// Builds the parameters of one call for each named board.
     async fn params(&self, board: &mut rpc::Client) -> Result<Vec<Value>, Failure> {
         let ids = match self {
+            KeyRequest::Rotate(args) if args.now => return Ok(vec![json!({"now": true})]),
             KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => Vec::new(),
             KeyRequest::Accept(args) => {
                 let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
@@ -181,9 +203,7 @@ impl KeyRequest<'_> {
                 args.called.iter().map(find).collect::<Result<_, _>>()?
             }
             KeyRequest::Revoke(args) => {
-                let state: ClusterState = board.call_as("get_cluster_state", &json!({})).await?;
-                let boards = nodes::ids_and_names(&state.cluster.nodes);
-                vec![nodes::find_board(boards, &args.called, nodes::NAME_REMEDY)?]
+                vec![exclusion::find_board(board, &args.called).await?]
             }
         };
         Ok(ids.iter().map(|id| json!({"node": id})).collect())
@@ -232,6 +252,11 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
+    if method == KEY_STATE && !client.json {
+        for former in exclusion::former_boards(&mut board).await {
+            writeln!(out, "former board: {}", former.describe())?;
+        }
+    }
     for advice in advice {
         out.flush()?;
         note(&advice);

@@ -96,6 +96,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
                 short(&id)
             )?;
             out.flush()?;
+            note(&format!(
+                "if it was lost or stolen, also run `roundel key revoke {}`",
+                short(&id)
+            ));
             note(
                 "keep its disk until `roundel status` shows no problems and you have checked \
                  your newest files. What it stored alone is only there, and for a while in an \

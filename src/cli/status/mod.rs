@@ -65,9 +65,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut alerts = health["alerts"].as_array().into_iter().flatten();
     evidence.is_board_waiting = alerts.any(|it| it["kind"] == "board_waiting");
     evidence.is_waiting = crate::client::shape::is_waiting_to_join(&results[0]);
+    evidence.is_excluded = crate::client::shape::is_excluded(&results[0]);
     evidence.kept = data.iter().flat_map(DataState::kept).collect();
     evidence.verified = data.as_ref().map(DataState::verified);
-    for line in status_lines(&node, &cluster, &stats, &files, &evidence, out.paint) {
+    let mut lines = status_lines(&node, &cluster, &stats, &files, &evidence, out.paint);
+    if evidence.is_excluded {
+        lines.splice(1.., problem_lines(&stats, &evidence.alerts, out.paint));
+    }
+    for line in lines {
         let width = if out.is_terminal {
             out.width()
         } else {
@@ -139,6 +144,9 @@ struct Evidence {
     /// This board waits. To confirm it would make it a separate ring.
     #[serde(skip)]
     is_waiting: bool,
+    /// The ring refuses this board, so what it knows of the ring is out of date.
+    #[serde(skip)]
+    is_excluded: bool,
 }
 
 fn status_lines(
@@ -155,7 +163,11 @@ fn status_lines(
         "{} ({}) is {}, up {}{}",
         paint.strong(&escaped(&name)),
         short(&node.hash),
-        describe_state(&node.state),
+        describe_state(if evidence.is_excluded {
+            "outside its ring"
+        } else {
+            &node.state
+        }),
         format_ms(stats.uptime_ms),
         at.map(|at| format!(", at http://{at}")).unwrap_or_default(),
     )];

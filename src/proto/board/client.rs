@@ -5,10 +5,10 @@ use super::bucket::{Form, check_mutation};
 use super::context::CallPurpose;
 use super::file::Format;
 use super::own::{reads_history_record, uses_own_keys};
+use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
 use roundel_base::integrity::{CheckCall, CheckReply};
-use roundel_base::pair::PairState;
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
@@ -24,18 +24,7 @@ impl Board {
 
     /// Starts a call, and answers it if it is complete at once.
     pub(super) fn run_call(&mut self, id: CallId, call: Call) {
-        let mut allowed = Ok(());
-        let needs_ring = matches!(
-            call,
-            Call::Put { .. }
-                | Call::Remove { .. }
-                | Call::Mutate { .. }
-                | Call::Strong(_)
-                | Call::Check(CheckCall::Survivor)
-        );
-        if needs_ring || uses_own_keys(&call) {
-            allowed = self.pair.check_not_locked_out();
-        }
+        let allowed = self.check_activity(&call);
         match allowed.and_then(|()| self.dispatch(id, call)) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
             Ok(None) => {}
@@ -46,12 +35,6 @@ impl Board {
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         match call {
-            _ if self.cx.pair.state == PairState::Comparing && uses_own_keys(&call) => {
-                Err(CallError::unavailable(
-                    "the boards are comparing the files that each has written alone; try again in \
-                     a minute",
-                ))
-            }
             Call::Get { key, consistency } if reads_history_record(&key, consistency) => {
                 self.read_nearest(id, key)
             }
@@ -77,6 +60,11 @@ impl Board {
             Call::Check(CheckCall::Claims { call, is_strict }) => {
                 self.call_claims(id, *call, is_strict)
             }
+            Call::Check(CheckCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
+            Call::Check(CheckCall::Key(KeyCall::StartNewRing)) => self.reset(id),
+            Call::Check(CheckCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
+                CheckReply::Excluded(self.excluded_boards()),
+            ))),
             Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
@@ -134,7 +122,7 @@ impl Board {
             Call::MakeCode => self.make_code().map(Some),
             Call::EnterCode { code } => self.enter_code(id, code),
             Call::Confirm { seen } => self.confirm(id, seen),
-            Call::Rotate { without } => self.rotate(id, without),
+            Call::Rotate { without } => self.rotate(id, without, false),
             Call::SetPrivate(is_on) => self.set_private(id, is_on),
             Call::Define(changes) => {
                 let defined = self.program.define(&mut self.cx, id, changes);
@@ -186,7 +174,6 @@ impl Board {
     }
 
     fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
-        self.pair.check_not_locked_out()?;
         let removed = self.member.remove_board(&mut self.cx, id);
         let was_awaited = self.files.stop_awaiting(&mut self.cx, id);
         let reply = match removed {

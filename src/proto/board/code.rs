@@ -69,6 +69,11 @@ impl Board {
         let code = JoinCode::draw(&mut self.cx.rng);
         self.keys.codes.make(self.cx.now.time, code.clone());
         self.arm_code();
+        for member in self.cx.online_peers() {
+            // A ring has one code at a time. Older releases ignore this.
+            self.cx
+                .send(&member, &Message::Code(CodeStep::Refused { left: 0 }));
+        }
         self.cx.counters.count("codes_made");
         match self.keys.codes.view(self.cx.now.time) {
             Some(view) => Ok(Reply::Code { code, view }),

@@ -18,7 +18,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::time::{Now, WallTime};
-use roundel_security::key::Kid;
+use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::frame::Frame;
 use roundel_wire::peer::{Hello, Message, PairingState};
 
@@ -138,25 +138,28 @@ impl Board {
         let State::Hello(mut handshake) = std::mem::replace(&mut link.state, State::Opening) else {
             return;
         };
+        if let Some((signer, refusal)) = handshake.refusal_in(&message, |id| self.believes(id)) {
+            self.handle_refusal(signer, refusal);
+            return self.links.drop_link(&mut self.cx, id, true);
+        }
         let hello = match &message {
             Message::Hello(hello) => Some(hello.clone()),
             _ => None,
         };
         let pairing_state = handshake.mine().door;
         if let Some(hello) = &hello {
-            self.note_foreign_key(hello, remote);
+            self.note_attempt(hello);
             self.note_closed_ring(hello);
         }
         let has_room = self.has_room_for_code();
         let is_code_link = Cell::new(false);
-        let step = handshake.handle(
+        let mut step = handshake.handle(
             message,
             &HandshakeContext {
                 signer: self.signer.as_ref(),
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
-                    let member = self.is_from_member(hello, pairing_state);
-                    let admission = self.keys.admission(hello, key, pairing_state, member);
+                    let admission = self.admission(hello, key, pairing_state);
                     is_code_link.set(has_room && admission == Some(Admission::Code));
                     is_code_link.get()
                         || admission.is_some_and(|admission| admission != Admission::Code)
@@ -166,18 +169,10 @@ impl Board {
         if is_code_link.get() {
             self.note_code_link(id);
         }
-        if let (Err(HandshakeError::Key), Some(hello)) = (&step, &hello) {
-            let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
-            self.keys
-                .record_join_request(self.cx.now.time, hello, endpoint);
-        }
-        // An older board hangs up before it proves anything, so its name is not verified.
-        if let (Err(HandshakeError::Versions { .. }), Some(hello)) = (&step, &hello)
-            && self.cx.files.is_raised
-            && hello.cluster_name == self.cx.settings.cluster_name
+        if let (Err(error), Some(hello)) = (&step, &hello)
+            && let Some(refusal) = self.turn_down(&mut handshake, hello, remote, error)
         {
-            self.files
-                .note_unready(&self.cx, hello.contact.name.clone());
+            step = Ok(Step::Send(Box::new(refusal)));
         }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
@@ -193,13 +188,56 @@ impl Board {
         }
     }
 
-    /// Returns whether the sender is in the roster, and has not been accepted by a ring to which
-    /// this board has yet to be admitted.
-    fn is_from_member(&self, hello: &Hello, mine: PairingState) -> bool {
+    /// Records the hello of a board that is not admitted. Returns the refusal to send, if any.
+    fn turn_down(
+        &mut self,
+        handshake: &mut Handshake,
+        hello: &Hello,
+        remote: SocketAddr,
+        error: &HandshakeError,
+    ) -> Option<Message> {
+        let id = hello.contact.id;
+        let is_own_cluster = hello.cluster_name == self.cx.settings.cluster_name;
+        match error {
+            HandshakeError::Key if !self.is_out() => {
+                let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
+                match self.is_returning(hello) {
+                    true => self.keys.list_as_waiting(self.cx.now.time, hello, endpoint),
+                    false => self
+                        .keys
+                        .record_join_request(self.cx.now.time, hello, endpoint),
+                }
+            }
+            // An older board hangs up before it proves anything, so its name is not verified.
+            HandshakeError::Versions { .. } if self.cx.files.is_raised && is_own_cluster => {
+                self.files
+                    .note_unready(&self.cx, hello.contact.name.clone());
+                return None;
+            }
+            _ => return None,
+        }
+        Some(handshake.refuse(hello.clone(), self.refusal_for(&id)?, self.signer.as_ref()))
+    }
+
+    /// Decides on what grounds the sender of a hello is admitted. `key` is the newest common one.
+    fn admission(
+        &self,
+        hello: &Hello,
+        key: Option<&ClusterKey>,
+        mine: PairingState,
+    ) -> Option<Admission> {
+        // The sender was accepted by a ring to which this board has yet to be admitted.
         let has_moved = matches!(mine, PairingState::Window | PairingState::Asks)
             && matches!(hello.door, PairingState::Closed | PairingState::Shut)
             && (hello.cluster.as_ref()).is_some_and(|it| !self.cx.is_own_ring(&it.id));
-        self.cx.is_member(&hello.contact.id) && !has_moved
+        let id = &hello.contact.id;
+        let is_member = self.cx.is_member(id) && !has_moved;
+        let admission = match self.keys.is_accepted(id) && self.is_returning(hello) {
+            true => (!self.keys.is_revoked(id)).then_some(Admission::Member),
+            false => self.keys.admission(hello, key, mine, is_member),
+        };
+        // A board that is out only listens for the news that its revocation came from a thief.
+        admission.filter(|how| !self.is_out() || (*how == Admission::Member && key.is_none()))
     }
 
     fn apply_handshake_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
@@ -243,14 +281,19 @@ impl Board {
         let keys = keys.filter(|_| !lacks_key);
         let kid = keys.as_ref().map(LinkKeys::kid);
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
-        let member = self.is_from_member(&hello, pairing_state);
-        let Some(admission) = self.keys.admission(&hello, key, pairing_state, member) else {
+        let Some(admission) = self.admission(&hello, key, pairing_state) else {
             // The keyring has changed since the peer's hello.
             return self.links.drop_link(&mut self.cx, id, true);
         };
         if self.refuses_as_unencrypted(&hello) {
             self.note_unencrypted(&hello);
             return self.links.drop_link(&mut self.cx, id, true);
+        }
+        if admission == Admission::Member
+            && self.keys.is_accepted(&peer)
+            && self.is_returning(&hello)
+        {
+            self.keys.readmit(&peer);
         }
         let up = keys.is_some();
         if up && session::is_raised(&hello.versions) && !self.follow_raised(&hello) {
@@ -272,6 +315,7 @@ impl Board {
                 endpoint,
                 credential: None,
                 can_encrypt,
+                is_confirmed: hello.door == PairingState::Shut,
                 is_untrusted: kid.is_some_and(|kid| self.keys.is_compromised(&kid)),
                 privacy_sent: None,
             });
@@ -316,6 +360,7 @@ impl Board {
             // The key comes before the roster, in which a confirmation may have removed the board.
             self.send_key(id, unconfirmed);
         }
+        self.clear_exclusions(&peer);
         self.keys.record_joined(&peer, &kid);
         self.check_paired_members(&peer);
         self.send_privacy(id);

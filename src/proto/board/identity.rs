@@ -30,7 +30,7 @@ use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
-use roundel_base::pair::{META_LOCKED_OUT, META_MARK, META_WRITTEN};
+use roundel_base::pair::{META_MARK, META_WRITTEN};
 use roundel_base::store::{Batch, Change, META_DAMAGE, META_ROSTER};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::Hello;
@@ -38,13 +38,7 @@ use roundel_wire::peer::Hello;
 /// Meta name of the [`Record`].
 const META_IDENTITY: &str = "identity";
 /// The metas that describe a member, and do not apply to the new board.
-const MEMBER_METAS: [&str; 5] = [
-    META_DAMAGE,
-    META_LINEAGE,
-    META_LOCKED_OUT,
-    META_MARK,
-    META_WRITTEN,
-];
+const MEMBER_METAS: [&str; 4] = [META_DAMAGE, META_LINEAGE, META_MARK, META_WRITTEN];
 
 /// The stored history of a board's identity: its hardware, its moves and a pending change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,10 +159,15 @@ impl Board {
             self.cx.out.events.push_back(event);
             self.member.supersede_clone(&mut self.cx, theirs);
         } else if counts && self.is_keyring_settled() {
-            self.member.membership.has_yielded = true;
-            self.identity.record.yielded = Some(self.cx.me);
-            self.store_identity(Vec::new(), Some(Box::new(endpoint)));
+            self.yield_identity(endpoint);
         }
+    }
+
+    /// Gives up this board's identity, which the board at `endpoint` has used.
+    pub(super) fn yield_identity(&mut self, endpoint: SocketAddr) {
+        self.member.membership.has_yielded = true;
+        self.identity.record.yielded = Some(self.cx.me);
+        self.store_identity(Vec::new(), Some(Box::new(endpoint)));
     }
 
     /// Asks the node for a new identity, once the store is marked. If that write has failed, the

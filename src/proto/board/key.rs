@@ -15,7 +15,7 @@ use super::link::session::LinkSession;
 use super::link::{Link, State};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
 use super::{Board, Phase, Timer};
-use crate::keyring::{Admission, Keys, OfferSender, StoredKeyring, hint_mac};
+use crate::keyring::{Admission, Keys, Offer, OfferResult, OfferSender, StoredKeyring, hint_mac};
 use crate::session::SessionError;
 use crate::session::datagram::{Datagrams, Party};
 use crate::session::link::LinkKeys;
@@ -24,6 +24,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintMac};
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::rng::RngExt;
 use roundel_base::time::Now;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::frame::Frame;
@@ -47,6 +48,13 @@ pub(super) struct KeyStore {
     /// This board has left a ring, and that must be stored first. After a power cut it would
     /// otherwise give the new key to the members of that ring.
     follows_roster: bool,
+}
+
+/// The state of the keys before an offer.
+struct KeysBefore {
+    next: Option<Kid>,
+    confirmed: bool,
+    generation: u64,
 }
 
 impl KeyStore {
@@ -164,7 +172,7 @@ impl Board {
                 }
             }
             Route::Datagram(_, id) => {
-                let to = self.party(&id)?;
+                let to = self.party(&id).filter(|_| !self.is_out())?;
                 let key = &self.keys.keyring().current;
                 Some(self.datagrams.seal(to, key, &bytes))
             }
@@ -185,7 +193,7 @@ impl Board {
             self.pairing_state(),
             PairingState::Shut | PairingState::Closed
         ) && !self.keys.is_open();
-        if !closed || self.cx.is_member(&hint.node) || hint.node == self.cx.me {
+        if !closed || self.knows_board(&hint.node) || hint.node == self.cx.me {
             return false;
         }
         let keys = &mut self.keys.keyring().keys();
@@ -201,7 +209,7 @@ impl Board {
     pub(super) fn open_datagram(&mut self, bytes: &[u8]) -> Option<(Id, Message)> {
         let frame = Frame::from_datagram(bytes).ok()?;
         let from = Datagrams::sender(&frame).filter(|id| self.cx.is_member(id))?;
-        let party = self.party(&from)?;
+        let party = self.party(&from).filter(|_| !self.is_out())?;
         let opened = self.datagrams.open(party, self.keys.keyring(), frame);
         match opened {
             Ok(frame) => Some((from, Message::from_frame(&frame).ok()?)),
@@ -256,7 +264,7 @@ impl Board {
             Admission::Window => !self.keys.is_pairing(),
             Admission::Asked | Admission::Accepted | Admission::Code => false,
         };
-        is_unverified || self.keys.is_revoked(&peer)
+        is_unverified || self.keys.is_revoked(&peer) || self.is_out()
     }
 
     /// Closes the links of excluded boards, except `key_link`. With `is_void`, also those of the
@@ -306,6 +314,7 @@ impl Board {
         if !(next || revoked != session.revoked || is_new && session.last_key_sent != state)
             || matches!(session.admission, Admission::Asked | Admission::Code)
             || self.keys.is_open()
+            || (session.keys.is_none() && session.is_confirmed && self.keys.is_imported())
         {
             return;
         }
@@ -333,6 +342,7 @@ impl Board {
     /// Handles a sealed key from another board.
     pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
         self.upgrade_link(id);
+        let revoked_by = self.revoked_by();
         let link = self.links.links.get_mut(&id);
         let Some(session) = link.and_then(|link| link.session.as_mut()) else {
             return;
@@ -343,14 +353,20 @@ impl Board {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
+        if revoked_by.is_some_and(|signer| !Offer::revokes(&offer, &signer)) {
+            return self.links.drop_link(&mut self.cx, id, true);
+        }
         if session.admission == Admission::Member && self.keys.is_left_out(&offer, &self.cx.me) {
             session.admit(Admission::Asked);
         }
         let (admission, settled) = (session.admission, session.was_in_ring);
         let proved = session.keys.as_ref().map(LinkKeys::kid);
         let settled = settled || admission == Admission::Member && self.cx.phase == Phase::Joined;
-        let next = self.keys.keyring().next.as_ref().map(ClusterKey::kid);
-        let confirmed = self.keys.is_confirmed();
+        let before = KeysBefore {
+            next: self.keys.keyring().next.as_ref().map(ClusterKey::kid),
+            confirmed: self.keys.is_confirmed(),
+            generation: self.keys.generation(),
+        };
         let roster = self.cx.roster.as_ref();
         let sender = OfferSender {
             how: admission,
@@ -358,14 +374,35 @@ impl Board {
             settled,
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
-        let generation = self.keys.generation();
         let Some(outcome) = self.keys.handle_offer(self.cx.now.time, &offer, &sender) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        let kid = outcome.kid;
+        self.apply_offer(id, &outcome, admission, before);
+    }
+
+    /// Acts on an offer that the keyring has evaluated.
+    fn apply_offer(
+        &mut self,
+        id: LinkId,
+        outcome: &OfferResult,
+        admission: Admission,
+        before: KeysBefore,
+    ) {
+        let (
+            kid,
+            KeysBefore {
+                next,
+                confirmed,
+                generation,
+            },
+        ) = (outcome.kid, before);
+        if self.keys.is_shared_with_revoked() {
+            self.keys.begin_closed(self.cx.rng.random());
+            self.keys.sign(self.signer.as_ref());
+        }
         if let Some(session) = self.links.session(id) {
-            session.note_key(&outcome);
+            session.note_key(outcome);
         }
         let is_void = self.keys.generation() != generation;
         let excludes = outcome.revokes || confirmed != self.keys.is_confirmed();

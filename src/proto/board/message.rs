@@ -77,6 +77,7 @@ impl Board {
             Message::File(message) => self.files.handle(&mut self.cx, from, message),
             Message::Integrity(message) => self.handle_integrity_message(from, message),
             Message::Program(message) => self.handle_program_message(from, message),
+            Message::Code(_) => self.keys.codes.cancel_made(),
             Message::Swim { .. }
             | Message::Suspect(_)
             | Message::Mark(_)
@@ -84,7 +85,6 @@ impl Board {
             | Message::HelloAck { .. }
             | Message::Rekey { .. }
             | Message::Rekeyed { .. }
-            | Message::Code(_)
             | Message::Privacy { .. }
             | Message::Owner { .. } => {
                 self.cx.counters.count("frames_misplaced");

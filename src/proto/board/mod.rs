@@ -28,7 +28,8 @@
 //! `notice` do so for peer messages and notices.
 //! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
-//! access. `routing`, `pointers`
+//! access. `exclusion` handles former boards, and `activity` says what this board does now.
+//! `routing`, `pointers`
 //! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
 //! the output queues, which `output` drains.
 //!
@@ -59,8 +60,10 @@ mod repair;
 mod schedule;
 mod strong;
 
+mod activity;
 mod client;
 mod code;
+mod exclusion;
 mod fingerprint;
 mod hello;
 mod identity;
@@ -139,6 +142,7 @@ pub struct Board {
     key_store: key::KeyStore,
     identity: identity::Identity,
     waiting: waiting::Waiting,
+    exclusions: exclusion::Exclusions,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
     join_code: code::CodeJoin,
@@ -172,6 +176,7 @@ impl Board {
         };
         let detector_seed: [u8; 32] = rng.random();
         let mut keys = Keys::new(origin, now.time, [rng.random(), rng.random()]);
+        keys.finish_interrupted(now.time);
         keys.sign(signer.as_ref());
         Board {
             cx: Context::new(settings, me, now, rng, detector_seed),
@@ -182,6 +187,7 @@ impl Board {
             key_store: key::KeyStore::default(),
             identity: identity::Identity::default(),
             waiting: waiting::Waiting::default(),
+            exclusions: exclusion::Exclusions::default(),
             rotation: None,
             join_code: code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
@@ -226,6 +232,7 @@ impl Board {
             self.cx.clock = Hybrid::restored(stamp);
         }
         let mut metas: BTreeMap<String, Bytes> = metas.into_iter().collect();
+        self.open_exclusions(&metas);
         let former = self.open_identity(&mut metas);
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
@@ -275,6 +282,7 @@ impl Board {
         self.files
             .on_roster_changed(&mut self.cx, self.keys.revoked());
         self.pair.advance(&mut self.cx);
+        self.keys_changed_quietly();
         self.cx.arm(now.time + link::SWEEP_PERIOD, Timer::LinkIdle);
         self.cx.arm(now.time + SYNC_DELAY, Timer::AntiEntropy);
         self.settle();
@@ -414,6 +422,7 @@ impl Board {
                 Timer::Keys => self.on_keys_timer(),
                 Timer::KeyringRetry => self.retry_keyring_write(),
                 Timer::Rotation => self.finish_rotation(),
+                Timer::Reset => self.on_reset_timer(),
                 Timer::Privacy => self.answer_privacy_calls(),
                 Timer::VerifyUnknown => self.on_verify_timer(),
                 Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),

@@ -41,6 +41,7 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
+        counters.extend(self.activity().counter());
         counters.extend(self.waiting_counters());
         counters.extend(self.pair.counter(&self.cx));
         counters.extend(self.integrity.repository_counter());

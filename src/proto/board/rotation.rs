@@ -4,8 +4,9 @@
 //! member. Members persist the key, accept it from then on, and acknowledge it. When all have
 //! acknowledged, or after [`ROTATION_TIME_MAX`], the next key becomes the current one and all
 //! linked boards are informed. The previous key is accepted for another day. A member that was
-//! offline receives the current key on its next link. If the initiator stops halfway, the members
-//! hold an unused next key, which a later rotation replaces.
+//! offline receives the current key on its next link. If the initiator stops halfway, every board
+//! that has stored the next key makes it current by itself: at its next start, or after twice that
+//! time.
 //!
 //! Confirming a paired ring is also a rotation. Any board admitted during pairing, or a man in the
 //! middle, may know the key that the boards agreed on. The next key is sealed only for the current
@@ -49,7 +50,7 @@ pub(super) struct Rotation {
 enum Purpose {
     /// Replaces the key for the same boards.
     Renew,
-    /// Excludes a board, which may know all earlier keys.
+    /// Excludes a board or a client, which may know all earlier keys.
     Revoke,
     /// Ends pairing for these members. Other boards may know all earlier keys.
     Confirm(Vec<Id>),
@@ -123,11 +124,21 @@ impl Board {
 
     /// Makes this board request admission to another ring, whose owner must accept it there.
     pub(super) fn request_admission(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
-        if self.cx.member_ids().len() > 1 {
+        if self.cx.member_ids().len() > 1 && !self.is_out() {
             return Err(Rejection::NotAlone.into());
         }
-        if self.keys.is_open() || self.keys.is_given() {
+        if self.is_out() && self.keys.is_given() {
+            return Err(CallError::unavailable(
+                "this board's cluster key came from a file; make it a new ring with `roundel key \
+                 reset`, then install the ring's current key with `roundel key import`",
+            ));
+        } else if self.keys.is_open() || self.keys.is_given() {
             return Err(Rejection::KeyFromFile.into());
+        }
+        if self.is_out() {
+            self.reset(call)?;
+            self.keys.release_key();
+            return Ok(None);
         }
         self.keys.release_key();
         self.keys_changed();
@@ -173,11 +184,13 @@ impl Board {
         Ok(None)
     }
 
-    /// Starts a rotation that excludes `revoked`, if given.
+    /// Starts a rotation that excludes `revoked`, if given. With `is_urgent`, the earlier keys
+    /// end at once, as they do in a revocation.
     pub(super) fn rotate(
         &mut self,
         call: CallId,
         revoked: Option<Id>,
+        is_urgent: bool,
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
@@ -192,13 +205,16 @@ impl Board {
         if let Some(id) = revoked {
             self.remove_from_roster(id);
         }
-        let kid = self.keys.begin(self.cx.rng.random(), revoked);
+        let kid = match is_urgent {
+            true => self.keys.begin_closed(self.cx.rng.random()),
+            false => self.keys.begin(self.cx.rng.random(), revoked),
+        };
         if revoked.is_some() {
             self.keys.record_members(self.cx.member_ids());
         }
-        let purpose = match revoked {
-            Some(_) => Purpose::Revoke,
-            None => Purpose::Renew,
+        let purpose = match revoked.is_some() || is_urgent {
+            true => Purpose::Revoke,
+            false => Purpose::Renew,
         };
         self.begin_rotation(call, kid, purpose);
         Ok(None)
@@ -216,7 +232,7 @@ impl Board {
         self.cx.counters.count("rotations");
         self.expel_revoked();
         self.cx
-            .arm(self.cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
+            .rearm(self.cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
         self.send_next_key();
         self.rotate_if_acked();
     }
@@ -367,6 +383,9 @@ impl Board {
     /// Ends the rotation by making the next key current.
     pub(super) fn finish_rotation(&mut self) {
         let Some(rotation) = self.rotation.take() else {
+            if self.keys.finish_interrupted(self.cx.now.time) {
+                self.keys_changed();
+            }
             return;
         };
         self.cx
@@ -376,6 +395,7 @@ impl Board {
         let newest = keyring.next.as_ref().unwrap_or(&keyring.current);
         let is_renewed = matches!(rotation.purpose, Purpose::Renew);
         if !is_renewed && newest.kid() != rotation.kid {
+            self.arm_keys();
             return self.cx.out.answer(
                 rotation.call,
                 Err(Unavailability::RotationSuperseded.into()),
@@ -417,6 +437,10 @@ impl Board {
     }
 
     fn arm_keys(&mut self) {
+        if self.rotation.is_none() && self.keys.keyring().next.is_some() {
+            self.cx
+                .rearm(self.cx.now.time + 2 * ROTATION_TIME_MAX, Timer::Rotation);
+        }
         if let Some(due) = self.keys.poll_timeout() {
             self.cx.rearm(
                 due.max(self.cx.now.time + Duration::from_secs(1)),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::Board;
 use crate::keyring::JoinRequest;
+use roundel_base::activity::COUNTER_BOARDS_EXCLUDED;
 use roundel_base::id::Id;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 use roundel_base::limit;
@@ -63,18 +64,19 @@ impl Board {
             (COUNTER_AWAITS_ADMISSION, u64::from(closed.count() > 0)),
             (COUNTER_LEFT_BEHIND, u64::from(is_left_behind)),
             (COUNTER_BOARDS_WAITING, self.waiting_boards().count() as u64),
+            (COUNTER_BOARDS_EXCLUDED, self.running_outside_count() as u64),
         ];
         counters.into_iter().filter(|(_, count)| *count > 0)
     }
 
-    fn asks_to_join(&self) -> bool {
+    pub(super) fn asks_to_join(&self) -> bool {
         matches!(
             self.pairing_state(),
             PairingState::Window | PairingState::Asks
         )
     }
 
-    fn is_recent(&self, at: Time) -> bool {
+    pub(super) fn is_recent(&self, at: Time) -> bool {
         // Discovery searches less often in a large ring.
         let boards = self.cx.roster.iter().flat_map(|it| it.members()).count();
         let interval = Duration::from_secs(boards as u64).max(limit::SSDP_SEARCH_INTERVAL_MIN);

@@ -97,12 +97,24 @@ impl Keys {
     /// Records a join request from a board that was refused at the hello, if its pairing state asks
     /// to join.
     pub fn record_join_request(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
-        let id = hello.contact.id;
         let wants_to_join = matches!(
             hello.door,
             PairingState::Asks | PairingState::Window | PairingState::Code
         );
-        if !wants_to_join || self.open || self.revoked.contains(&id) || self.refused.contains(&id) {
+        if wants_to_join {
+            self.list_as_waiting(now, hello, endpoint);
+        }
+    }
+
+    /// Counts a former member that the owner has accepted among the known boards.
+    pub(crate) fn readmit(&mut self, id: &Id) {
+        self.is_dirty |= self.lineage.note_known(id);
+    }
+
+    /// Lists the sender of a hello for the owner to accept.
+    pub(crate) fn list_as_waiting(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
+        let id = hello.contact.id;
+        if self.open || self.revoked.contains(&id) || self.refused.contains(&id) {
             return;
         }
         if self.join_requests.len() >= limit::JOIN_REQUESTS_MAX

@@ -79,6 +79,11 @@ impl Lineage {
         self.past.contains(&digest(key))
     }
 
+    /// Returns whether the lineage is complete, and the ring has never held this key.
+    pub(super) fn rules_out(&self, key: &ClusterKey) -> bool {
+        !self.drawn.is_empty() && self.past.len() < PAST_MAX && !self.replaced(key)
+    }
+
     /// Records that this board no longer signs with the key.
     pub fn note_replaced(&mut self, key: &ClusterKey) {
         self.add_digests(&[digest(key)]);

@@ -125,14 +125,15 @@ pub struct Keys {
     /// Keys that this board has yet to sign: it generated them, or loaded them from a file without
     /// a lineage.
     unsigned: Vec<ClusterKey>,
-    /// The key was supplied in a key file.
-    from_key_file: bool,
+    /// The id of the key in the key file, if there is one.
+    key_file: Option<Kid>,
     confirmed: bool,
     /// The configuration allows pairing.
     may_pair: bool,
     revoked: BTreeSet<Id>,
     /// The next key excludes a board.
     revoking: bool,
+    is_shared_with_revoked: bool,
     previous_until: Time,
     /// Valid only for clients, and only as long as the previous key is. Oldest first.
     earlier: Vec<EarlierKey>,
@@ -195,7 +196,8 @@ impl Keys {
             unsigned,
             open,
             key_unreadable: withheld,
-            from_key_file: is_given,
+            key_file: given.map(|key| key.kid()),
+            is_shared_with_revoked: false,
             is_dirty: !open && before.as_ref() != Some(&kept),
             may_pair,
             keyring: kept.keyring,
@@ -298,7 +300,7 @@ impl Keys {
 
     /// Returns whether the key was imported over a provisional one, and some member may lack it.
     pub(crate) fn awaits_members(&self) -> bool {
-        self.lineage.known.is_some() && self.revoked.is_empty() && self.from_key_file
+        self.lineage.known.is_some() && self.revoked.is_empty() && self.is_given()
     }
 
     /// Ends that state, once every member has proved the key.
@@ -308,7 +310,38 @@ impl Keys {
 
     /// Returns whether the key came from a key file, which would restore it at the next start.
     pub fn is_given(&self) -> bool {
-        self.from_key_file
+        self.key_file.is_some()
+    }
+
+    /// Returns whether the current key is that of the key file, and has replaced no other. A
+    /// confirmed member neither gets it, nor replaces it by an unrelated one: both are the owner's.
+    pub(crate) fn is_imported(&self) -> bool {
+        self.key_file == Some(self.keyring.current.kid()) && self.lineage.past.is_empty()
+    }
+
+    /// Returns whether two sides have each revoked a board, which may have the other side's key.
+    pub(crate) fn is_shared_with_revoked(&self) -> bool {
+        self.is_shared_with_revoked
+    }
+
+    /// Replaces all keys by an unrelated one, whose epoch is above that of any key file.
+    pub(crate) fn start_afresh(&mut self, random: [u8; 32]) {
+        let key = ClusterKey::new(self.keyring.current.epoch().saturating_add(1), random);
+        self.unsigned = vec![key.clone()];
+        (self.keyring, self.lineage) = (Keyring::new(key), Lineage::default());
+        (self.revoking, self.confirmed, self.is_dirty) = (false, true, true);
+    }
+
+    /// Finishes a rotation whose initiator has stopped. A confirmation needs the owner, so it is
+    /// not finished. Returns whether the key has changed.
+    pub(crate) fn finish_interrupted(&mut self, now: Time) -> bool {
+        let ordinary_epoch = self.keyring.current.epoch().saturating_add(1);
+        let excludes = (self.keyring.next.as_ref()).is_some_and(|it| it.epoch() > ordinary_epoch);
+        if excludes && !self.confirmed && self.revoked.is_empty() {
+            return false;
+        }
+        self.revoking |= excludes;
+        self.advance(now)
     }
 
     /// Releases this board's key at the owner's request, so that it can adopt the key of a ring
@@ -347,6 +380,7 @@ impl Keys {
         let kid = key.kid();
         self.unsigned.push(key.clone());
         self.keyring.next = Some(key);
+        self.is_shared_with_revoked = false;
         self.is_dirty = true;
         kid
     }
@@ -378,6 +412,11 @@ impl Keys {
                 false => limit::PREVIOUS_KEY_TIME,
             };
         self.previous_compromised = is_compromised;
+        if self.confirmed {
+            // Whoever had the key may have invited a board.
+            self.codes.cancel_made();
+            self.accepted.clear();
+        }
         self.is_dirty = true;
     }
 

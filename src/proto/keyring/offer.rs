@@ -55,6 +55,13 @@ pub struct Offer {
     revoked: Vec<Id>,
 }
 
+impl Offer {
+    /// Returns whether an encoded offer lists a board as revoked.
+    pub(crate) fn revokes(offer: &[u8], id: &Id) -> bool {
+        postcard::from_bytes::<Offer>(offer).is_ok_and(|offer| offer.revoked.contains(id))
+    }
+}
+
 impl Drop for Offer {
     fn drop(&mut self) {
         zeroize::Zeroize::zeroize(&mut self.secret);
@@ -113,6 +120,10 @@ impl Keys {
     fn trusts(&self, key: &ClusterKey, lineage: &Lineage, sender: &OfferSender<'_>) -> bool {
         let proved = |kid: &Kid| self.client_keyring().find(kid).is_some();
         let by_member = |id: &Id| !self.revoked.contains(id) && (sender.is_member)(id);
+        if self.is_imported() && sender.proved.is_none() && lineage.rules_out(&self.keyring.current)
+        {
+            return false;
+        }
         self.revoked.is_empty()
             || sender.proved.as_ref().is_some_and(proved)
             || lineage.replaced(&self.keyring.current)
@@ -150,6 +161,7 @@ impl Keys {
                 // The next key arrived before this board knew of the revocation, perhaps from the
                 // revoked board.
                 self.is_dirty |= self.keyring.next.take().is_some();
+                self.is_shared_with_revoked |= knows_less;
             }
         }
         if knows_more && !knows_less && !offer.next && key != self.keyring.current {
@@ -157,7 +169,7 @@ impl Keys {
             self.void_authority();
         }
         if offer.next {
-            let changed = member && self.accept_next(&key);
+            let changed = member && !knows_less && self.accept_next(&key);
             if changed {
                 self.lineage.take(&key, lineage);
             }
@@ -206,7 +218,7 @@ impl Keys {
         // Continue a rotation whose next key also supersedes the adopted one.
         let next = self.keyring.next.take();
         let missed_confirmation = closes && next.as_ref() != Some(&key);
-        self.keyring.next = next.filter(|next| supersedes(next, &key));
+        self.keyring.next = next.filter(|next| supersedes(next, &key) && !closes);
         self.revoking &= self.keyring.next.is_some();
         self.lineage.take(&key, lineage);
         let replaced = std::mem::replace(&mut self.keyring.current, key);

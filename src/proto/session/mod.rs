@@ -17,6 +17,7 @@
 
 pub mod datagram;
 pub mod link;
+pub(crate) mod refusal;
 mod tagged;
 
 use self::link::LinkKeys;
@@ -110,6 +111,8 @@ pub struct Handshake {
     /// The secret of the X25519 share in `mine`.
     secret: Option<Secret>,
     theirs: Option<PendingPeer>,
+    /// The peer, if this side has refused it.
+    refused: Option<PendingPeer>,
 }
 
 /// The peer after its hello, not yet authenticated.
@@ -195,6 +198,7 @@ impl Handshake {
             mine_digest,
             secret: None,
             theirs: None,
+            refused: None,
         }
     }
 
@@ -232,7 +236,7 @@ impl Handshake {
         context: &HandshakeContext,
     ) -> Result<Step, HandshakeError> {
         match (message, self.theirs.take()) {
-            (Message::Hello(theirs), None) => {
+            (Message::Hello(theirs), None) if self.refused.is_none() => {
                 self.check(&theirs)?;
                 // Consider only the keys listed in our hello, because the peer knows of no others.
                 let named = |kid: &&[u8; 8]| self.mine.kids.contains(*kid);

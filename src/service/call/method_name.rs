@@ -1,6 +1,7 @@
 //! Maps a call to the built-in method that makes it. The method's entry in the table gives the
 //! call its scope, and its name in the request counter and the audit log.
 
+use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, StrongCall};
 use roundel_base::integrity::{Action, CheckCall};
 use roundel_base::merge::Mutation;
@@ -40,6 +41,9 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Check(CheckCall::Survey(Action::Probe)) => "get_data_state",
         Call::Check(CheckCall::Failover(None)) => "get_failover",
         Call::Check(CheckCall::Failover(Some(_))) => "set_failover",
+        Call::Check(CheckCall::Key(KeyCall::RotateNow)) => "rotate_key",
+        Call::Check(CheckCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
+        Call::Check(CheckCall::Key(KeyCall::Excluded)) => "get_former_nodes",
         Call::Check(_) => "check_data",
         Call::Pause
         | Call::File(_)

@@ -17,7 +17,7 @@ use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::object::{BucketName, Object, ObjectName};
 use roundel_security::hex;
 use roundel_security::hmac::{self, MacKey, Tag};
-use roundel_security::key::ClusterKey;
+use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::form;
 
 use crate::call::Denial;
@@ -130,13 +130,20 @@ impl<B: Backend> Service<B> {
         lifetime: TokenLifetime,
     ) -> String {
         let (url, keys) = (object_url(name), self.keys());
-        let Some(keyring) = &keys.keyring else {
+        let key = keys
+            .keyring
+            .as_ref()
+            .and_then(|keyring| match lifetime.replaced_key {
+                Some(kid) => keyring.find(&Kid(kid)),
+                None => Some(&keyring.current),
+            });
+        let Some(key) = key else {
             return url;
         };
         let expires = lifetime.expires.unwrap_or(NEVER);
         let token = lifetime.id.as_ref().map_or(&[][..], |id| id);
-        let message = &self.share_messages(name, file, expires, token)[0];
-        let tag = URL_SAFE_NO_PAD.encode([&share_tag(&keyring.current, message), token].concat());
+        let message = &self.share_message(name, file, expires, token);
+        let tag = URL_SAFE_NO_PAD.encode([&share_tag(key, message), token].concat());
         let separator = if url.contains('?') { '&' } else { '?' };
         format!("{url}{separator}expires={expires}&share={tag}")
     }
@@ -172,31 +179,24 @@ impl<B: Backend> Service<B> {
         };
         let (tag, token) = presented.split_at(presented.len().min(hmac::TAG_BYTES));
         let is_listed = |id| self.listed_token(id).is_some();
-        let messages = self.share_messages(name, file, expires, token);
+        let message = self.share_message(name, file, expires, token);
         let mut accepted = keys.keyring.iter().flat_map(|keyring| keyring.keys());
         (token.is_empty() || token.try_into().is_ok_and(is_listed))
-            && accepted.any(|key| {
-                messages
-                    .iter()
-                    .any(|it| hmac::equal(&share_tag(key, it), tag))
-            })
+            && accepted.any(|key| hmac::equal(&share_tag(key, &message), tag))
     }
 
-    /// Returns the texts that a link may sign, first that of new links.
-    fn share_messages(
+    /// Returns the text that a link signs.
+    fn share_message(
         &self,
         name: &ObjectName,
         (object, written_ms): &Written,
         expires: u64,
         token: &[u8],
-    ) -> Vec<String> {
+    ) -> String {
         // A name has no NUL, so the parts cannot be confused.
-        let released = format!("{expires}\0{name}\0{}", object.etag());
+        let (etag, time_ms) = (object.etag(), object.time_ms);
         let (salt, token) = (self.share_salt().unwrap_or_default(), hex::encode(token));
-        let timed = format!("{released}\0{}\0{token}\0{salt}", object.time_ms);
-        let mut messages = vec![format!("{timed}\0{written_ms}"), timed];
-        messages.extend(salt.is_empty().then_some(released));
-        messages
+        format!("{expires}\0{name}\0{etag}\0{time_ms}\0{token}\0{salt}\0{written_ms}")
     }
 }
 

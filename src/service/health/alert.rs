@@ -12,6 +12,8 @@ pub(crate) enum AlertKind {
     /// The ring has lost a board, and with it a replica.
     BoardRemoved,
     BoardReplaced,
+    /// This board is out.
+    BoardRevoked,
     /// A board waits for the owner to accept it. That may be this one.
     BoardWaiting,
     /// One board of two waits for the other, or for the owner's word.

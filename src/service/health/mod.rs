@@ -7,6 +7,7 @@
 //! | `text`, `data` | describe those, with their remedies |
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
+//! | `exclusion` | revoked boards, and those with another cluster key |
 //! | `summary` | the headline and the one sentence of an alert |
 //! | `cause` | problems that another one causes or blocks |
 //! | `network` | a board that keeps dropping out, and a silent router |
@@ -21,6 +22,7 @@ mod board;
 mod cause;
 mod clock;
 mod data;
+mod exclusion;
 mod network;
 mod outage;
 mod report;
@@ -34,6 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use roundel_base::access::{Caller, Scope};
+use roundel_base::activity::ExcludedBoard;
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, CheckCall, Dismissal};
@@ -63,7 +66,7 @@ pub(crate) struct HealthState {
     arrivals: network::Arrivals,
     /// The start of the last survey, and whether each member was online then.
     surveyed: Option<(Time, Vec<bool>)>,
-    /// The ids of the expiring tokens that clients have used, and whether each was refused.
+    /// The ids of the named tokens that clients have used, and whether each was refused.
     token_uses: BTreeMap<String, bool>,
     /// Some board has refused a credential for lack of the time.
     has_missed_time: bool,
@@ -72,6 +75,8 @@ pub(crate) struct HealthState {
     is_update_dismissed: bool,
     /// The boards that waited to be accepted at the last survey.
     waiting: Vec<JoinRequestView>,
+    /// The excluded boards that were running then.
+    excluded: Vec<ExcludedBoard>,
     /// The problems of the settings, images and updates of other boards.
     peer_texts: BTreeMap<Id, Vec<String>>,
     /// The keys of the last report's sentences, by their text.
@@ -199,6 +204,7 @@ impl<'a, B: Backend> Health<'a, B> {
         service
             .program_alerts()
             .add(&mut self.state().token_uses, &mut report);
+        exclusion::add_alerts(&mut report, &self.state().excluded);
         cause::link(&mut report);
         let is_hidden = |alert: &&mut Alert| match &alert.subject {
             Subject::Bucket(name) => {

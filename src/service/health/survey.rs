@@ -51,7 +51,7 @@ impl<B: Backend> Health<'_, B> {
         room.is_full = room.is_low;
     }
 
-    /// Records a request with a listed token that expires.
+    /// Records a request with a listed token.
     pub(crate) fn note_token_use(&self, id: [u8; 8], is_refused: bool) {
         *self.state().token_uses.entry(hex::encode(&id)).or_default() |= is_refused;
     }
@@ -93,7 +93,12 @@ impl<B: Backend> Health<'_, B> {
             }
         };
         let histories = self.service.histories();
-        tokio::join!(boards, histories.refresh(), self.list_waiting(overview));
+        tokio::join!(
+            boards,
+            histories.refresh(),
+            self.list_waiting(overview),
+            self.list_excluded(overview)
+        );
     }
 
     async fn measure_room(&self, overview: &Overview) {

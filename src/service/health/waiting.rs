@@ -4,7 +4,6 @@ use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::keys::{
     COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND, JoinRequestView,
 };
-use roundel_base::pair::COUNTER_LOCKED_OUT;
 
 use super::Health;
 use super::alert::{Alert, AlertKind, Subject};
@@ -40,7 +39,7 @@ impl<B: Backend> Health<'_, B> {
 /// Adds the alerts of both sides. `boards` wait for this ring.
 pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
     let has = |name| counter(&report.overview, name).is_some();
-    if has(COUNTER_AWAITS_ADMISSION) && !has(COUNTER_LOCKED_OUT) {
+    if has(COUNTER_AWAITS_ADMISSION) {
         if has(COUNTER_LEFT_BEHIND) {
             report.alerts.retain(|it| !OUTAGE_KINDS.contains(&it.kind));
         }
@@ -50,9 +49,10 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
         report.alerts.insert(0, alert);
     }
     if !boards.is_empty() {
-        // The partner of an accepted board is here, and needs no plugging in.
+        // A board that waits is here, and needs no plugging in.
+        let missing = [AlertKind::BoardAwaited, AlertKind::BoardRemoved];
         let is_waiting = |text: &str| boards.iter().any(|it| text.contains(&it.id.short()));
-        (report.alerts).retain(|it| it.kind != AlertKind::BoardAwaited || !is_waiting(&it.text));
+        (report.alerts).retain(|it| !missing.contains(&it.kind) || !is_waiting(&it.text));
         let (key, text) = ("waiting".to_owned(), describe(boards));
         let alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
         report.alerts.push(alert);

@@ -50,6 +50,25 @@ pub struct Keys {
     pub generation: u64,
 }
 
+impl Keys {
+    /// Returns the id of the key that may administer. It changes as soon as a rotation begins, so
+    /// that no board forwards a call of the old key to one that has finished.
+    pub(crate) fn newest_kid(&self) -> Option<Kid> {
+        let keyring = self.keyring.as_ref()?;
+        let next = keyring
+            .next
+            .as_ref()
+            .filter(|_| self.access == Access::Keyed);
+        Some(next.unwrap_or(&keyring.current).kid())
+    }
+
+    /// Returns the id of a key if it has been replaced. Such a key only reads and writes.
+    fn replaced(&self, kid: Option<Kid>) -> Option<[u8; 8]> {
+        kid.filter(|kid| self.newest_kid() != Some(*kid))
+            .map(|kid| kid.0)
+    }
+}
+
 /// Returns whether an address is on one of this board's local links.
 pub type OnLinkSource = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
 /// Returns whether the wall clock has been set since power-on.
@@ -273,16 +292,20 @@ impl<B: Backend> Service<B> {
         };
         let now = (self.env().entrance.now)().time;
         let mut admission = lock(&self.shared.admission);
+        let replaced_key = keys.replaced(Some(presented.kid));
         match admission.admit(now, keyring, &presented, &head, digest) {
             Ok(signer) => Ok(Principal {
-                caller: Caller::Member,
+                caller: replaced_key.map_or(Caller::Member, |_| Caller::Token(Scope::Write)),
                 seal: Some(Arc::new(Seal {
                     signer,
                     credentials: presented,
                 })),
                 waits: true,
                 from: request.from.ip(),
-                token: TokenLifetime::default(),
+                token: TokenLifetime {
+                    replaced_key,
+                    ..TokenLifetime::default()
+                },
             }),
             Err(_) => refuse(401, INVALID_CREDENTIALS),
         }
@@ -304,7 +327,11 @@ impl<B: Backend> Service<B> {
             seal: None,
             waits: true,
             from: request.from.ip(),
-            token: TokenLifetime { id, expires },
+            token: TokenLifetime {
+                id,
+                expires,
+                replaced_key: keys.replaced(Token::kid_of(token)),
+            },
         })
     }
 
@@ -331,11 +358,14 @@ impl<B: Backend> Service<B> {
         };
         let policy = &self.env().entrance;
         let wall = (policy.now)().wall;
-        let (id, expires) = Token::lifetime(token);
+        let (id, _) = Token::lifetime(token);
+        let is_replaced = keys.replaced(Token::kid_of(token)).is_some();
         let listed = id.and_then(|id| Some((id, self.listed_token(id)?)));
         let is_listed = |_: &str| listed.is_some();
         let checked = Token::check_listed(token, keyring, wall, (policy.is_clock_set)(), is_listed);
-        if let (Some(id), Some(_), Ok(_) | Err(TokenError::Expired)) = (id, expires, &checked) {
+        if let Some((id, _)) = listed
+            && (is_replaced || matches!(checked, Ok(_) | Err(TokenError::Expired)))
+        {
             self.health().note_token_use(id, checked.is_err());
         }
         if checked == Err(TokenError::Unset) {
@@ -344,6 +374,7 @@ impl<B: Backend> Service<B> {
         match checked {
             Ok(scope) => Ok(match listed {
                 Some((id, Some(_))) => Caller::Limited(scope, id),
+                _ if is_replaced => Caller::Token(scope.min(Scope::Write)),
                 _ => Caller::Token(scope),
             }),
             Err(error) => match self.failover_state().why_credentials_are_unknown() {

@@ -5,6 +5,7 @@
 
 use serde::Serialize;
 
+use roundel_base::activity::Activity;
 use roundel_base::call::NodeState;
 
 use crate::exchange::Answer;
@@ -37,8 +38,9 @@ impl<B: Backend> Service<B> {
         let boards = overview.as_ref().map_or(0, |overview| {
             overview.members.iter().filter(|it| it.alive).count()
         });
-        let ready =
-            state == NodeState::Active && matches!(store, "open" | "read-only" | "diskless");
+        let ready = state == NodeState::Active
+            && overview.is_some_and(|it| Activity::of(it) != Activity::Out)
+            && matches!(store, "open" | "read-only" | "diskless");
         let at_startup = || self.env().system_problems().len();
         let health = Health {
             live: true,

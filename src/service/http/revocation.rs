@@ -47,7 +47,8 @@ pub(super) fn grant_of<B: Backend>(
     }
     let token = fields
         .authorization
-        .as_ref()?
+        .as_ref()
+        .filter(|it| !it.starts_with(roundel_security::rnd1::SCHEME))?
         .split_once(' ')?
         .1
         .trim()

@@ -7,9 +7,11 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use crate::{Environment, Failure};
+use roundel_base::activity::{Exclusion, KeyCall};
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
+use roundel_base::integrity::{CheckCall, CheckReply};
 use roundel_base::keys::{CodeView, Digits, KeyName, KeyView};
 use roundel_security::hex;
 
@@ -82,9 +84,9 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: RESULT,
-        doc: "Makes a board that is alone discard its cluster key and request to join the rings it \
-             discovers. It keeps its data; the accepting ring keeps its owner, cluster key and \
-             removals.",
+        doc: "Makes a board that is alone or revoked discard its cluster key and request to join \
+             the rings it discovers. It keeps its data; the accepting ring keeps its owner, \
+             cluster key and removals.",
         run: Run::Board {
             call: |_| Ok(Call::AskIn),
             result: key_state_result,
@@ -157,12 +159,20 @@ pub(super) const METHODS: &[Method] = &[
         aliases: &["rotate-key"],
         reads: false,
         scope: Scope::Admin,
-        takes: Takes::Params(&[]),
+        takes: Takes::Params(&[Param::optional(
+            "now",
+            "true ends the earlier keys and their tokens at once",
+        )]),
         result: RESULT,
         doc: "Replaces the cluster key once every online board has the new one. Offline boards \
              receive it when they return.",
         run: Run::Board {
-            call: |_| Ok(Call::Rotate { without: None }),
+            call: |args| {
+                Ok(match crate::program::flag(args, "now")? {
+                    true => Call::Check(CheckCall::Key(KeyCall::RotateNow)),
+                    false => Call::Rotate { without: None },
+                })
+            },
             result: rotation_result,
         },
     },
@@ -199,6 +209,32 @@ pub(super) const METHODS: &[Method] = &[
                 })
             },
             result: rotation_result,
+        },
+    },
+    Method {
+        name: "get_former_nodes",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Read,
+        takes: Takes::Params(&[]),
+        result: "{nodes: [{id, name, state}]}",
+        doc: "Lists the boards that were `removed` or `revoked`.",
+        run: Run::Board {
+            call: |_| Ok(Call::Check(CheckCall::Key(KeyCall::Excluded))),
+            result: former_boards_result,
+        },
+    },
+    Method {
+        name: "start_new_ring",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[]),
+        result: RESULT,
+        doc: "Makes a revoked board a ring of its own, with its data, a new id and a new key.",
+        run: Run::Board {
+            call: |_| Ok(Call::Check(CheckCall::Key(KeyCall::StartNewRing))),
+            result: key_state_result,
         },
     },
 ];
@@ -281,6 +317,21 @@ fn join_code_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
         code: code.text(),
         view: code_row(&view),
     })
+}
+
+fn former_boards_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
+    let Reply::Check(CheckReply::Excluded(boards)) = reply else {
+        return Err(unexpected_reply());
+    };
+    let rows = boards.iter().filter_map(|board| {
+        let state = match board.exclusion {
+            Exclusion::Removed => "removed",
+            Exclusion::Revoked => "revoked",
+            Exclusion::OtherKey => return None,
+        };
+        Some(serde_json::json!({"id": board.id, "name": board.name, "state": state}))
+    });
+    json(&serde_json::json!({"nodes": Vec::from_iter(rows)}))
 }
 
 fn key_state_result(env: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {

@@ -212,6 +212,7 @@ pub(super) struct OwnRow<'a> {
     pub(super) medium: Option<&'a Mount>,
     /// Whether the wall clock is set.
     pub(super) clock_set: bool,
+    pub(super) activity: &'static str,
     /// The board is alone, and waits until a ring on the LAN accepts it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) waiting_to_join: bool,

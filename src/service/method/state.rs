@@ -62,7 +62,7 @@ pub(super) const METHODS: &[Method] = &[
         "get_node_state",
         &["get-node-state"],
         "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
-         medium?, clock_set, waiting_to_join?, problems, image?}",
+         medium?, clock_set, activity, waiting_to_join?, problems, image?}",
         "Shows this board's identity and state.",
         |env, _, reply| with_overview(reply, |overview| render_view(View::Node, env, overview)),
     ),
@@ -151,6 +151,7 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 medium: env.medium.as_ref(),
                 problems: &env.system_problems(),
                 clock_set: (env.entrance.is_clock_set)(),
+                activity: roundel_base::activity::Activity::of(overview).as_str(),
                 waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),
             }),

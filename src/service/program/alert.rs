@@ -1,4 +1,4 @@
-//! The alerts for tokens that expire, and for a program that is near its limits.
+//! The alerts for tokens that end, and for a program that is near its limits.
 //!
 //! A board forgets the uses of tokens when it restarts, which therefore resolves nothing.
 
@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use roundel_base::limit;
 use roundel_base::program::Kind;
 use roundel_base::time::WallTime;
+use roundel_security::key::Kid;
 
 use super::bucket::KEYS_MAX;
-use super::catalog::{LIMITED, ListedToken};
+use super::catalog::{LIMITED, ListedToken, read};
 use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::{Backend, Service};
 
@@ -19,55 +20,44 @@ const WARNING_MS_MAX: u64 = 7 * 86_400_000;
 /// The source of the program's alerts.
 pub(crate) struct ProgramAlerts<'a, B>(pub(super) &'a Service<B>);
 
-/// A named token with an expiry.
-struct Expiring {
+/// A named token.
+struct Named {
     name: String,
     id: String,
-    end_ms: u64,
-    warning_ms: u64,
+    /// Describes its end, if that is near or past.
+    end: Option<String>,
 }
 
 impl<B: Backend> ProgramAlerts<'_, B> {
     /// Returns whether the use of some token would be a problem now.
     pub(crate) fn has_expiring_token(&self) -> bool {
-        let now_ms = self.0.now().wall.0;
-        self.tokens()
-            .iter()
-            .any(|it| it.end_ms <= now_ms + it.warning_ms)
+        self.tokens().iter().any(|token| token.end.is_some())
     }
 
     /// Adds the alerts. `uses` says of each token in use whether it was refused.
     pub(crate) fn add(&self, uses: &mut BTreeMap<String, bool>, report: &mut Report) {
-        let (tokens, now_ms) = (self.tokens(), self.0.now().wall.0);
-        uses.retain(|id, _| tokens.iter().any(|it| it.id == *id));
-        for Expiring {
-            name,
-            id,
-            end_ms,
-            warning_ms,
-        } in tokens
-        {
-            let [expires, refused] = ["expires", "refused"].map(|it| format!("token {id} {it}"));
-            let is_near = end_ms <= now_ms + warning_ms;
-            let time = format!("{:.16} UTC", WallTime(end_ms).to_string());
+        let tokens = self.tokens();
+        uses.retain(|id, _| tokens.iter().any(|token| token.id == *id));
+        for Named { name, id, end } in tokens {
             report.undecided.push(format!("token {id}"));
-            let (kind, key, fact) = match uses.get(&id) {
-                Some(true) => (
+            let (kind, state, fact) = match (uses.get(&id), end) {
+                (Some(true), Some(end)) => (
                     AlertKind::TokenRefused,
-                    refused,
-                    "is refused, because it expired",
+                    "refused",
+                    format!("is refused, because {end}"),
                 ),
-                Some(false) if is_near => (
+                (Some(false), Some(end)) => (
                     AlertKind::TokenExpires,
-                    expires,
-                    "is in use, and its expiry is",
+                    "expires",
+                    format!("is in use, but {end}"),
                 ),
                 _ => continue,
             };
             let text = format!(
-                "The token {name} {fact} at {time}. Give its program one with a new name, and \
-                 revoke this one under Access or with `roundel key token --remove {name}`."
+                "The token {name} {fact}. Give its program one with a new name. Then revoke this \
+                 one under Access, or with `roundel key token --remove {name}`."
             );
+            let key = format!("token {id} {state}");
             report
                 .alerts
                 .push(Alert::new(kind, Subject::Setting(name), key, text));
@@ -75,18 +65,41 @@ impl<B: Backend> ProgramAlerts<'_, B> {
         report.alerts.extend(self.limits().into_iter().flatten());
     }
 
-    fn tokens(&self) -> Vec<Expiring> {
-        let all = self.0.settings().list_versions::<ListedToken>().into_iter();
-        let expiring = all.filter_map(|(token, version)| {
-            let end_ms = token.expires?.saturating_mul(1_000);
-            Some(Expiring {
-                name: token.name.to_string(),
-                id: token.id.trim_start_matches(LIMITED).to_owned(),
-                end_ms,
-                warning_ms: WARNING_MS_MAX.min(end_ms.saturating_sub(version.stamp.wall_ms()) / 4),
-            })
-        });
-        expiring.collect()
+    fn tokens(&self) -> Vec<Named> {
+        let (program, keys) = (self.0.env().program.borrow().clone(), self.0.keys());
+        let named = program
+            .definitions()
+            .filter_map(|(_, definition, version)| {
+                let token: ListedToken =
+                    read((definition.kind == Kind::Token).then_some(&definition.text)?)?;
+                let (keyring, kid) = (keys.keyring.as_ref()?, Kid(definition.author.key));
+                let end = match keyring.find(&kid) {
+                    None => Some("its cluster key was replaced".into()),
+                    Some(key) if key.epoch() < keyring.current.epoch() => {
+                        Some("it ends within a day, with the old cluster key".into())
+                    }
+                    Some(_) => self.near_expiry(&token, version.stamp.wall_ms()),
+                };
+                let id = token.id.trim_start_matches(LIMITED).to_owned();
+                Some(Named {
+                    name: token.name.to_string(),
+                    id,
+                    end,
+                })
+            });
+        named.collect()
+    }
+
+    fn near_expiry(&self, token: &ListedToken, created_ms: u64) -> Option<String> {
+        let (end_ms, now_ms) = (token.expires?.saturating_mul(1_000), self.0.now().wall.0);
+        let warning_ms = WARNING_MS_MAX.min(end_ms.saturating_sub(created_ms) / 4);
+        let verb = if end_ms <= now_ms {
+            "expired"
+        } else {
+            "expires"
+        };
+        (end_ms <= now_ms + warning_ms)
+            .then(|| format!("it {verb} at {:.16} UTC", WallTime(end_ms).to_string()))
     }
 
     fn limits(&self) -> [Option<Alert>; 4] {

@@ -257,8 +257,10 @@ impl<B: Backend> Service<B> {
     ) -> Option<String> {
         let mut out = String::from("[");
         let mut previous_result = None::<Box<RawValue>>;
-        let generation = self.generation();
+        let (generation, kid) = (self.generation(), self.keys().newest_kid());
         for request in requests {
+            let limited = (self.keys().newest_kid() != kid).then(|| client.with_replaced_key(kid));
+            let client = limited.as_ref().unwrap_or(client);
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
                 let reason = "this request was not run because the batch's response is full; \
                               send fewer requests at a time";
@@ -349,14 +351,19 @@ impl<B: Backend> Service<B> {
         previous_result: Option<&RawValue>,
         context: &CallContext,
     ) -> Outcome {
+        let mut limited = None;
         if let Some(condition) = &request.cond {
             let params = request.params_text;
-            let generation = self.generation();
+            let (generation, kid) = (self.generation(), self.keys().newest_kid());
             let met = self.check_condition(condition, params, previous_result, context);
             Box::pin(met).await?;
             self.check_generation(generation)?;
+            if self.keys().newest_kid() != kid {
+                limited = Some(Box::new(context.with_replaced_key(kid)));
+            }
         }
-        self.run_on_boards(request, context).await
+        self.run_on_boards(request, limited.as_deref().unwrap_or(context))
+            .await
     }
 
     /// Runs a request on the boards that its `dest` and `quorum` select.

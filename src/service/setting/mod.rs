@@ -89,17 +89,10 @@ impl<B: Backend> Settings<'_, B> {
     }
 
     pub(crate) fn list<T: Setting>(&self) -> Vec<T> {
-        self.list_versions().into_iter().map(|it| it.0).collect()
-    }
-
-    pub(crate) fn list_versions<T: Setting>(&self) -> Vec<(T, Version)> {
         let program = self.0.env().program.borrow().clone();
-        let own = program.definitions().filter_map(|(slot, _, version)| {
-            Some((
-                T::get(&program, slot.name.strip_prefix(T::TABLE.1)?)?,
-                version,
-            ))
-        });
+        let own = program
+            .definitions()
+            .filter_map(|(slot, ..)| T::get(&program, slot.name.strip_prefix(T::TABLE.1)?));
         own.collect()
     }
 

@@ -104,10 +104,7 @@ fn open_requests_end_with_their_credentials_but_not_with_their_expiry() {
         roundel key s3 --remove $AWS_ACCESS_KEY_ID --node $other
         test "$(code -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" $board/dav/box/)" = 401
         roundel key token --name unset --scope read --prefix '' 2>&1 | grep 'all keys'
-        token="Authorization: Bearer $(roundel key token --name early --scope write)"
-        roundel key rotate | grep 'key token --list'
-        roundel key rotate; roundel status
-        test "$(code -H "$token" $board/files/box/absent)" = 404"#
+        token early; roundel key rotate | grep 'key token --list'"#
     )));
 }
 

@@ -49,10 +49,10 @@ fn revoked_board_that_keeps_running_gives_the_address_up() {
         house
             .try_command(1 - at, &format!("key revoke {id}"))
             .unwrap();
-        wait_for_problem(&house, at, &format!("({id:.8}), switch it off"));
+        wait_for_problem(&house, at, "This board was revoked");
         let shown = house.try_command(1 - at, "key show").unwrap();
         assert!(!shown.contains("key import"), "{shown}");
-        wait_for_problem(&house, at, "may be working");
+        wait_for_problem(&house, 1 - at, "is running on this network");
         let status = house.status(at).to_string();
         assert!(!status.contains("--forget"), "{status}");
         eventually(|| {

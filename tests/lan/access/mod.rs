@@ -72,7 +72,7 @@ const NEEDS: [(Scope, &str); 3] = [
          get_node_stats get_cluster_state get_network_state get_peers get_messages \
          watch_items get_strong_state get_registry rpc.discover list_objects get_object \
          get_file_state get_sites get_entry list_entries watch_entries get_proof get_council \
-         get_machine get_data_state get_health get_failover sum_objects",
+         get_machine get_data_state get_health get_failover sum_objects get_former_nodes",
     ),
     (
         Scope::Write,
@@ -85,7 +85,7 @@ const NEEDS: [(Scope, &str); 3] = [
     (
         Scope::Admin,
         "accept_node refuse_node ask_to_join make_join_code enter_join_code confirm_cluster \
-         rotate_key revoke_node set_private \
+         rotate_key revoke_node start_new_ring set_private \
          join_ring leave_ring stabilize_ring init_ring_fingers fix_ring_fingers ring_notify \
          remove_node begin_update write_update finish_update pass_message \
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \

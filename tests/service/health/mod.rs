@@ -47,6 +47,7 @@ struct Faults {
     update: &'static str,
     injected: Option<HealthProblem>,
     is_board_waiting: bool,
+    is_out: bool,
     has_blank_disk: bool,
 }
 
@@ -57,6 +58,11 @@ impl Faults {
                 it.health.troubles.extend(self.injected.clone());
                 let waiting = self.is_board_waiting.then_some((COUNTER_BOARDS_WAITING, 1));
                 it.counters.extend(waiting);
+                it.counters.extend(
+                    roundel_base::activity::Activity::Out
+                        .counter()
+                        .filter(|_| self.is_out),
+                );
             }
             Reply::Keys(it) if self.is_board_waiting => it.asking.push(JoinRequestView {
                 id: roundel_base::id::Id::of(b"attic"),

@@ -141,6 +141,8 @@ pub(in crate::board) enum Timer {
     Discard,
     Keys,
     KeyringRetry,
+    /// A revoked board takes a new identity.
+    Reset,
     Rotation,
     Privacy,
     VerifyUnknown,

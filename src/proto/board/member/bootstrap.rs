@@ -213,7 +213,9 @@ impl Member {
     /// Founds a ring if an existing one has had its time to appear.
     fn found_when_due(&mut self, cx: &mut Context, is_opening: bool) {
         let mut due = match cx.roster {
-            _ if cx.data.awaits_ring => self.membership.since + cx.settings.grace_time,
+            _ if cx.data.awaits_ring && !self.membership.wants_own_ring => {
+                self.membership.since + cx.settings.grace_time
+            }
             Some(_) => self.membership.since + LOWER_ID_TIMEOUT,
             None => self.membership.since + FOUND_DELAY,
         };
@@ -228,6 +230,7 @@ impl Member {
     }
 
     pub(in crate::board) fn found_cluster(&mut self, cx: &mut Context) {
+        self.membership.wants_own_ring = false;
         let mut id = ClusterId(cx.rng.random());
         if std::mem::take(&mut self.membership.has_met_ring) || cx.data.awaits_ring {
             // The other ring must survive a merge, even if its own id has the yielding prefix.

@@ -95,6 +95,8 @@ pub(in crate::board) struct Membership {
     founding: bool,
     /// This board has met a ring before it had one. If it founds one, the other must survive.
     has_met_ring: bool,
+    /// The owner has made this board a new ring, so it does not wait for its former one.
+    pub(in crate::board) wants_own_ring: bool,
     reconnect: Backoff,
     /// Storage members that were sent a range request, with the time of the latest one.
     requested: Table<Id, Time>,
@@ -158,6 +160,7 @@ impl Default for Membership {
             join_address: None,
             founding: false,
             has_met_ring: false,
+            wants_own_ring: false,
             reconnect: RECONNECT,
             requested: Table::new(),
             confirmed: BTreeSet::new(),

@@ -51,8 +51,6 @@ use roundel_wire::peer::integrity::IntegrityMessage;
 const TICK: Duration = Duration::from_millis(250);
 /// A board that has not run for this long may have missed its peer's mark.
 const STALL_TIME: Duration = Duration::from_secs(5);
-/// A board that has run for this long has tried each member several times.
-const SEARCH_TIME: Duration = Duration::from_secs(25);
 
 /// The progress of sending everything to the peer, for one of its rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +79,6 @@ pub(super) struct Pair {
     is_off: bool,
     /// The board that has last taken over the ring's name and address.
     holder: Option<Id>,
-    /// Since this board started, the peer has greeted it with a cluster key that it lacks.
-    has_seen_foreign_key: bool,
     stored: stored::Stored,
     statuses: status::Statuses,
     pub(super) watch: watch::Watch,
@@ -169,45 +165,9 @@ impl Pair {
         self.stored.save(cx, None, None);
     }
 
-    /// Handles a peer that is alive with a cluster key that this board lacks.
-    pub(super) fn lock_out(&mut self, cx: &mut Context) {
-        self.has_seen_foreign_key = true;
-        // If this board took the mark by itself, it was up to date, and the other key is older.
-        let may_be_behind = self
-            .stored
-            .mark
-            .is_none_or(|it| it.cause == MarkCause::Owner);
-        self.stored.set_locked_out(cx, may_be_behind);
-        self.start_waiting(cx);
-    }
-
-    /// Fails on a board that may be revoked, since its writes would never reach the ring, and
-    /// the rights that it knows may have ended.
-    pub(super) fn check_not_locked_out(&self) -> Result<(), CallError> {
-        match self.stored.is_locked_out {
-            false => Ok(()),
-            true => Err(CallError::unavailable(
-                "another board has a newer cluster key, and may have revoked this one; use that \
-                 board. If it is gone for good, restart this one and run `roundel nodes \
-                 --carry-on`",
-            )),
-        }
-    }
-
     /// Gives the waiting board the mark, on the owner's word.
     pub(super) fn carry_on(&mut self, cx: &mut Context) -> Result<(), CallError> {
         self.advance(cx);
-        if self.has_seen_foreign_key {
-            self.check_not_locked_out()?;
-        }
-        let was_locked_out = self.stored.is_locked_out;
-        if was_locked_out && cx.now.time.since(cx.started) < SEARCH_TIME {
-            return Err(CallError::unavailable(
-                "this board may be revoked, and is still looking for its ring; try again in half \
-                 a minute",
-            ));
-        }
-        self.stored.set_locked_out(cx, false);
         match (cx.pair.state, cx.pair.lone) {
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {
                 self.take_mark(cx, it.absent, MarkCause::Owner);
@@ -217,12 +177,6 @@ impl Pair {
                 cx.send(&it.survivor, &Message::Integrity(IntegrityMessage::CarryOn));
             }
             (PairState::Marked(_), _) => {}
-            _ if was_locked_out && (self.peer.is_none() || !cx.files.is_raised) => {
-                return Err(CallError::unavailable(
-                    "this board is unlocked, but too few boards are online for backups; remove \
-                     those that are gone with `roundel nodes --forget NAME`",
-                ));
-            }
             _ => return Err(CallError::unavailable(self.obstacle(cx))),
         }
         Ok(())
@@ -266,9 +220,6 @@ impl Pair {
         );
         let mut written = cx.pair.written_without;
         if former != peer {
-            if former.is_some() {
-                self.stored.set_locked_out(cx, false);
-            }
             self.start_waiting(cx);
             (self.sync, self.watch) = (None, watch::Watch::new(cx.now.time));
             // A board that has removed its peer writes without it from then on.

@@ -89,7 +89,6 @@ impl Pair {
     /// Handles a new link or member. The link before it may have lost a status.
     pub(in crate::board) fn on_reachable(&mut self, cx: &mut Context, id: &Id) {
         if cx.is_linked(id) {
-            self.stored.set_locked_out(cx, false);
             self.watch.ask_again();
         }
         self.advance(cx);
@@ -214,7 +213,6 @@ impl Pair {
     /// Returns the counter by which an overview reports the state.
     pub(in crate::board) fn counter(&self, cx: &Context) -> Option<(&'static str, u64)> {
         Some(match cx.pair.state {
-            _ if self.stored.is_locked_out => (pair::COUNTER_LOCKED_OUT, 1),
             PairState::Ordinary if self.is_paired && !self.watch.can_judge() => {
                 (pair::COUNTER_ROUTER_MISSES, self.watch.misses)
             }
@@ -249,8 +247,7 @@ impl Pair {
             )
         });
         let elected = cx.pair.lone.map(|it| it.survivor).or(best.map(|it| it.id));
-        // A revoked board would take uploads that never reach the ring.
-        if self.stored.is_locked_out || elected.is_some_and(|it| it != cx.me) {
+        if elected.is_some_and(|it| it != cx.me) {
             return Front::Other;
         }
         let has_majority = cx.storage_members().count() > 2 * cx.offline_storage_peers().len();

@@ -11,7 +11,7 @@ use crate::board::context::{Context, Notice, StorePurpose};
 use crate::roster::Roster;
 use crate::session::VERSION_FLOORS;
 use roundel_base::id::Id;
-use roundel_base::pair::{META_LOCKED_OUT, META_MARK, META_WRITTEN, MarkCause};
+use roundel_base::pair::{META_MARK, META_WRITTEN, MarkCause};
 use roundel_base::store::{Batch, Change, StoreId};
 use roundel_base::time::Time;
 
@@ -39,8 +39,6 @@ enum Progress {
 pub(super) struct Stored {
     pub(super) mark: Option<Mark>,
     pub(super) may_be_on_disk: bool,
-    /// The peer was seen with a cluster key that this board lacks, so it may have revoked this one.
-    pub(super) is_locked_out: bool,
     progress: Progress,
 }
 
@@ -65,12 +63,6 @@ impl Stored {
         self.store(cx);
     }
 
-    pub(super) fn set_locked_out(&mut self, cx: &mut Context, is_locked_out: bool) {
-        if std::mem::replace(&mut self.is_locked_out, is_locked_out) != is_locked_out {
-            self.store(cx);
-        }
-    }
-
     pub(super) fn retry(&mut self, cx: &mut Context) {
         if matches!(self.progress, Progress::Failed(at) if at <= cx.now.time) {
             self.store(cx);
@@ -80,12 +72,8 @@ impl Stored {
     fn store(&mut self, cx: &mut Context) {
         let value = self.mark.and_then(|it| postcard::to_allocvec(&it).ok());
         let (name, value) = (META_MARK, value.map(Bytes::from));
-        let locked_out = Change::Meta {
-            name: META_LOCKED_OUT,
-            value: self.is_locked_out.then_some(Bytes::from_static(&[1])),
-        };
         let batch = Batch {
-            changes: vec![Change::Meta { name, value }, cx.written_meta(), locked_out],
+            changes: vec![Change::Meta { name, value }, cx.written_meta()],
             ..Batch::default()
         };
         self.progress = Progress::Storing(cx.store(batch, StorePurpose::Pair));
@@ -105,7 +93,6 @@ impl Pair {
             .get(META_MARK)
             .and_then(|it| postcard::from_bytes(it).ok());
         self.stored.may_be_on_disk = self.stored.mark.is_some();
-        self.stored.is_locked_out = metas.contains_key(META_LOCKED_OUT);
         let written = metas
             .get(META_WRITTEN)
             .and_then(|it| it[..].try_into().ok());

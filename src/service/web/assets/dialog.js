@@ -84,10 +84,18 @@ function open(id, title, word, work) {
  * @param {string[]} texts
  * @param {string} word
  * @param {() => unknown} work
+ * @param {import('./dom.js').Action} [other] A further answer, which may ask a question of its own.
  */
-export function ask(title, texts, word, work) {
+export function ask(title, texts, word, work, other) {
   byId('sure-texts').replaceChildren(...texts.map((text) => make('p', {}, text)));
   for (const id of OTHER_ANSWERS) byId(id).hidden = true;
+  if (other) {
+    report(OTHER_ANSWERS[0], other[0]);
+    byId(OTHER_ANSWERS[0]).onclick = () => {
+      dialogOf('sure').close();
+      other[1]();
+    };
+  }
   open('sure', title, word, work);
   byId('sure-cancel').focus();
 }

@@ -5,6 +5,7 @@ import { call, poll } from './wire.js';
 import { called, many } from './word.js';
 import { ask, choose } from './dialog.js';
 import * as owner from './owner.js';
+import * as revocation from './revocation.js';
 import * as ring from './ring.js';
 
 /** Boards that ask are looked for this often while the page is in view. */
@@ -30,7 +31,7 @@ export async function look() {
   const [next, network] = await Promise.all([
     (owner.rules() || owner.current().access === 'provisional') && poll('get_key_state'), isAlone && poll('get_network_state')]);
   state = next === null ? state : next || null;
-  near = network ? others(network.clusters) : [];
+  near = network ? others(network.clusters).filter((board) => !state?.revoked.includes(board.hash)) : [];
   changed();
 }
 
@@ -85,10 +86,10 @@ export function findings(node) {
       `http://${addr.includes(':') ? `[${addr}]` : addr}:${port}/presentation`)])]);
   } else if (session.access === 'provisional') {
     // A process on the board needs no password. Everyone else is guided by the set-up.
-    rows.push(['warn', 'This ring trusts everyone on this LAN until you confirm it.',
+    rows.push(['warn', 'This ring trusts everyone on this network until you confirm it.',
       ...(owner.rules() && !session.claimed && state ? [['Confirm this ring', confirm]] : [])]);
   }
-  if (session.access === 'keyed' && near.length && asking.length === 0) {
+  if (session.access === 'keyed' && near.length && node.activity !== 'out' && asking.length === 0) {
     rows.push(['warn', 'This board is alone and has its own cluster key. Boards of another ring on this LAN: '
       + `${near.slice(0, 3).map(called).join(', ')}.`, ['Join them', join]]);
   }
@@ -101,16 +102,15 @@ export function findings(node) {
     rows.push(['warn', `${many(asking.length, 'board')} are waiting.`, ['Accept all', () => acceptAll(asking)]]);
   }
   if (!state?.code?.attempts) code = null;
-  if (session.private && asking.length) {
-    rows.push(['warn', code ? `Join code ${code}: on the new board, run \`roundel key enter ${code}\`. It is valid `
-      + 'for ten minutes, five attempts and one board.' : 'You can also admit a board with a join code.',
-    ['Make a join code', makeCode]]);
+  if (session.private && asking.length && code) {
+    rows.push(['warn', `Join code ${code}: on the new board, run \`roundel key enter ${code}\`. It is valid `
+      + 'for ten minutes, five attempts and one board.']);
   }
   return rows.map(([tone, text, ...actions]) => ({ tone, text, actions }));
 }
 
 /** Asks before a change of the ring's keys, and shows its effect at once. */
-const decide = (title, texts, word, work) => ask(title, texts, word, () => work().then(owner.look).then(look));
+const decide = (title, texts, word, work, other) => ask(title, texts, word, () => work().then(owner.look).then(look), other);
 
 export function confirm() {
   const { fingerprint, members } = state ?? { members: 1 };
@@ -126,9 +126,10 @@ export function confirm() {
 
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
-    `Its id is ${grouped(board.id)}; its console and its own page show the same. It gets the `
-      + 'cluster key and the same rights as the other boards.',
-  ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }));
+    `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
+      + 'the same rights as the other boards.',
+  ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
+  owner.current().private && ['Make a join code', makeCode]);
 }
 
 /** Asks whether a new board replaces the one that is offline. */
@@ -144,7 +145,7 @@ async function offerRemoval() {
 function acceptAll(boards) {
   decide(`Let ${many(boards.length, 'board')} in?`, [
     ...boards.map((board) => `${called({ name: board.name, hash: board.id })}, whose id starts with ${grouped(board.id.slice(0, 8))}`),
-    'Each gets the cluster key and the same rights as the other boards.',
+    'Each gets the same rights as the other boards.',
   ], 'Accept', () => Promise.all(boards.map((board) => call('accept_node', { node: board.id }))));
 }
 
@@ -172,12 +173,13 @@ export function forget(board) {
   decide(`Remove ${called(board)}?`, [
     'Make sure that it is powered off. Its replicas are restored once there are enough boards. If you plug it in '
       + 'again, it joins as a new board.',
+    'Was it lost or stolen? Then say so below, so that it cannot join again.',
     'Keep its disk until this page shows no problems and you have checked your newest files. What it stored alone is '
       + 'only there, and for a while in an off-site copy or its old files.',
   ], 'Remove', async () => {
     await call('remove_node', { node: board.hash });
     removed.add(board.hash);
-  });
+  }, ['It was lost or stolen…', () => revocation.revoke(board)]);
 }
 
 function makeCode() {

@@ -14,6 +14,7 @@ import * as file from './file.js';
 import * as health from './health.js';
 import * as image from './image.js';
 import * as key from './key.js';
+import * as revocation from './revocation.js';
 import * as lookup from './lookup.js';
 import * as message from './message.js';
 import * as notify from './notify.js';
@@ -83,6 +84,7 @@ if (!owner.isLocked) {
   ring.start(choose);
   privacy.start(owner.look);
   key.start(showAll);
+  revocation.start();
   check.start();
   space.start(showAll);
   notify.start(summary.show);

@@ -10,6 +10,7 @@ import * as key from './key.js';
 import * as machine from './machine.js';
 import * as owner from './owner.js';
 import * as retention from './retention.js';
+import * as revocation from './revocation.js';
 import * as router from './router.js';
 import * as space from './space.js';
 
@@ -65,7 +66,8 @@ const NEW_BOARD = 'Write the roundel image to an SD card, put it into a Raspberr
 /** @type {Action} */
 const ADD_BOARD = ['Add a board', () => reveal('Add a board', ['If the old board still works, plug it in again.', NEW_BOARD])];
 /** @type {Action} */
-const LARGER_DISK = ['Use a larger disk', () => ask('Use a larger disk', ['Plug it into the board that is full, beside the old one. Then choose Erase and use for the new disk, and the files move to it.'],
+const LARGER_DISK = ['Use a larger disk', () => ask('Use a larger disk', ['With up to three boards, each holds all your files, so each needs the room. Begin with the board that has the least free.',
+  'Plug the new disk in beside the old one. Then choose Erase and use for the new disk, and the files move to it.'],
   'Show boards', () => router.go('boards'))];
 
 /** @type {(alert: Alert) => Action} */
@@ -87,10 +89,12 @@ const REMEDIES = {
   ring_address: () => [['Confirm or change the address…', failover.change]],
   network: () => [],
   board_replaced: remove,
+  board_revoked: () => revocation.RESETS,
   board_waiting: () => [],
   board_awaited: remove,
   ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],
   update_failed: () => [show('boards'), dismiss('update')],
+  disk_failed: ({ node, subject }) => [...node ? [/** @type {Action} */ (['Fix the disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true })])] : [], show('boards')],
   disk_full: makeRoom,
   room_low: makeRoom,
   ring_full: makeRoom,

@@ -1,7 +1,14 @@
-//! A revoked board locks itself out, and one that has only missed a rotation does not.
+//! A revoked board is out, and one that has only missed a rotation is not.
 
-use super::scenario::{assert_serves, forget, with_file};
+use super::scenario::{assert_serves, with_file};
 use super::*;
+
+fn start_new_ring(home: &mut Home) {
+    let call = CheckCall::Key(roundel_base::activity::KeyCall::StartNewRing);
+    home.world.request(1, Call::Check(call)).unwrap();
+    home.wait(30);
+    assert_serves(home, 1);
+}
 
 #[test]
 fn revoked_board_takes_neither_the_mark_nor_the_address() {
@@ -28,12 +35,8 @@ fn revoked_board_takes_neither_the_mark_nor_the_address() {
     assert!(home.put(1, "stranded", 3).is_err());
     assert!(home.world.put(1, "key", "stranded").is_err());
     assert!(home.world.remove(1, "key").is_err());
-    assert!(home.carry_on(1));
-    home.world.put(1, "key", "value").unwrap();
-    assert_serves(&mut home, 1);
-    home.world.start(0);
-    home.wait(60);
-    assert!(home.put(1, "stranded", 3).is_err());
+    assert!(!home.carry_on(1));
+    start_new_ring(&mut home);
 }
 
 #[test]
@@ -77,7 +80,7 @@ fn board_that_missed_two_rotations_never_locks_its_peer_out() {
     world.start(1);
     for _ in 0..50_000 {
         world.run_for(SECOND / 10_000);
-        world.board(0).pair.check_not_locked_out().unwrap();
+        assert!(!world.board(0).is_out());
     }
     assert!(world.is_converged(&[0, 1]));
 }
@@ -97,10 +100,7 @@ fn revoked_board_of_three_serves_no_files_and_removes_no_board() {
     home.world.start(1);
     home.wait(30);
     assert!(home.get(1, "old").is_err() && !home.carry_on(1));
-    forget(&mut home, 1, 0);
-    forget(&mut home, 1, 2);
-    home.wait(30);
-    assert_serves(&mut home, 1);
+    start_new_ring(&mut home);
 }
 
 #[test]

@@ -1,0 +1,115 @@
+//! What a board does now, and the boards that its ring has excluded.
+//!
+//! The layers share these values, but they are not part of the stable interface.
+//! `proto/board/activity` computes them.
+
+use crate::call::Overview;
+use crate::endpoint::Name;
+use crate::id::Id;
+
+/// The counter in which an overview carries the [`Activity`], unless the board serves.
+const COUNTER: &str = "activity";
+/// The counter of the known boards that are running, but are refused or have another cluster key.
+pub const COUNTER_BOARDS_EXCLUDED: &str = "boards_excluded";
+
+/// What a board does now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// It serves keys and files.
+    Serves,
+    /// It cannot serve all of them, or not as a part of the ring that it has found.
+    Waits(Wait),
+    /// A member has proved that the ring has revoked it.
+    Out,
+}
+
+/// What a board waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// Its store, or a ring to be in.
+    Ring,
+    /// The owner's acceptance, because it was removed and has missed a new cluster key.
+    Acceptance,
+    /// Any board that has all the data.
+    Data,
+    /// The decision, within seconds, whether one board of two carries on alone.
+    Decision,
+    /// The other board of two, or the owner's word to carry on without it.
+    Peer,
+    /// The comparison of the files that two boards have each written alone.
+    Comparison,
+    /// Enough online boards to list the files.
+    Quorum,
+}
+
+/// Each activity with its name in the API. The index is the value of [`COUNTER`].
+const ALL: [(Activity, &str); 9] = [
+    (Activity::Serves, "serves"),
+    (Activity::Out, "out"),
+    (Activity::Waits(Wait::Ring), "waits_for_ring"),
+    (Activity::Waits(Wait::Acceptance), "waits_for_acceptance"),
+    (Activity::Waits(Wait::Data), "waits_for_data"),
+    (Activity::Waits(Wait::Decision), "waits_for_decision"),
+    (Activity::Waits(Wait::Peer), "waits_for_peer"),
+    (Activity::Waits(Wait::Comparison), "waits_for_comparison"),
+    (Activity::Waits(Wait::Quorum), "waits_for_quorum"),
+];
+
+impl Activity {
+    /// Returns the activity that an overview reports.
+    pub fn of(overview: &Overview) -> Self {
+        let counter = overview.counters.iter().find(|(name, _)| *name == COUNTER);
+        let known = counter.and_then(|(_, index)| ALL.get(*index as usize));
+        known.map_or(Activity::Serves, |(activity, _)| *activity)
+    }
+
+    /// Returns the counter that [`Activity::of`] reads.
+    pub fn counter(self) -> Option<(&'static str, u64)> {
+        (self != Activity::Serves).then(|| (COUNTER, self.index() as u64))
+    }
+
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        ALL[self.index()].1
+    }
+
+    fn index(self) -> usize {
+        let index = ALL.iter().position(|(activity, _)| *activity == self);
+        index.expect("every activity is listed")
+    }
+}
+
+/// The reason why a board of this ring takes no part in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exclusion {
+    /// It has left or was removed.
+    Removed,
+    /// It is never admitted again.
+    Revoked,
+    /// It is a member, but has another cluster key.
+    OtherKey,
+}
+
+/// A board that takes no part in its ring.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExcludedBoard {
+    /// The board's id.
+    pub id: Id,
+    /// Its last name in the ring.
+    pub name: Option<Name>,
+    /// The reason.
+    pub exclusion: Exclusion,
+    /// It keeps trying to connect. That is not authenticated.
+    pub is_running: bool,
+}
+
+/// The calls about cluster keys for which the released `Call` has no variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyCall {
+    /// Rotates the cluster key, and ends all earlier ones at once.
+    RotateNow,
+    /// Makes a board that is out a ring of its own.
+    StartNewRing,
+    /// Lists the [`ExcludedBoard`]s.
+    Excluded,
+}

@@ -1,0 +1,231 @@
+//! A revoked board must stop taking backups that its ring never gets. But a board that merely sees
+//! an unknown cluster key cannot tell a revocation from a missed rotation, or from a forgery.
+//!
+//! So a ring answers the hello of a former board with a signed [`Refusal`]. The board believes that
+//! of a member that it has not revoked itself:
+//!
+//! ```text
+//! serves ──"not admitted"──▶ waits ──the owner accepts it──▶ gets the key, and rejoins
+//!    ╰─────"revoked"───────▶ out ───the owner resets it────▶ a new identity and key
+//!                             ╰─────the signer turns out to be revoked──▶ serves
+//! ```
+//!
+//! Only *out* is stored. Such a board sends no datagram and no key, and none of its links comes up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::context::StorePurpose;
+use super::{Board, Timer};
+use crate::session::refusal::Refusal;
+use roundel_base::activity::{ExcludedBoard, Exclusion};
+use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::id::Id;
+use roundel_base::pair::META_LOCKED_OUT;
+use roundel_base::rng::RngExt;
+use roundel_base::store::{Batch, Change};
+use roundel_base::table::Table;
+use roundel_base::time::Time;
+use roundel_wire::peer::{Hello, PairingState};
+
+/// A board that has only missed a rotation has its link by then.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
+/// The time for the reply to reach the owner, before the board restarts with a new identity.
+const RESET_DELAY: Duration = Duration::from_millis(500);
+
+/// The first and the latest of a board's hellos since its last link.
+#[derive(Clone, Copy, Debug)]
+struct Attempts {
+    first: Time,
+    last: Time,
+}
+
+/// What this board knows of its own exclusion, and of boards that fail to connect.
+#[derive(Debug, Default)]
+pub(super) struct Exclusions {
+    /// The board that has signed this one's revocation.
+    revoked_by: Option<Id>,
+    /// The member that has last refused to admit this board, and when.
+    refused_by: Option<(Id, Time)>,
+    /// Only for reports. The roster and the revoked boards bound it.
+    attempts: Table<Id, Attempts>,
+}
+
+impl Board {
+    /// Restores the revocation. The lock of an older release names no signer, and is dropped.
+    pub(super) fn open_exclusions(&mut self, metas: &BTreeMap<String, Bytes>) {
+        let stored = metas.get(META_LOCKED_OUT);
+        match stored.map(|bytes| postcard::from_bytes::<(Id, Id)>(bytes)) {
+            Some(Ok((board, signer))) if board == self.cx.me => {
+                self.exclusions.revoked_by = Some(signer);
+            }
+            Some(other) => {
+                self.member.membership.wants_own_ring = other.is_ok() && self.keys.is_confirmed();
+                self.store_revocation(None);
+            }
+            None => {}
+        }
+    }
+
+    /// Returns the signer of this board's revocation, while that counts.
+    pub(super) fn revoked_by(&self) -> Option<Id> {
+        (self.exclusions.revoked_by).filter(|signer| !self.keys.is_revoked(signer))
+    }
+
+    pub(super) fn is_out(&self) -> bool {
+        self.revoked_by().is_some()
+    }
+
+    pub(super) fn awaits_acceptance(&self) -> bool {
+        self.exclusions.refused_by.is_some_and(|(member, at)| {
+            let is_cut_off = self.cx.is_member(&member) && self.cx.linked.is_empty();
+            is_cut_off && self.is_recent(at) && !self.asks_to_join()
+        })
+    }
+
+    /// Returns whether another board is or was a member of this ring.
+    pub(super) fn knows_board(&self, id: &Id) -> bool {
+        *id != self.cx.me && (self.cx.roster_entry(id).is_some() || self.keys.is_revoked(id))
+    }
+
+    /// Returns whether a hello comes from a former member that still has a key of its own.
+    pub(super) fn is_returning(&self, hello: &Hello) -> bool {
+        matches!(hello.door, PairingState::Closed | PairingState::Shut)
+            && self.knows_board(&hello.contact.id)
+            && (hello.cluster.as_ref()).is_none_or(|ring| self.cx.is_own_ring(&ring.id))
+    }
+
+    /// A board that is limited to an old protocol behaves like that release.
+    fn has_refusals(&self) -> bool {
+        self.cx
+            .protocols
+            .contains(&crate::session::VERSION_INTEGRITY)
+    }
+
+    /// Returns what a board that is not admitted is told.
+    pub(super) fn refusal_for(&self, id: &Id) -> Option<Refusal> {
+        (self.knows_board(id) && self.has_refusals()).then(|| match self.keys.is_revoked(id) {
+            true => Refusal::Revoked,
+            false => Refusal::NotAdmitted,
+        })
+    }
+
+    /// Returns whether a board's refusals count. To remove all members does not silence them.
+    pub(super) fn believes(&self, signer: &Id) -> bool {
+        let is_member = self.cx.is_member(signer) || self.cx.is_alone();
+        is_member
+            && self.has_refusals()
+            && self.knows_board(signer)
+            && !self.keys.is_revoked(signer)
+    }
+
+    /// Handles a refusal whose signature is verified.
+    pub(super) fn handle_refusal(&mut self, signer: Id, refusal: Refusal) {
+        match refusal {
+            Refusal::NotAdmitted => self.exclusions.refused_by = Some((signer, self.cx.now.time)),
+            Refusal::Revoked if self.is_out() => {}
+            Refusal::Revoked => {
+                tracing::warn!(by = %signer.short(), "this board was revoked, and serves nothing");
+                self.store_revocation(Some(signer));
+                self.links.drop_links(&mut self.cx);
+                self.pair.start_waiting(&mut self.cx);
+            }
+        }
+    }
+
+    fn store_revocation(&mut self, signer: Option<Id>) {
+        self.exclusions.revoked_by = signer;
+        let value = signer.and_then(|signer| postcard::to_allocvec(&(self.cx.me, signer)).ok());
+        let (name, value) = (META_LOCKED_OUT, value.map(Bytes::from));
+        let batch = Batch {
+            changes: vec![Change::Meta { name, value }],
+            ..Batch::default()
+        };
+        self.cx.store(batch, StorePurpose::Identity(None));
+    }
+
+    /// Records the hello of a known board that is revoked or has another cluster key.
+    pub(super) fn note_attempt(&mut self, hello: &Hello) {
+        let (id, now) = (hello.contact.id, self.cx.now.time);
+        let has_key = hello.kids.contains(&self.keys.keyring().current.kid().0);
+        if self.knows_board(&id) && (!has_key || self.keys.is_revoked(&id)) {
+            let first = self.recent_attempts(&id).map_or(now, |it| it.first);
+            self.exclusions
+                .attempts
+                .insert(id, Attempts { first, last: now });
+        }
+    }
+
+    /// Handles a link that is up, which ends every report about its two boards.
+    pub(super) fn clear_exclusions(&mut self, peer: &Id) {
+        self.exclusions.attempts.remove(peer);
+        self.exclusions.refused_by = None;
+        if self.exclusions.revoked_by.is_some() {
+            self.store_revocation(None);
+        }
+    }
+
+    fn recent_attempts(&self, id: &Id) -> Option<&Attempts> {
+        (self.exclusions.attempts.get(id)).filter(|it| self.is_recent(it.last))
+    }
+
+    fn is_running_outside(&self, id: &Id) -> bool {
+        let attempts = self.recent_attempts(id);
+        attempts.is_some_and(|it| it.last.since(it.first) >= REPORT_DELAY) && !self.cx.is_online(id)
+    }
+
+    /// Returns the number of known boards that keep failing to connect.
+    pub(super) fn running_outside_count(&self) -> usize {
+        let boards = self.exclusions.attempts.keys();
+        boards.filter(|id| self.is_running_outside(id)).count()
+    }
+
+    /// Lists the former members, and the members with another cluster key.
+    pub(super) fn excluded_boards(&self) -> Vec<ExcludedBoard> {
+        let entries = self.cx.roster.iter().flat_map(|it| it.state().entries);
+        let ids = entries
+            .map(|entry| entry.id)
+            .chain(self.keys.revoked().copied());
+        let describe = |id: Id| {
+            let is_running = self.is_running_outside(&id);
+            let exclusion = match self.cx.is_member(&id) {
+                _ if self.keys.is_revoked(&id) => Exclusion::Revoked,
+                false => Exclusion::Removed,
+                true => is_running.then_some(Exclusion::OtherKey)?,
+            };
+            let name = self.cx.roster_contact(&id).map(|it| it.name.clone());
+            Some(ExcludedBoard {
+                id,
+                name,
+                exclusion,
+                is_running,
+            })
+        };
+        let others = BTreeSet::from_iter(ids.filter(|id| *id != self.cx.me));
+        others.into_iter().filter_map(describe).collect()
+    }
+
+    /// Gives a board that is out a new cluster key, and then a new identity. With the old key it
+    /// could join a member that has missed the revocation.
+    pub(super) fn reset(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+        if !self.is_out() {
+            return Err(CallError::unavailable(
+                "only a revoked board can be reset; name that board with --node",
+            ));
+        }
+        self.keys.start_afresh(self.cx.rng.random());
+        self.keys.sign(self.signer.as_ref());
+        self.answer_when_stored(call);
+        self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset);
+        Ok(None)
+    }
+
+    pub(super) fn on_reset_timer(&mut self) {
+        match self.is_keyring_settled() && self.key_store.problem().is_none() {
+            true => self.yield_identity(self.cx.settings.endpoint),
+            false => self.cx.rearm(self.cx.now.time + RESET_DELAY, Timer::Reset),
+        }
+    }
+}

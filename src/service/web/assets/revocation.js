@@ -1,0 +1,65 @@
+// Shuts out a stolen board or a leaked key, and resets a revoked board.
+
+import { call, poll } from './wire.js';
+import { called, make } from './word.js';
+import { button, byId, render } from './dom.js';
+import { ask, edit, reveal } from './dialog.js';
+import * as owner from './owner.js';
+import * as router from './router.js';
+
+/** @typedef {{hash: string, name: ?string}} Board */
+
+const REFRESH_MS = 4000;
+const NEW_CERTIFICATE = 'Your browser may then ask you to accept a new certificate and to log in again.';
+
+export function start() {
+  byId('key-replace').onclick = replaceKey;
+  setInterval(() => router.isShown('boards') && load(), REFRESH_MS);
+}
+
+async function load() {
+  /** @type {{id: string, name: ?string, state: string}[]} */
+  const nodes = (owner.rules() && (await poll('_get_former_nodes'))?.nodes) || [];
+  byId('former').hidden = nodes.length === 0;
+  render(byId('former-list'), nodes, () => nodes.map(({ id: hash, name, state }) => make('div', { class: 'head' },
+    make('p', {}, `${called({ hash, name })} (${hash.slice(0, 8)}): ${state}`),
+    state === 'revoked' ? null : button('Revoke…', () => revoke({ hash, name }), null, `Revoke ${called({ hash, name })}`))));
+}
+
+/** @param {Board} board */
+export function revoke(board) {
+  ask(`Revoke ${called(board)}?`, [
+    `Do this if the board with the id ${board.hash.slice(0, 8)} was lost or stolen. It can no longer join, and the other boards get a new cluster key.`,
+    `Backups go on. Tokens, share links and a downloaded cluster key stop working. ${NEW_CERTIFICATE}`,
+  ], 'Revoke', async () => {
+    await call('revoke_node', { node: board.hash });
+    load();
+    reveal(`${called(board)} is revoked`, [
+      'Whoever has that board can read the files on it. The backups of your computers stay encrypted.',
+      'Change your password, set up each computer\'s backup again, and replace the other keys under Access. Pair each site again.']);
+  });
+}
+
+function replaceKey() {
+  edit({
+    title: 'Replace the cluster key',
+    word: 'Replace',
+    fields: [{ name: 'end', label: 'The old key, its tokens and share links', value: 'now',
+      options: [['now', 'Stop working now, because one has leaked'], ['later', 'Can read and write for one more day']] }],
+    async submit({ end }) {
+      await call('rotate_key', { now: end === 'now' });
+      reveal('The cluster key is replaced', ['Download it again, and give your programs new tokens.',
+        'After a leak, change your password. Check that all boards, S3 keys, webhooks and automations are yours.', NEW_CERTIFICATE]);
+    },
+  });
+}
+
+/** @type {import('./dom.js').Action[]} The buttons of a revoked board. */
+export const RESETS = [
+  ['Ask to join again…', () => ask('Ask to join again?', [
+    'This board gets a new id and keeps its data. Then choose Accept on the page of another board. Until you do, anyone on this network can read and change its files.',
+    'If somebody else has had this board, write its SD card anew instead.'], 'Ask', () => call('ask_to_join', {}))],
+  ['Start a new ring…', () => ask('Start a new ring?', [
+    'Do this only if the other boards are gone, or if you take this one to another network. It keeps its data, which may be out of date.', NEW_CERTIFICATE,
+  ], 'Start', () => call('_start_new_ring', {}))],
+];

@@ -1,0 +1,78 @@
+//! A leaked key after a rotation, and curl's login probe, with the command line and curl.
+
+use std::process::Command;
+
+use crate::ROUNDEL;
+
+const START: &str = r#"
+    ip link set lo up; export ROUNDEL_NODE=127.0.0.1:38400 HOME=$PWD
+    roundel() { "$ROUNDEL" "$@"; }
+    code() { curl -s -o body -w '%{http_code}' "$@"; }
+    "$ROUNDEL" run --data data --port 38400 >log 2>&1 &
+    curl -fs --retry 60 --retry-delay 1 --retry-all-errors $ROUNDEL_NODE/healthz
+    echo old | roundel cp - ring:box/a
+"#;
+
+#[track_caller]
+fn run(script: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let output = Command::new("unshare")
+        .args([
+            "-npf",
+            "--mount-proc",
+            "--kill-child",
+            "sh",
+            "-exc",
+            &[START, script].concat(),
+        ])
+        .current_dir(&directory)
+        .env("ROUNDEL", ROUNDEL)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+#[test]
+fn replaced_key_and_its_tokens_only_read_and_write_until_their_day_is_ended() {
+    run(r#"
+        roundel key confirm; roundel key export old.key --data data
+        token=$(roundel key token --name leaked --scope admin --expires never)
+        rpc() { code -H "Authorization: Bearer $token" --json "$1" $ROUNDEL_NODE/rpc; }
+        call() { echo '{"jsonrpc":"2.0","id":1,"method":"'$1'"}'; }
+        rpc "[$(call rotate_key),$(call export_key)]"; grep '"previous".*replaced key' body
+        roundel key rotate
+        for old in '--key old.key' "--token $token"; do
+            roundel put lamp 1 $old; roundel cp ring:box/a - $old | grep old
+            for method in export_key create_token make_s3_key make_join_code set_method; do
+                roundel call $method $old 2>&1 | grep 'replaced key'
+            done
+        done
+        roundel status | grep 'token leaked is in use'
+        share() { roundel call share_object '{"bucket":"box","key":"a","expires_s":0}' "$@"; }
+        test "$(share --key old.key)" != "$(share)"
+        roundel key rotate --now
+        test "$(rpc "$(call echo)")" = 401; roundel get lamp --key old.key && exit 1
+        roundel status | grep 'token leaked is refused'
+        roundel key token --remove leaked; roundel status | grep 'Problems *none'"#);
+}
+
+#[test]
+fn login_probe_replaces_no_file() {
+    run(r#"
+        head -c 2M /dev/zero >new; : >empty
+        for url in $ROUNDEL_NODE/dav/box/a $ROUNDEL_NODE/files/box/a; do
+            echo old | curl -fsT - $url
+            for scheme in --digest --ntlm; do
+                curl -fs $scheme -u a:b -m 1 --limit-rate 9k -T new $url && exit 1
+                test "$(curl -s $url)" = old
+            done
+            curl -fs --digest -u a:b -T new $url; curl -s $url | cmp - new
+            test "$(code -T empty $url)" = 401; grep anyauth body
+            curl -fs --anyauth -u any:any -T empty $url; curl -fs $url | cmp - empty
+        done
+        curl -fsT empty $ROUNDEL_NODE/files/new/a"#);
+}

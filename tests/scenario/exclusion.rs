@@ -1,0 +1,219 @@
+//! Former boards that return, and changes of the cluster key that a power cut interrupts.
+
+use std::time::Duration;
+
+use roundel_base::activity::{Activity, Exclusion, KeyCall, Wait};
+use roundel_base::call::{Call, Reply};
+use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::pair::META_LOCKED_OUT;
+use roundel_security::key::ClusterKey;
+
+use crate::SECOND;
+use crate::driver::World;
+use crate::joining::waiting;
+use crate::key::{current_kid, is_one_ring, rotate};
+
+/// Returns a confirmed ring that has the key `k`.
+fn ring(count: usize) -> World {
+    let mut world = World::new(count);
+    world.start_all();
+    world.converge(&Vec::from_iter(0..count), SECOND * 30);
+    world.key = None;
+    world.put(0, "k", "v").unwrap();
+    world.run_for(SECOND * 15);
+    world
+}
+
+/// Lets discovery search twice.
+pub fn discover(world: &mut World) {
+    for _ in 0..2 {
+        (0..world.nodes.len()).for_each(|at| world.announce(at));
+        world.run_for(SECOND * 15);
+    }
+}
+
+fn restart(world: &mut World, at: usize) {
+    world.kill(at);
+    world.start(at);
+}
+
+fn forget(world: &mut World, at: usize, board: usize) {
+    world.run_for(SECOND * 20);
+    let id = world.nodes[board].id;
+    world.request(at, Call::Forget { id }).unwrap();
+}
+
+fn accept(world: &mut World, board: usize) {
+    let id = world.nodes[board].id;
+    assert_eq!(waiting(world, 0), [id]);
+    world.request(0, Call::Accept { id }).unwrap();
+    discover(world);
+    assert!(is_one_ring(world, &Vec::from_iter(0..world.nodes.len())));
+}
+
+/// Returns the state of each excluded board, and whether it is running.
+fn excluded(world: &mut World, at: usize) -> Vec<(Exclusion, bool)> {
+    let reply = world.request(at, Call::Check(CheckCall::Key(KeyCall::Excluded)));
+    let Ok(Reply::Check(CheckReply::Excluded(boards))) = reply else {
+        panic!("{reply:?}");
+    };
+    assert!(boards.iter().all(|board| board.name.is_some()));
+    Vec::from_iter(boards.iter().map(|it| (it.exclusion, it.is_running)))
+}
+
+#[test]
+fn removed_board_is_revoked_and_stays_out_although_it_has_removed_its_ring() {
+    let mut world = ring(2);
+    world.partition(&[&[0], &[1]]);
+    forget(&mut world, 0, 1);
+    forget(&mut world, 1, 0);
+    assert_eq!(excluded(&mut world, 0), [(Exclusion::Removed, false)]);
+    rotate(&mut world, 0, Some(1));
+    world.run_for(SECOND * 60);
+    world.heal();
+    discover(&mut world);
+    assert_eq!(excluded(&mut world, 0), [(Exclusion::Revoked, true)]);
+    world.kill(0);
+    restart(&mut world, 1);
+    assert_eq!(world.board(1).activity(), Activity::Out);
+    for call in [
+        Call::Check(CheckCall::CarryOn),
+        Call::Define(vec![]),
+        Call::MakeCode,
+    ] {
+        let error = world.request(1, call).unwrap_err().to_string();
+        assert!(error.contains("was revoked"), "{error}");
+    }
+}
+
+#[test]
+fn revoked_board_that_asks_again_is_accepted_and_brings_no_removed_key_back() {
+    for wait in [Duration::ZERO, SECOND * 700] {
+        let mut world = ring(3);
+        rotate(&mut world, 0, Some(2));
+        world.remove(0, "k").unwrap();
+        discover(&mut world);
+        world.collect_tombstones();
+        restart(&mut world, 2);
+        world.request(2, Call::AskIn).unwrap();
+        world.run_for(wait);
+        discover(&mut world);
+        accept(&mut world, 2);
+        assert_eq!(world.board(2).activity(), Activity::Serves);
+        assert_eq!(world.scan_keys(2), [""; 0]);
+    }
+}
+
+#[test]
+fn board_that_was_removed_during_a_rotation_waits_to_be_accepted() {
+    for (count, rotations) in [(2, 1), (3, 1), (3, 2)] {
+        let mut world = ring(count);
+        world.kill(1);
+        forget(&mut world, 0, 1);
+        for _ in 0..rotations {
+            rotate(&mut world, 0, None);
+        }
+        world.start(1);
+        discover(&mut world);
+        assert_eq!(world.board(1).activity(), Activity::Waits(Wait::Acceptance));
+        assert_ne!(current_kid(&world, 1), current_kid(&world, 0));
+        accept(&mut world, 1);
+    }
+}
+
+#[test]
+fn revocation_by_a_thief_ends_when_the_board_meets_its_ring() {
+    let mut world = ring(3);
+    world.partition(&[&[0], &[1, 2]]);
+    rotate(&mut world, 0, Some(2));
+    rotate(&mut world, 2, Some(1));
+    discover(&mut world);
+    assert_eq!(world.board(1).activity(), Activity::Out);
+    world.heal();
+    discover(&mut world);
+    assert!(is_one_ring(&mut world, &[0, 1]));
+    assert_eq!(world.board(2).activity(), Activity::Out);
+}
+
+#[test]
+fn lock_of_an_older_release_holds_only_with_a_proof() {
+    let mut world = ring(3);
+    rotate(&mut world, 0, Some(2));
+    for at in [1, 2] {
+        world.kill(at);
+        (world.nodes[at].storage.metas).insert(META_LOCKED_OUT, vec![1].into());
+        world.start(at);
+    }
+    discover(&mut world);
+    assert!(!world.nodes[1].storage.metas.contains_key(META_LOCKED_OUT));
+    let activities = [1, 2].map(|at| world.board(at).activity());
+    assert_eq!(activities, [Activity::Serves, Activity::Out]);
+}
+
+#[test]
+fn revocation_is_finished_by_whichever_board_has_stored_it() {
+    for survivor in [0, 1] {
+        let mut world = ring(4);
+        let (stolen, without) = (current_kid(&world, 2), Some(world.nodes[2].id));
+        // The rotation waits for this board.
+        world.kill(3);
+        world.call(0, Call::Rotate { without });
+        world.run_for(SECOND);
+        assert_eq!(current_kid(&world, survivor), stolen);
+        world.kill(1 - survivor);
+        if survivor == 0 {
+            restart(&mut world, 0);
+        }
+        world.run_for(SECOND * 10);
+        assert!(
+            world
+                .board(survivor)
+                .keys()
+                .client_keyring()
+                .find(&stolen)
+                .is_none()
+        );
+    }
+}
+
+#[test]
+fn imported_key_stays_on_its_board_and_is_reported_until_all_have_it() {
+    for epoch in [0, 1, 9] {
+        let (mut world, key) = (ring(2), ClusterKey::new(epoch, [epoch as u8 + 40; 32]));
+        rotate(&mut world, 0, None);
+        let import = |world: &mut World, at: usize| {
+            world.kill(at);
+            let stored = &mut world.nodes[at].storage.keyring;
+            *stored = stored.take().map(|it| it.imported(key.clone()));
+            world.key = Some(key.clone());
+            world.start(at);
+            discover(world);
+        };
+        import(&mut world, 1);
+        assert_eq!(
+            [0, 1].map(|at| current_kid(&world, at) == key.kid()),
+            [false, true]
+        );
+        for at in [0, 1] {
+            assert_eq!(excluded(&mut world, at), [(Exclusion::OtherKey, true)]);
+        }
+        import(&mut world, 0);
+        assert!(is_one_ring(&mut world, &[0, 1]));
+        assert_eq!(excluded(&mut world, 0), []);
+    }
+}
+
+#[test]
+fn urgent_rotation_ends_all_earlier_keys_on_every_board() {
+    let mut world = ring(3);
+    rotate(&mut world, 0, None);
+    world.kill(2);
+    world
+        .request(0, Call::Check(CheckCall::Key(KeyCall::RotateNow)))
+        .unwrap();
+    world.start(2);
+    world.run_for(SECOND * 3);
+    assert!((0..3).all(|at| world.board(at).keys().client_keyring().keys().count() == 1));
+    discover(&mut world);
+    assert!(is_one_ring(&mut world, &[0, 1, 2]));
+}
