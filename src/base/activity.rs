@@ -3,7 +3,6 @@
 //! The layers share these values, but they are not part of the stable interface.
 //! `proto/board/activity` computes them.
 
-use crate::call::Overview;
 use crate::endpoint::Name;
 use crate::id::Id;
 
@@ -56,9 +55,9 @@ const ALL: [(Activity, &str); 9] = [
 ];
 
 impl Activity {
-    /// Returns the activity that an overview reports.
-    pub fn of(overview: &Overview) -> Self {
-        let counter = overview.counters.iter().find(|(name, _)| *name == COUNTER);
+    /// Returns the activity that the counters of an overview report.
+    pub fn of(counters: &[(&str, u64)]) -> Self {
+        let counter = counters.iter().find(|(name, _)| *name == COUNTER);
         let known = counter.and_then(|(_, index)| ALL.get(*index as usize));
         known.map_or(Activity::Serves, |(activity, _)| *activity)
     }

@@ -25,7 +25,7 @@ pub fn log(event: &Event) {
         Event::NodeUp(id) => tracing::info!(node = %id.short(), "board online"),
         Event::ClonedCard { endpoint, yields } => {
             let board = if *yields { "this" } else { "the other" };
-            tracing::info!(%endpoint, "a cloned SD card or a reset; {board} board takes a new identity");
+            tracing::info!(%endpoint, "after a clone or reset, {board} board takes a new identity");
         }
         Event::Conflict { key, kept, lost } if is_strong(key) => {
             tracing::warn!(

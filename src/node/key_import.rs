@@ -14,7 +14,7 @@ use roundel_security::key::ClusterKey;
 
 use super::key_file::read_key;
 
-const PENDING: &str = "cluster.key.new";
+const PENDING: &str = "imported.key";
 
 /// Returns the keyring of a data directory, if it can be read.
 pub fn stored_keyring(data: &Path) -> Option<StoredKeyring> {

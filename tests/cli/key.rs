@@ -56,7 +56,11 @@ fn unknown_board_name_is_rejected() {
         assert_eq!(code(&output), 3);
         let stderr = text(&output.stderr);
         assert!(stderr.contains(lists), "{stderr}");
-        assert_eq!(fake.requests().len(), 1, "nothing was changed");
+        let requests = fake.requests();
+        assert!(
+            requests.iter().all(|it| it.contains("get_")),
+            "{requests:?}"
+        );
     }
 }
 

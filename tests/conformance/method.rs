@@ -194,6 +194,7 @@ async fn state_methods_return_rounds_result_format() {
     own["fingerprint"] = json!("076 673");
     own["problems"] = json!([]);
     own["clock_set"] = json!(true);
+    own["activity"] = json!("serves");
     assert_eq!(served.result("get_node_state", json!({})).await, own);
     let mut node = state.clone();
     for (name, value) in [

@@ -151,7 +151,8 @@ fn read(
                     "from line {} on, the input has no item, so the rest was not read",
                     valid_lines + 1
                 ),
-                "give a file from `roundel backup` or `roundel export`; `roundel cp` stores other files",
+                "give a file from `roundel backup` or `roundel export`; `roundel cp` stores \
+                 other files",
             ));
         }
         let Some(content) = content else {

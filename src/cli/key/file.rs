@@ -142,7 +142,8 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     })?;
     if stored.is_some_and(|it| it.confirmed && it.keyring.current != key) && !args.json {
         note(
-            "this changes only this board; to give a whole ring a new key, use `roundel key rotate`",
+            "this changes only this board; to give a whole ring a new key, use `roundel key \
+             rotate`",
         );
     }
     report(&path, &key, args.json, out)?;

@@ -127,7 +127,6 @@ impl Board {
             Refusal::NotAdmitted => self.exclusions.refused_by = Some((signer, self.cx.now.time)),
             Refusal::Revoked if self.is_out() => {}
             Refusal::Revoked => {
-                tracing::warn!(by = %signer.short(), "this board was revoked, and serves nothing");
                 self.store_revocation(Some(signer));
                 self.links.drop_links(&mut self.cx);
                 self.pair.start_waiting(&mut self.cx);

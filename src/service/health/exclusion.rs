@@ -68,7 +68,7 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[ExcludedBoard]) {
 }
 
 fn own_alert(overview: &Overview) -> Option<Alert> {
-    let (kind, text) = match Activity::of(overview) {
+    let (kind, text) = match Activity::of(&overview.counters) {
         Activity::Out => (
             AlertKind::BoardRevoked,
             "This board was revoked, and serves nothing. Switch it off, or reset it to use it \
@@ -87,6 +87,6 @@ fn own_alert(overview: &Overview) -> Option<Alert> {
         _ => return None,
     };
     let me = own_name(overview);
-    let key = prefix_of(&me) + Activity::of(overview).as_str();
+    let key = prefix_of(&me) + Activity::of(&overview.counters).as_str();
     Some(Alert::new(kind, Subject::Board(me), key, text))
 }

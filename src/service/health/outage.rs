@@ -36,7 +36,7 @@ pub(super) fn broken_repository(overview: &Overview) -> Option<Alert> {
 /// Adds the alert of a ring that cannot list its files, or of a board that serves nothing.
 pub(super) fn add_alerts(report: &mut Report) {
     let overview = &report.overview;
-    let Activity::Waits(awaited) = Activity::of(overview) else {
+    let Activity::Waits(awaited) = Activity::of(&overview.counters) else {
         return;
     };
     let of_ring = |kind, text| Alert::new(kind, Subject::Ring, KEY.into(), text);
@@ -49,18 +49,18 @@ pub(super) fn add_alerts(report: &mut Report) {
             let offline = Vec::from_iter(holders.map(name_of));
             let (me, names) = (own_name(overview), offline.join(", "));
             let text = format!(
-                "No board with all of the ring's data is online, so this one cannot serve it. Switch \
-             on one of these: {names}. If they are lost, erase no disk, and get the files from \
-             one with `roundel extract`."
+                "No board with all of the ring's data is online, so this one cannot serve it. \
+                 Switch on one of these: {names}. If they are lost, erase no disk, and get the \
+                 files from one with `roundel extract`."
             );
             let key = prefix_of(&me) + "NoData";
             Alert::new(AlertKind::Membership, Subject::Board(me), key, text)
         }
         Wait::Peer => {
             let text = format!(
-                "{STOPPED}: the board that is left cannot tell whether the other has newer files. Get \
-             the other board working, or choose Continue with this board on the web page, or run \
-             `roundel nodes --carry-on`."
+                "{STOPPED}: the board that is left cannot tell whether the other has newer files. \
+                 Get the other board working, or choose Continue with this board on the web page, \
+                 or run `roundel nodes --carry-on`."
             );
             of_ring(AlertKind::BackupsStopped, text)
         }
@@ -74,8 +74,8 @@ pub(super) fn add_alerts(report: &mut Report) {
         }
         Wait::Quorum => {
             let text = format!(
-                "{STOPPED}: too few boards are online to list files. Switch the offline ones on, or \
-             remove those that have died with `roundel nodes --forget NAME`."
+                "{STOPPED}: too few boards are online to list files. Switch the offline ones on, \
+                 or remove those that have died with `roundel nodes --forget NAME`."
             );
             of_ring(AlertKind::Membership, text)
         }

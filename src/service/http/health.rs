@@ -39,7 +39,7 @@ impl<B: Backend> Service<B> {
             overview.members.iter().filter(|it| it.alive).count()
         });
         let ready = state == NodeState::Active
-            && overview.is_some_and(|it| Activity::of(it) != Activity::Out)
+            && overview.is_some_and(|it| Activity::of(&it.counters) != Activity::Out)
             && matches!(store, "open" | "read-only" | "diskless");
         let at_startup = || self.env().system_problems().len();
         let health = Health {

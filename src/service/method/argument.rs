@@ -421,3 +421,11 @@ pub(crate) fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
     let value = args.raw(name).filter(|value| !value.is_null())?;
     Some(value.as_u64().unwrap_or(u64::MAX))
 }
+
+pub(crate) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
+    let value = args.raw(name).filter(|value| !value.is_null());
+    let read = value.map(|value| value.as_bool().ok_or(()));
+    read.transpose()
+        .map(Option::unwrap_or_default)
+        .map_err(|()| Failure::params(format!("parameter '{name}' must be true or false")))
+}

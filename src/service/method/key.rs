@@ -168,7 +168,7 @@ pub(super) const METHODS: &[Method] = &[
              receive it when they return.",
         run: Run::Board {
             call: |args| {
-                Ok(match crate::program::flag(args, "now")? {
+                Ok(match super::flag(args, "now")? {
                     true => Call::Check(CheckCall::Key(KeyCall::RotateNow)),
                     false => Call::Rotate { without: None },
                 })

@@ -38,7 +38,7 @@ use std::pin::Pin;
 use serde_json::value::RawValue;
 
 pub use argument::Args;
-pub(crate) use argument::{PARSED_PARAMS_MAX, parse_message, seconds, trim_params};
+pub(crate) use argument::{PARSED_PARAMS_MAX, flag, parse_message, seconds, trim_params};
 pub(crate) use bucket::{check_value_size, page_result, value as put_value};
 pub use council::CouncilMethod;
 pub use file::{FileMethod, HistoryMethod};

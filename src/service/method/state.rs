@@ -151,7 +151,7 @@ pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) ->
                 medium: env.medium.as_ref(),
                 problems: &env.system_problems(),
                 clock_set: (env.entrance.is_clock_set)(),
-                activity: roundel_base::activity::Activity::of(overview).as_str(),
+                activity: roundel_base::activity::Activity::of(&overview.counters).as_str(),
                 waiting_to_join: is_waiting_to_join(env, overview),
                 image: env.installer.image(),
             }),

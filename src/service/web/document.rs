@@ -91,8 +91,8 @@ fn banner(access: Access) -> &'static str {
     match access {
         Access::Keyed => "",
         Access::Provisional => {
-            "<div data-tone=\"warn\"><p>This ring trusts everyone on this network until you confirm \
-             it.</p></div>"
+            "<div data-tone=\"warn\"><p>This ring trusts everyone on this network until you \
+             confirm it.</p></div>"
         }
         Access::Open => {
             "<div data-tone=\"bad\"><p>This ring is open: anyone who can reach it can change \

@@ -22,6 +22,7 @@ use super::replaceable::is_replaceable;
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
+pub(crate) use crate::method::flag;
 use crate::method::{Args, Table};
 
 /// The maximum length of a name, in characters.
@@ -140,14 +141,6 @@ pub(crate) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
         )));
     }
     Ok(name.as_ref().into())
-}
-
-pub(crate) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
-    let value = args.raw(name).filter(|value| !value.is_null());
-    let read = value.map(|value| value.as_bool().ok_or(()));
-    read.transpose()
-        .map(Option::unwrap_or_default)
-        .map_err(|()| Failure::params(format!("parameter '{name}' must be true or false")))
 }
 
 fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
