@@ -9,6 +9,7 @@ usage: image/release.sh [OPTIONS]
 Builds a release and prints its directory. For each architecture: an archive, a Debian package and a
 container image. For each Raspberry Pi model: an SD card image and an unsigned update. Also a
 catalogue for Raspberry Pi Imager, the script that signs updates, and SHA256SUMS.
+A model that fails to build is left out, and the exit code is then 3.
 
   --arch LIST         architectures, separated by commas (default: x86_64,aarch64,armv7)
   --models LIST       models, separated by commas, or 'none' (default: all models of those
@@ -17,6 +18,8 @@ catalogue for Raspberry Pi Imager, the script that signs updates, and SHA256SUMS
   --base-url URL      where the files will be published (default: file:// and the output directory)
   --previous DIR      also build updates for the kernels of the *.unsigned files in DIR, so that SD
                       cards written from earlier releases can be updated
+  --sign KEY          the publisher's private key: the images trust it, and the release gets one
+                      signed update for all boards; `image/sign-update.sh new-key KEY` creates one
   --tag TAG           stop unless TAG is 'v' followed by the version in Cargo.toml
   --out DIR           an empty or new output directory (default: target/dist, which is replaced)
   --lagging-archive   accept an outdated Debian mirror; for testing, do not publish the result
@@ -41,14 +44,14 @@ readelf:binutils xz:xz-utils zstd:zstd"
 
 top=$(cd "$(dirname "$0")/.." && pwd)
 architectures="x86_64 aarch64 armv7"
-models='' binaries='' base_url='' previous='' out='' lagging=''
+models='' binaries='' base_url='' previous='' out='' lagging='' sign='' built='' failed=''
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$top/Cargo.toml" | head -n 1)
 while [ $# -gt 0 ]; do
     case $1 in
     --help | -h) usage && exit 0 ;;
     --packages) echo "$requirements" | tr ' ' '\n' | cut -d: -f2 && exit 0 ;;
     --lagging-archive) lagging=$1 && shift && continue ;;
-    --arch | --models | --binary | --base-url | --previous | --tag | --out)
+    --arch | --models | --binary | --base-url | --previous | --sign | --tag | --out)
         [ -n "${2:-}" ] || fail "$1 needs a value; see image/release.sh --help" 2
         ;;
     *) fail "unknown option $1; see image/release.sh --help" 2 ;;
@@ -58,6 +61,7 @@ while [ $# -gt 0 ]; do
     --models) models=$(echo "$2" | tr , ' ') ;;
     --base-url) base_url=$2 ;;
     --previous) previous=$(realpath -m "$2") ;;
+    --sign) sign=$(realpath -m "$2") ;;
     --out) out=$(realpath -m "$2") ;;
     --binary)
         case $2 in
@@ -118,6 +122,8 @@ check_options() {
     *) fail "--base-url must begin with https://, http:// or file:///, not '$base_url'" 2 ;;
     esac
     [ -z "$previous" ] || [ -d "$previous" ] || fail "--previous: $previous is not a directory" 2
+    [ -z "$sign" ] || [ "$(openssl pkey -in "$sign" -pubout -outform DER 2>/dev/null | wc -c)" = 91 ] ||
+        fail "--sign: $sign is not a private P-256 key; create one with image/sign-update.sh new-key" 2
     if [ -e "$out" ] && [ -n "$(ls -A "$out")" ]; then
         fail "$out is not an empty directory; remove it or choose another with --out" 2
     fi
@@ -154,11 +160,11 @@ build_architecture() {
     image/container.sh "$1" --binary "$work/$1" --out "$files" >/dev/null
 }
 
-# Without --key and --sign, the image contains no cluster key and no update key.
+# The image contains no cluster key, and no update key but the publisher's.
 build_model() {
     progress "building the SD card image and updates for $1"
     image/build.sh "$1" --binary "$work/$(architecture_of "$1")" --out "$files" \
-        ${lagging:+"$lagging"} >/dev/null
+        ${lagging:+"$lagging"} ${sign:+--publisher "$work/update.pub"} >/dev/null
     image/verify.sh "$files/roundel-$1-$version.img.zst" >/dev/null
     # Raspberry Pi Imager is reported to fail on a custom .img.zst on macOS. The dictionary spans both slots.
     xz -T1 --lzma2=preset=1,dict=64MiB -c "target/image/work/$1/card.img" \
@@ -176,7 +182,7 @@ check_options
 check_programs
 [ -z "$(git status --porcelain)" ] || progress "warning: the release includes uncommitted changes"
 
-# The output directory only ever receives a complete release.
+# The output directory only ever receives complete models.
 mkdir -p target/image/work
 work=$(mktemp -d "$top/target/image/work/release.XXXXXX")
 trap 'rm -rf "$work"' EXIT
@@ -189,9 +195,28 @@ destination=${out:-$top/target/dist}
 for architecture in $architectures; do
     build_architecture "$architecture"
 done
+[ -z "$sign" ] || openssl pkey -in "$sign" -pubout -out "$work/update.pub"
 for model in $models; do
-    build_model "$model"
+    # In the condition of an `if`, the shell would ignore the errors within the function.
+    set +e
+    (set -e; build_model "$model")
+    status=$?
+    set -e
+    if [ $status -eq 0 ]; then
+        built="$built $model"
+    else
+        rm -f "$files/roundel-$model-"*
+        failed="$failed $model"
+    fi
 done
+models=$built
+if [ -n "$models" ] && [ -n "$sign" ]; then
+    for unsigned in "$files"/*.unsigned; do
+        image/sign-update.sh sign "$sign" "$unsigned" "$work/signed" >/dev/null
+        cat "$work/signed"
+    done >"$files/roundel-$version.update"
+    cp "$work/update.pub" "$files/"
+fi
 if [ -n "$models" ]; then
     install -m 755 image/sign-update.sh "$files/"
     install -m 644 src/service/web/assets/roundel.svg "$files/"
@@ -207,3 +232,4 @@ rm -f "$files/SHA256SUMS"
 mkdir -p "$destination"
 mv "$files"/* "$work/SHA256SUMS" "$destination/"
 echo "$destination"
+[ -z "$failed" ] || fail "these models failed to build, and were left out:$failed; see the errors above" 3

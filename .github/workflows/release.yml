@@ -48,20 +48,28 @@ jobs:
       # The build needs Debian 12's compiler and package archive. buildah needs --privileged to
       # create namespaces inside a container.
       - name: Build
+        env:
+          PUBLISHER_KEY: ${{ secrets.PUBLISHER_KEY }}
         run: |
           docker run --rm --privileged --volume "$PWD:/src" --workdir /src \
-            --env DEBIAN_FRONTEND=noninteractive --env TAG="$GITHUB_REF_NAME" \
+            --env DEBIAN_FRONTEND=noninteractive --env TAG="$GITHUB_REF_NAME" --env PUBLISHER_KEY \
             --env RELEASES="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases" \
             debian:12 sh -euc '
               apt-get update -q
               image/release.sh --packages |
                 xargs apt-get install -q -y --no-install-recommends ca-certificates
               git config --global --add safe.directory /src
-              image/release.sh --tag "$TAG" --base-url "$RELEASES/download/$TAG" \
+              if [ -n "$PUBLISHER_KEY" ]; then
+                printenv PUBLISHER_KEY >/publisher.key && set -- --sign /publisher.key
+              fi
+              unset PUBLISHER_KEY
+              image/release.sh "$@" --tag "$TAG" --base-url "$RELEASES/download/$TAG" \
                 --previous target/previous
             '
 
+      # A release that lacks a model gets its draft too, and the run stays failed.
       - name: Create a draft release
+        if: ${{ !cancelled() && hashFiles('target/dist/SHA256SUMS') != '' }}
         env:
           GH_TOKEN: ${{ github.token }}
         run: |

@@ -11,7 +11,8 @@ use nix::libc::O_NONBLOCK;
 
 use roundel_base::limit;
 use roundel_base::problem::Problem;
-use roundel_service::machine::{Machine, Report, Request};
+use roundel_base::time::WallTime;
+use roundel_service::machine::{Machine, Report, Request, Software};
 
 /// Maximum number of bytes read from a file.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -54,6 +55,20 @@ impl Machine for System {
         let text = self.read("run/roundel/disk-problems").unwrap_or_default();
         let problems = text.lines().filter_map(Problem::from_line);
         problems.take(limit::PROBLEMS_MAX).collect()
+    }
+
+    fn software(&self) -> Software {
+        let release = self.read("etc/roundel-release").unwrap_or_default();
+        let built_s = (release.lines()).find_map(|it| it.strip_prefix("BUILT=")?.parse().ok());
+        Software {
+            built: built_s.map(|seconds: u64| WallTime(seconds.saturating_mul(1_000))),
+            kernel_version: self.read("proc/sys/kernel/version").unwrap_or_default(),
+            has_update_key: self.read("etc/roundel/update.pub").is_some(),
+        }
+    }
+
+    fn boot_report(&self) -> Option<String> {
+        self.read("run/roundel/boot-report.txt")
     }
 
     fn send(&self, request: Request<'_>) -> io::Result<()> {

@@ -100,8 +100,8 @@ pub enum Refused {
     NoImage,
     /// The image has no public key.
     #[error(
-        "this board has no update key, so it accepts no updates; copy your public update key to \
-         its boot partition as update.pub and restart it, or use an image built with --sign"
+        "this board has no update key, so it accepts no updates; choose Allow updates under Boards \
+         on the web page, or copy update.pub to its boot partition and restart it"
     )]
     NoKey,
     /// The board has no data partition to store the update on.

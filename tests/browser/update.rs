@@ -42,10 +42,10 @@ fn image_of(key: &Identity) -> TempDir {
     layer
 }
 
-fn signed_update(key: &Identity) -> Vec<u8> {
+fn signed_update(key: &Identity, model: &str) -> Vec<u8> {
     let root: Vec<u8> = (0..ROOT_BYTES).map(|at| (at / 7) as u8).collect();
     let update = Update {
-        board: "rpi4".to_owned(),
+        board: model.to_owned(),
         version: Release(0, 2, 0),
         commit: "1".repeat(40),
         built: 1_790_000_001,
@@ -90,22 +90,27 @@ fn page_accepts_signed_update_and_rejects_foreign_key() {
         let state = browser.text("#image-state");
         assert!(state.contains("roundel 0.1.0 for rpi4"), "{state}");
 
-        upload(&browser, &signed_update(&other));
+        upload(&browser, &signed_update(&other, "rpi4"));
         let fault = "document.getElementById('image-fault').innerText";
-        let refused = format!("{fault}.includes('The board runs as before')");
+        let refused = format!("{fault}.includes('not signed with')");
         browser.wait("the refusal", &refused);
         let data = ring.boards()[0].data_dir();
         assert_eq!(read_stored(&data, "update.ready"), None);
         browser.capture_page("update-refused", None);
 
-        let update = signed_update(&ours);
-        upload(&browser, &update);
+        let update = signed_update(&ours, "rpi4");
+        upload(
+            &browser,
+            &[signed_update(&ours, "rpi3"), update.clone()].concat(),
+        );
         let done = "document.getElementById('image-done').innerText";
-        browser.wait("the end", &format!("{done}.startsWith('Upload complete')"));
+        browser.wait("the end", &format!("{done}.includes('restarts')"));
         assert!(
             read_stored(&data, "update.ready") == Some(update),
             "root finds all of it"
         );
         browser.capture_page("update", None);
+        fs::remove_file(data.join("update.ready")).unwrap();
+        browser.wait_for_text("#image-fault", "runs its old version");
     });
 }

@@ -247,3 +247,44 @@ fn built_in_update_key_replaces_the_adopted_one_after_its_trial() {
     root.run("update-key", &[]);
     assert_eq!(root.read(ACTIVE_KEY), built_in);
 }
+
+#[test]
+fn owners_update_key_replaces_that_of_the_publisher() {
+    let root = Root::new();
+    let [own, publishers] = [(); 2].map(|()| key_pair(&root.path("private"), "P-256"));
+    for (file, active) in [
+        (None, &*publishers),
+        (Some("damaged"), ""),
+        (Some(&own), &own),
+        (None, &own),
+    ] {
+        root.reboot();
+        fs::create_dir_all(root.path("etc/roundel")).expect("there is room");
+        root.write("etc/roundel/publisher.pub", &publishers);
+        let _ = fs::remove_file(root.path("boot/update.pub"));
+        file.inspect(|text| root.write("boot/update.pub", text));
+        root.run("update-key", &[]);
+        assert_eq!(root.read(ACTIVE_KEY), active);
+    }
+}
+
+#[test]
+fn only_a_board_without_an_update_key_takes_one_and_only_with_its_code() {
+    let root = Root::new();
+    let [first, second] = [(); 2].map(|()| key_pair(&root.path("private"), "P-256"));
+    root.write("boot/owner-code.txt", "01AB-4567\r\n\r\nThis code\r\n");
+    for (code, key, active) in [
+        ("01AB4568", &first, ""),
+        ("olab4567", &first, &first),
+        ("01AB4567", &second, &first),
+    ] {
+        let body = String::from_iter(key.lines().filter(|it| !it.starts_with('-')));
+        let mut chroot = std::process::Command::new("chroot");
+        chroot
+            .arg(root.path(""))
+            .args(["/lib/roundel/update-key", code, &body])
+            .status()
+            .expect("chroot runs");
+        assert_eq!(root.read(ACTIVE_KEY), active);
+    }
+}

@@ -171,11 +171,41 @@ fn wrong_release_options_are_refused_before_anything_is_built() {
         ("--base-url example.org", "must begin with https://"),
         ("--binary armv7=README.md", "not an executable for armv7"),
         ("--previous nowhere", "not a directory"),
+        ("--sign README.md", "not a private P-256 key"),
         ("--out docs", "not an empty directory"),
     ] {
         let line = format!("image/release.sh {options}");
         assert_refused(Path::new(REPOSITORY), &line, 2, reason);
     }
+}
+
+#[test]
+#[ignore = "builds two models: ./tests/run --long"]
+fn signed_release_leaves_out_a_model_that_fails() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (home, binary) = (directory.path(), guest::binary("aarch64"));
+    let line = format!(
+        "'{REPOSITORY}/image/sign-update.sh' new-key publisher.key
+         printf '#!/bin/sh\ncase $* in */rpi3/card.img) exit 1 ;; esac\nexec %s \"$@\"' \
+             $(command -v xz) >xz
+         chmod +x xz
+         PATH=$PWD:$PATH '{REPOSITORY}/image/release.sh' --lagging-archive --arch aarch64 \
+             --binary 'aarch64={}' --models rpi3,rpi4 --sign publisher.key --out out",
+        binary.display()
+    );
+    let _building = guest::lock_builds();
+    assert_refused(home, &line, 3, "were left out: rpi3;");
+    let listed = shell(&home.join("out"), "sha256sum --check SHA256SUMS");
+    assert!(!listed.contains("rpi3") && !listed.contains(".key"));
+    shell(
+        home,
+        "tail -c +4097 out/*.update >root && unsquashfs -dest system root
+         echo /dev/mmcblk0 /dev/mmcblk0p a >system/dev/.roundel-card
+         cmp update.pub out/update.pub && cmp update.pub system/etc/roundel/publisher.pub
+         cp update.pub system/etc/roundel/",
+    );
+    let signed = home.join(format!("out/roundel-{VERSION}.update"));
+    update::check(&home.join("system"), &signed).expect("the board accepts the update");
 }
 
 /// Writes an unsigned update for a Raspberry Pi 4 with the kernel `1.0-old` to `directory`.

@@ -69,6 +69,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     evidence.kept = data.iter().flat_map(DataState::kept).collect();
     evidence.verified = data.as_ref().map(DataState::verified);
     let mut lines = status_lines(&node, &cluster, &stats, &files, &evidence, out.paint);
+    if let Some(image) = lines.iter().position(|line| line.starts_with("Image ")) {
+        lines.splice(image + 1..image + 1, age_line(&mut client, out.paint).await);
+    }
     if evidence.is_excluded {
         lines.splice(1.., problem_lines(&stats, &evidence.alerts, out.paint));
     }
@@ -87,6 +90,21 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         writeln!(out, "{:<15} {}", "Join code", code.describe())?;
     }
     Ok(())
+}
+
+/// Describes the age of the SD card's software. An older release does not know it.
+async fn age_line(client: &mut super::client::rpc::Client, paint: Paint) -> Option<String> {
+    let machine: serde_json::Value = client
+        .call_as("_get_machine", &serde_json::json!({}))
+        .await
+        .ok()?;
+    let age = escaped(machine["software"]["age"].as_str()?);
+    let is_old = machine["software"]["is_old"] == true;
+    Some(format!(
+        "{:<15} {}",
+        "Age",
+        if is_old { paint.warn(&age) } else { age }
+    ))
 }
 
 /// Breaks a line between words, and continues it below its value.
@@ -149,6 +167,36 @@ struct Evidence {
     is_excluded: bool,
 }
 
+fn file_lines(
+    state: &ClusterState,
+    files: &FileState,
+    evidence: &Evidence,
+    paint: Paint,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut about_files = files.describe();
+    for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
+        *severity = Severity::Normal;
+    }
+    let is_provisional = state.cluster.access.as_deref() == Some("provisional");
+    if files.has_files() && is_provisional && !evidence.is_waiting {
+        let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
+        about_files.push((Severity::Warning, text.to_owned()));
+    }
+    for (index, (severity, text)) in about_files.into_iter().enumerate() {
+        let text = match severity {
+            Severity::Normal => text,
+            Severity::Warning => paint.warn(&text),
+            Severity::Problem => paint.bad(&text),
+        };
+        lines.push(format!(
+            "{:<15} {text}",
+            if index == 0 { "Files" } else { "" }
+        ));
+    }
+    lines
+}
+
 fn status_lines(
     node: &NodeState,
     state: &ClusterState,
@@ -182,26 +230,7 @@ fn status_lines(
         replicated(state, stats, files, evidence, paint)
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
-    let mut about_files = files.describe();
-    for (severity, _) in about_files.iter_mut().filter(|_| evidence.has_alerts) {
-        *severity = Severity::Normal;
-    }
-    let is_provisional = state.cluster.access.as_deref() == Some("provisional");
-    if files.has_files() && is_provisional && !evidence.is_waiting {
-        let text = "anyone on this LAN can read and delete them; run `roundel key confirm`";
-        about_files.push((Severity::Warning, text.to_owned()));
-    }
-    for (index, (severity, text)) in about_files.into_iter().enumerate() {
-        let text = match severity {
-            Severity::Normal => text,
-            Severity::Warning => paint.warn(&text),
-            Severity::Problem => paint.bad(&text),
-        };
-        lines.push(format!(
-            "{:<15} {text}",
-            if index == 0 { "Files" } else { "" }
-        ));
-    }
+    lines.extend(file_lines(state, files, evidence, paint));
     lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     lines.push(format!("{:<15} {} (board id)", "Fingerprint", node.hash));
     lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));

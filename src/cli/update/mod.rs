@@ -1,8 +1,9 @@
 //! `roundel update`: sends a signed update to a board that was booted from an image, and waits
 //! until it is confirmed or rolled back. With `--rolling` it updates every board in turn.
 
-use std::fs::File;
-use std::io::{Read, Write};
+mod file;
+
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
 use tokio::time::Instant;
 
+use self::file::{Chosen, UpdateFile};
 use super::client::args::ClientArgs;
 use super::client::rpc::{Client, RpcError};
 use super::client::shape::{ClusterState, ImageState, LastUpdate, Node, NodeState};
@@ -24,7 +26,7 @@ use roundel_base::limit;
 use roundel_base::text::counted;
 use roundel_runtime::tls::Pin;
 use roundel_runtime::update;
-use roundel_wire::update::{HEAD_BYTES, ROOT_BYTES_MAX, Signed};
+use roundel_wire::update::HEAD_BYTES;
 
 /// Timeout for each upload call. Long, because an SD card is slow to sync.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
@@ -39,13 +41,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Arguments of `roundel update`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-FILE is a signed update: one from a release that you signed with sign-update.sh, or one built by \
-`image/build.sh --sign`. The board checks the signature, \
+FILE is a signed update: that of a release, one that you signed with sign-update.sh, or one \
+built by `image/build.sh --sign`. The board checks the signature, \
 writes the update to its spare slot and restarts from it. It keeps the update once it has been \
 back in its ring for a minute, and otherwise rolls back automatically. Stored data is kept either \
 way. Run this command on another machine, because the board restarts.")]
 pub struct Args {
-    /// The update file, named roundel-BOARD-VERSION.update.
+    /// The update file, such as roundel-VERSION.update.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Update all boards of the ring one at a time, and stop if one is rolled back.
@@ -81,10 +83,17 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         };
         return Ok(writeln!(out, "{line}")?);
     }
-    let file = UpdateFile::read(&args.file)?;
+    let file = UpdateFile::open(&args.file)?;
     let mut client = target::connect(&args.client).await?;
     if !args.rolling {
-        let image = fetch_image(&mut client).await?.ok_or_else(no_image)?;
+        let Image {
+            state: image,
+            kernel,
+        } = fetch_image(&mut client).await?.ok_or_else(no_image)?;
+        let next = "nothing was sent; use the release's file for all boards, or write a new card";
+        let file = file
+            .choose(&image.board, &kernel)
+            .map_err(|why| Failure::new(Kind::Failed, why, next))?;
         return update_board(&file, &args.client, client.address(), &image, &args, out).await;
     }
     let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
@@ -140,19 +149,20 @@ async fn update_or_skip(
     }
     let address = target::resolve(&address).await?;
     let mut client = target::client(&node_args, address)?;
-    let Some(image) = fetch_image(&mut client).await? else {
+    let Some(Image {
+        state: image,
+        kernel,
+    }) = fetch_image(&mut client).await?
+    else {
         return Ok(Err(
             "it does not run an SD card image; update its package instead".to_owned(),
         ));
     };
-    let board = &file.head.update.board;
-    if image.board != *board {
-        let own = escaped(&image.board);
-        return Ok(Err(format!(
-            "its model is {own}, but the update is for {board}"
-        )));
-    }
-    if image.commit == file.head.update.commit && !image.trial {
+    let file = match file.choose(&image.board, &kernel) {
+        Ok(file) => file,
+        Err(why) => return Ok(Err(why)),
+    };
+    if image.commit == file.commit && !image.trial {
         let (name, commit) = (escaped(&node.label()), &image.commit);
         match args.client.json {
             true => writeln!(
@@ -164,13 +174,34 @@ async fn update_or_skip(
         }
         return Ok(Ok(()));
     }
-    let updated = update_board(file, &node_args, address, &image, args, out).await;
+    wait_until_safe(&mut client).await;
+    let updated = update_board(&file, &node_args, address, &image, args, out).await;
     updated.map(Ok)
+}
+
+/// Gives the other boards time to get ready to stand in, after the last one's restart. A ring that
+/// has no spare replica is updated all the same.
+async fn wait_until_safe(client: &mut Client) {
+    let state = client
+        .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
+        .await;
+    let is_whole = |nodes: &[Node]| nodes.len() > 1 && nodes.iter().all(|node| node.alive);
+    let (can_be_safe, start) = (
+        state.is_ok_and(|it| is_whole(&it.cluster.nodes)),
+        Instant::now(),
+    );
+    while can_be_safe && start.elapsed() < UPLOAD_TIMEOUT {
+        let stats = client.call_as("get_node_stats", &json!({})).await;
+        if !stats.is_ok_and(|it: serde_json::Value| it["safe_to_unplug"] == false) {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Sends the update to one board and waits for its outcome.
 async fn update_board(
-    file: &UpdateFile,
+    file: &Chosen,
     board_args: &ClientArgs,
     address: SocketAddr,
     before: &ImageState,
@@ -212,7 +243,7 @@ async fn update_board(
 }
 
 /// Uploads the update in chunks.
-async fn send(file: &UpdateFile, client: &mut Client, downgrade: bool) -> Result<(), Failure> {
+async fn send(file: &Chosen, client: &mut Client, downgrade: bool) -> Result<(), Failure> {
     let head = BASE64_STANDARD.encode(&file.bytes[..HEAD_BYTES]);
     let params = json!({"head_base64": head, "downgrade": downgrade});
     call(client, "begin_update", &params).await?;
@@ -272,8 +303,20 @@ async fn wait_for_outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
     ))
 }
 
-async fn fetch_image(client: &mut Client) -> Result<Option<ImageState>, Failure> {
-    let state: NodeState = client.call_as("get_node_state", &json!({})).await?;
+#[derive(serde::Deserialize)]
+struct Image {
+    #[serde(flatten)]
+    state: ImageState,
+    #[serde(default)]
+    kernel: String,
+}
+
+async fn fetch_image(client: &mut Client) -> Result<Option<Image>, Failure> {
+    #[derive(serde::Deserialize)]
+    struct State {
+        image: Option<Image>,
+    }
+    let state: State = client.call_as("get_node_state", &json!({})).await?;
     Ok(state.image)
 }
 
@@ -285,72 +328,9 @@ fn no_image() -> Failure {
     )
 }
 
-/// An update file whose length matches its header.
-struct UpdateFile {
-    head: Signed,
-    bytes: Vec<u8>,
-}
-
-impl UpdateFile {
-    fn read(path: &Path) -> Result<Self, Failure> {
-        let mut bytes = Vec::new();
-        let name = path.display();
-        let max = ROOT_BYTES_MAX + HEAD_BYTES as u64 + 1;
-        File::open(path)
-            .and_then(|file| file.take(max).read_to_end(&mut bytes))
-            .map_err(|error| {
-                let next = "check the file name; sign-update.sh writes a file that ends in .update";
-                Failure::usage(format!("cannot read {name}: {error}"), next)
-            })?;
-        UpdateFile::from_bytes(bytes).map_err(|why| {
-            let next = "nothing was sent; use a complete .update file, as written by \
-                sign-update.sh or `image/build.sh --sign`";
-            Failure::usage(format!("{name} is not a valid update file: {why}"), next)
-        })
-    }
-
-    fn from_bytes(bytes: Vec<u8>) -> Result<Self, String> {
-        let head = Signed::parse(&bytes).map_err(|error| error.to_string())?;
-        let (length, got) = (head.update.length, (bytes.len() - HEAD_BYTES) as u64);
-        match length == got {
-            true => Ok(UpdateFile { head, bytes }),
-            false => Err(format!(
-                "expected a root image of {length} bytes, found {got}"
-            )),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundel_base::id::Id;
-    use roundel_wire::update::{Release, Update};
-
-    #[test]
-    fn truncated_file_is_refused_before_upload() {
-        let head = Signed {
-            update: Update {
-                board: "rpi4".into(),
-                version: Release(0, 2, 0),
-                commit: "ab".repeat(20),
-                built: 1,
-                kernel: "6.1".into(),
-                store: (2, 2),
-                length: 4,
-                sha256: Id::of(b"root"),
-            },
-            signature: vec![1],
-        };
-        let whole = [head.emit(), b"root".to_vec()].concat();
-        assert!(UpdateFile::from_bytes(whole.clone()).is_ok());
-        let error = UpdateFile::from_bytes(whole[..whole.len() - 1].to_vec()).err();
-        assert_eq!(
-            error.as_deref(),
-            Some("expected a root image of 4 bytes, found 3")
-        );
-        assert!(UpdateFile::from_bytes(b"PK".to_vec()).is_err());
-    }
 
     #[test]
     fn queried_board_is_updated_last() {

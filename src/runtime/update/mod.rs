@@ -57,7 +57,8 @@ const READY: &str = "update.ready";
 struct RunningImage {
     image: Image,
     installed: Installed,
-    public_key: Option<Vec<u8>>,
+    /// The owner may add the key while the board runs.
+    key_path: PathBuf,
 }
 
 impl RunningImage {
@@ -90,14 +91,15 @@ impl RunningImage {
         Some(RunningImage {
             image,
             installed,
-            public_key: read_text(&root.join(PUBLIC_KEY)).and_then(|pem| read_pem(&pem)),
+            key_path: root.join(PUBLIC_KEY),
         })
     }
 
     /// Verifies that an update's head is signed with this image's key and fits the board, whose
     /// store has the format `store`.
     fn admit(&self, head: &[u8], store: u32, downgrade: bool) -> Result<Update, Refused> {
-        let key = self.public_key.as_ref().ok_or(Refused::NoKey)?;
+        let key = read_text(&self.key_path).and_then(|pem| read_pem(&pem));
+        let key = key.as_ref().ok_or(Refused::NoKey)?;
         let signed = Signed::parse(head)?;
         let lines = signed.update.emit();
         if !identity::verify(key, lines.as_bytes(), &signed.signature) {

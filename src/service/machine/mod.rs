@@ -3,12 +3,14 @@
 //! The daemon is unprivileged. Root's scripts (`board/common/root/lib/roundel`) publish the state
 //! and carry out the requests, each of which they check again.
 
+mod software;
 mod storage;
 
 use std::io;
 
 use serde::Serialize;
 
+pub use software::Software;
 pub use storage::Storage;
 pub(crate) use storage::TaskState;
 
@@ -22,6 +24,16 @@ pub trait Machine: Send + Sync {
 
     /// Returns the current problems of the disks.
     fn problems(&self) -> Vec<Problem>;
+
+    /// Returns the software on the SD card.
+    fn software(&self) -> Software {
+        Software::default()
+    }
+
+    /// Returns the report of this boot.
+    fn boot_report(&self) -> Option<String> {
+        None
+    }
 
     /// Passes a request to the scripts, which carry it out later.
     ///
@@ -46,6 +58,13 @@ pub enum Request<'a> {
     UseStore(&'a str),
     /// Delete the old store with this id.
     DeleteStore(&'a str),
+    /// Adopt an update key, if the board has none and the code is that of its SD card.
+    AdoptUpdateKey {
+        /// The public key in Base64.
+        key: &'a str,
+        /// The letters and digits of the owner code.
+        code: &'a str,
+    },
 }
 
 impl Request<'_> {
@@ -55,6 +74,9 @@ impl Request<'_> {
             Request::Blink => ("control", "blink\n".to_owned()),
             Request::Restart => ("control", "restart\n".to_owned()),
             Request::ShutDown => ("control", "shut-down\n".to_owned()),
+            Request::AdoptUpdateKey { key, code } => {
+                ("control", format!("update-key {code} {key}\n"))
+            }
             Request::EraseDisk(id) => ("medium", format!("erase {id}\n")),
             Request::UseStore(id) => ("medium", format!("use {id}\n")),
             Request::DeleteStore(id) => ("medium", format!("delete {id}\n")),

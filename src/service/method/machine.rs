@@ -1,6 +1,6 @@
 //! The methods for the computer of a board: its hardware, its LED, its power and its disks.
 
-use crate::machine::{Machine, Request, Storage, TaskState};
+use crate::machine::{Machine, Report, Request, Storage, TaskState};
 use crate::{Environment, Failure};
 use roundel_wire::jsonrpc::Code;
 
@@ -8,6 +8,9 @@ use super::argument::Args;
 use super::shape::json;
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
+const CODE_CHARS: usize = 8;
+/// The length of a public P-256 key in Base64.
+const KEY_CHARS: usize = 124;
 const STORE: &[Param] = &[Param::required(
     "store",
     "an old store's id from get_machine",
@@ -40,10 +43,40 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(&[]),
-        result: "{model, host_name, macs, temperature_c, has_led, storage: {disks, task, state}}",
+        result: "{model, host_name, macs, temperature_c, has_led, storage: {disks, task, state}, \
+                 software: {age, is_old, has_update_key}}",
         doc: "Shows this board's hardware and disks, or null if it does not run the SD card image.",
-        run: Run::Here(|env, _| json(&env.installer.machine().map(Machine::report))),
+        run: Run::Here(|env, _| {
+            json(&env.installer.machine().map(|machine| MachineRow {
+                report: machine.report(),
+                software: machine.software().to_json((env.entrance.now)().wall),
+            }))
+        }),
     },
+    Method {
+        name: "get_boot_report",
+        aliases: &[],
+        reads: true,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[]),
+        result: "{text}",
+        doc: "Shows what this board found while it booted.",
+        run: Run::Here(|env, _| match machine(env)?.boot_report() {
+            Some(text) => json(&serde_json::json!({"text": text})),
+            None => Err(Failure::params(
+                "there is no report yet; try again in a minute",
+            )),
+        }),
+    },
+    command(
+        "set_update_key",
+        &[
+            Param::required("key", "the text of update.pub"),
+            Param::required("code", "the code in owner-code.txt on the SD card"),
+        ],
+        "Gives a board its first update key. `get_machine` shows whether the code was right.",
+        set_update_key,
+    ),
     command(
         "blink_machine",
         &[],
@@ -91,6 +124,38 @@ pub(super) const METHODS: &[Method] = &[
         |env, args| send(env, Request::DeleteStore(&old_store(env, args)?)),
     ),
 ];
+
+#[derive(serde::Serialize)]
+struct MachineRow {
+    #[serde(flatten)]
+    report: Report,
+    software: serde_json::Value,
+}
+
+fn set_update_key(env: &Environment, args: &Args<'_>) -> Outcome {
+    if machine(env)?.software().has_update_key {
+        return Err(Failure::params(
+            "this board has an update key already; only its SD card can give it another",
+        ));
+    }
+    let key = key_body(&args.text_of("key")?.unwrap_or_default());
+    let key = &key.ok_or_else(|| Failure::params("this is no public P-256 key; use update.pub"))?;
+    let code = args.text_of("code")?.unwrap_or_default();
+    let code = &code.replace(|it: char| !it.is_ascii_alphanumeric(), "");
+    if code.len() != CODE_CHARS {
+        return Err(Failure::params(
+            "the code has eight letters and digits; see owner-code.txt",
+        ));
+    }
+    send(env, Request::AdoptUpdateKey { key, code })
+}
+
+/// Returns the Base64 text of a public key in PEM, whatever its line ends and encoding were.
+fn key_body(pem: &str) -> Option<String> {
+    let text = pem.replace(|it: char| !it.is_ascii_graphic(), "");
+    let body = text.split_once("BEGINPUBLICKEY-----")?.1.split_once('-')?.0;
+    (body.len() == KEY_CHARS).then(|| body.to_owned())
+}
 
 fn machine(env: &Environment) -> Result<&dyn Machine, Failure> {
     env.installer.machine().ok_or_else(|| {

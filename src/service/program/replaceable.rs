@@ -7,6 +7,8 @@ const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_
 pub(super) const ADDED: &[&str] = &[
     "get_former_nodes",
     "start_new_ring",
+    "get_boot_report",
+    "set_update_key",
     "get_health",
     "add_notification",
     "get_notifications",

@@ -96,7 +96,7 @@ const NEEDS: [(Scope, &str); 3] = [
          found_council join_council leave_council move_council blink_machine restart_machine \
          shut_down_machine erase_disk use_old_store delete_old_store end_shares add_notification \
          get_notifications test_notification remove_notification expect_writes set_history \
-         purge_history set_proxy_trust \
+         purge_history set_proxy_trust get_boot_report set_update_key \
          set_failover set_certificate get_certificate remove_certificate",
     ),
 ];

@@ -203,6 +203,7 @@ function valueOf({ type, spelling, isFixed }, row) {
   const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
   if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
   if (spelling && !isFixed) return spelt(controls[0].value.trim(), spelling);
+  if (type === 'file') return controls[0].files?.[0] ?? '';
   return type === 'checkbox' ? controls[0].checked : controls[0].value;
 }
 

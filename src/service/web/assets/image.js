@@ -1,13 +1,11 @@
 // The card that this board runs from: its version, how the last update went, and the next one.
 
-import { Failure, call } from './wire.js';
+import { Failure } from './wire.js';
 import { ask as confirm } from './dialog.js';
 import * as owner from './owner.js';
-import { bytes, find, say } from './word.js';
+import * as rollout from './rollout.js';
+import { called, find, make, say } from './word.js';
 
-/** Bytes of an update before its root, and of each part that is sent. */
-const HEAD_BYTES = 4096;
-const PART_BYTES = 512 * 1024;
 const OUTCOMES = {
   waiting: (it) => `Version ${it.version} is installed and will be started soon.`,
   trying: (it) => `Version ${it.version} is on trial; it is kept once the board has been in its ring for a minute.`,
@@ -18,6 +16,7 @@ const OUTCOMES = {
 const done = find('image-done');
 const fault = find('image-fault');
 const button = find('image-update');
+let own = '';
 
 export function start() {
   button.addEventListener('click', () => find('image-file').click());
@@ -29,7 +28,8 @@ export function start() {
 }
 
 /** A board that was not started from an image has nothing to say here. */
-export function show({ image }) {
+export function show({ image, hash }) {
+  own = hash;
   button.hidden = !image || !owner.rules();
   if (!image) {
     say(find('image-state'), 'This board does not run from an SD card image. Update it through its package or binary.');
@@ -40,40 +40,37 @@ export function show({ image }) {
   say(find('image-state'), `roundel ${image.version} for ${image.board}, with Linux ${image.kernel}.${went}`);
 }
 
-function ask(file) {
+async function ask(file) {
   complain('');
-  confirm('Update this board?', [
-    `${file.name} is installed next to the running version. The board then restarts, and is offline for a minute or two.`,
-    'If the new version does not work, it is rolled back automatically. No data is lost.',
-  ], 'Update', async () => { send(file); });
-}
-
-async function send(file) {
-  button.disabled = true;
-  try {
-    const head = await part(file, 0, HEAD_BYTES);
-    await call('begin_update', { head_base64: head });
-    for (let at = HEAD_BYTES; at < file.size; at += PART_BYTES) {
-      const bytes_base64 = await part(file, at, at + PART_BYTES);
-      await call('write_update', { offset: at - HEAD_BYTES, bytes_base64 });
-      say(done, `${bytes(Math.min(at + PART_BYTES, file.size))} of ${bytes(file.size)} sent …`);
-    }
-    await call('finish_update', {});
-    say(done, 'Upload complete. The board is restarting, and this page will reconnect.');
-  } catch (error) {
-    if (!(error instanceof Failure)) throw error;
-    say(done, '');
-    complain(`${error.message} The board runs as before.`);
-  } finally {
-    button.disabled = false;
+  const steps = await rollout.plan(file, own).catch(fail);
+  if (!steps) return;
+  if (!steps.some((it) => it.update)) list(steps);
+  else {
+    confirm('Update the boards?', [...steps.map(lineOf),
+      'They restart one at a time, which takes about three minutes each. Keep this page open until the last one restarts.',
+      'If the new version does not work on a board, that board returns to the old one, and the update stops. No data is lost.',
+    ], 'Update', async () => { send(steps); });
   }
 }
 
-async function part(file, from, to) {
-  const data = new Uint8Array(await file.slice(from, to).arrayBuffer());
-  let text = '';
-  for (let at = 0; at < data.length; at += 8192) text += String.fromCharCode(...data.subarray(at, at + 8192));
-  return btoa(text);
+const lineOf = ({ board, state }) => `${called(board)}: ${state}`;
+const list = (steps) => done.replaceChildren(...steps.map((it) => make('p', {}, lineOf(it))));
+const keepOpen = (event) => event.preventDefault();
+
+async function send(steps) {
+  button.disabled = true;
+  addEventListener('beforeunload', keepOpen);
+  const awake = await navigator.wakeLock?.request().catch(() => null);
+  await rollout.run(steps, () => list(steps)).catch(fail).finally(() => {
+    awake?.release();
+    removeEventListener('beforeunload', keepOpen);
+    button.disabled = false;
+  });
+}
+
+function fail(error) {
+  if (!(error instanceof Failure)) throw error;
+  complain(error.message);
 }
 
 function complain(text) {

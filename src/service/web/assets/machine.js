@@ -4,6 +4,7 @@ import { Failure, call, poll } from './wire.js';
 import { bytes, called, icon, make, plainState, physical, standingOf } from './word.js';
 import { button, byId, render } from './dom.js';
 import { ask, edit, reveal } from './dialog.js';
+import { linesOf } from './software.js';
 import * as owner from './owner.js';
 
 /**
@@ -23,6 +24,7 @@ import * as owner from './owner.js';
  * @property {?string} host_name
  * @property {string[]} macs
  * @property {?number} temperature_c
+ * @property {import('./software.js').Software} [software]
  * @property {boolean} has_led
  * @property {{disks: Disk[], task: ?{state: string, text: string}, state?: string}} storage
  */
@@ -75,13 +77,15 @@ export async function useSpareDisk(board) {
  * Offers a new disk of a board whose own has failed, or says how to get one.
  * @param {Board} board
  */
-export async function replaceDisk(board) {
+export async function replaceDisk(board, isWorn = false) {
   await load(board);
   const { disks = [], state = 'working' } = machines.get(board.hash)?.report.storage ?? {};
   const spare = disks.find((it) => !it.boot && !it.in_use && it.old_stores.length === 0);
   const steps = ['Check the cable and the power of its disk, plug it in again, and restart the board if this stays for two minutes.',
     'If the disk is broken, keep it. Plug a new one into that board, and choose this button again.'];
-  if (!spare) reveal(`Fix the disk of ${called(board)}`, steps);
+  if (isWorn && spare) erase(board, spare, state);
+  else if (isWorn) reveal(`Give ${called(board)} a new disk`, ['Plug it in beside the old one, and choose this button again. The files then move to it.']);
+  else if (!spare) reveal(`Fix the disk of ${called(board)}`, steps);
   else ask(`Fix the disk of ${called(board)}`, [steps[0], `If the disk is broken, keep it, and use ${spare.name} (${describe(spare)}) instead.`], 'Use the new disk', () => { setTimeout(() => erase(board, spare, state)); });
 }
 
@@ -132,7 +136,8 @@ function fill(card, board, report, isAlone) {
   const { disks, task, state = 'working' } = report.storage;
   const isOwner = owner.rules();
   const mayChange = isOwner && task?.state !== 'running';
-  render(buttons, [called(board), isOwner, report.has_led], () => [isOwner && controls(board, report)]);
+  render(buttons, [called(board), isOwner, report.has_led, report.software], () => [
+    ...report.software ? linesOf(board, report.software, isOwner) : [], isOwner && controls(board, report)]);
   const facts = [report.model, report.host_name, ...report.macs, report.temperature_c !== null && `${report.temperature_c} °C`];
   render(hardware, facts, () => [facts.filter(Boolean).join(' · ')]);
   render(list, [disks, state, mayChange, isAlone], () => disks.flatMap((disk) => [

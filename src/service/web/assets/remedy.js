@@ -95,6 +95,8 @@ const REMEDIES = {
   ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],
   update_failed: () => [show('boards'), dismiss('update')],
   disk_failed: ({ node, subject }) => [...node ? [/** @type {Action} */ (['Fix the disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true })])] : [], show('boards')],
+  system: ({ node, subject, text }) => [node && text.includes('the disk is wearing out')
+    ? ['Move to a new disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true }, true)] : show('boards')],
   disk_full: makeRoom,
   room_low: makeRoom,
   ring_full: makeRoom,
