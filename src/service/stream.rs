@@ -113,6 +113,8 @@ pub struct StreamRequest {
     pub(crate) host_bucket: Option<BucketName>,
     /// See `http/login_probe`.
     pub(crate) may_be_login_probe: bool,
+    /// The client of a request for `/files` or a chunk.
+    pub(crate) author: Option<roundel_proto::object::history::Author>,
     pub(crate) account: Arc<Account>,
     /// The mutex is never locked. It lets futures hold a shared reference to the request.
     body: Mutex<Box<dyn Pieces>>,
@@ -162,6 +164,7 @@ impl StreamRequest {
             length,
             host_bucket: None,
             may_be_login_probe: false,
+author: None,
             account: Arc::new(account),
             body: Mutex::new(body),
         }

@@ -31,6 +31,7 @@ Examples:
   roundel history ring:photos --keep 30d
   roundel history --default --keep 30d
   roundel history ring:photos --purge --written-after 2h")]
+#[command(group = clap::ArgGroup::new("answer").args(["dismiss", "normal"]).multiple(true))]
 pub(crate) struct Args {
     /// The bucket [default: show all that have history].
     #[arg(value_name = "ring:BUCKET")]
@@ -51,8 +52,14 @@ pub(crate) struct Args {
     /// Accept the changes that the warnings report.
     #[arg(long, requires = "bucket")]
     dismiss: bool,
-    /// Dismiss only the warning that has this time.
-    #[arg(long, value_name = "TIME", requires = "dismiss")]
+    /// Accept the change of a warning, and all later ones like it by the same key.
+    #[arg(long, requires = "bucket", conflicts_with_all = ["purge", "forget_normal"])]
+    normal: bool,
+    /// Warn again about the changes that were called normal.
+    #[arg(long, requires = "bucket", conflicts_with = "purge")]
+    forget_normal: bool,
+    /// Answer only the warning that has this time.
+    #[arg(long, value_name = "TIME", requires = "answer")]
     as_of: Option<String>,
     /// Show all recent changes by hour.
     #[arg(long, requires = "bucket")]
@@ -66,6 +73,9 @@ pub(crate) struct Args {
     /// Purge only what was written after this time, such as 2h or "yesterday 18:00".
     #[arg(long, value_name = "TIME", requires = "purge")]
     written_after: Option<String>,
+    /// Purge only what this key or token wrote, or `all` [default: those of the undone warning].
+    #[arg(long, value_name = "KEY", requires = "written_after")]
+    by: Option<String>,
     /// Also purge the old versions that S3 versioning keeps.
     #[arg(long, requires = "purge")]
     versions: bool,
@@ -114,7 +124,8 @@ fn parse_keep(text: &str) -> Result<u64, String> {
 pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
     let warn = (args.warn || args.no_warn).then_some(args.warn);
-    let is_change = args.keep.is_some() || warn.is_some() || args.dismiss || args.now;
+    let normal = (args.normal || args.forget_normal).then_some(args.normal);
+let is_change = args.keep.is_some() || warn.or(normal).is_some() || args.dismiss || args.now;
     if is_change && bucket.is_none() && !args.default {
         return Err(Failure::usage(
             "no bucket is named",
@@ -127,7 +138,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let is_asked = !args.yes && stdin().is_terminal();
     let drops = args.purge || is_shorter(&state, &args);
     let row_has_undo = state["buckets"][0]["unwanted_after_ms"].is_u64();
-    let needs_count = args.changes
+    let needs_count = args.changes || args.by.is_some()
         || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty() || row_has_undo))
         || (args.dismiss && is_asked);
     if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {
@@ -142,7 +153,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         let params = json!({"bucket": bucket, "default": args.default, "keep_s": args.keep,
             "warn": warn, "dismiss": args.dismiss, "now": args.now, "as_of": args.as_of,
-            "force": args.force.then_some(true)});
+            "force": args.force.then_some(true), "normal": normal});
         call(client, "_set_history", params).await?;
     }
     if is_change || args.purge {
@@ -217,25 +228,25 @@ fn confirm_change(state: &Value, args: &Args, is_asked: bool) -> Result<(), Fail
 
 async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Failure> {
     let mut params = json!({"bucket": bucket, "versions": args.versions.then_some(true),
-        "force": args.force.then_some(true)});
+        "force": args.force.then_some(true), "by": args.by});
     if let Some(text) = &args.written_after {
         params["written_after"] = resolve(client, "written after", text).await?.into();
     }
-    let describe = |[versions, bytes]: [u64; 2]| {
+    let describe = |([versions, bytes], last): ([u64; 2], Value)| {
         format!(
-            "{} ({})",
+            "{} ({}){}",
             counted(versions, "old version"),
-            format_bytes(bytes)
+            format_bytes(bytes), warning::by(&last)
         )
     };
     let step = ("_purge_history", ["versions", "bytes"]);
     if !args.yes {
-        let versions = describe(repeat(client, step, &params, false).await?.0);
+        let versions = describe(repeat(client, step, &params, false).await?);
         ask(&format!(
             "Drop {versions} of ring:{bucket}? This cannot be undone."
         ))?;
     }
-    let versions = describe(repeat(client, step, &params, true).await?.0);
+    let versions = describe(repeat(client, step, &params, true).await?);
     note(&format!(
         "dropped {versions}; the space is freed later, while all boards are online"
     ));
@@ -308,6 +319,10 @@ fn describe(row: &Value) -> String {
             counted(number(&row["numbered"]), "old version"),
             format_bytes(number(&row["numbered_bytes"]))
         )
+    }));
+    lines.extend(row["normal"].as_array().into_iter().flatten().map(|it| {
+        let (by, files) = (warning::by(it), counted(number(&it["files_max"]), "file"));
+        format!("normal: the usual changes{by}, of up to {files}; --forget-normal warns again")
     }));
     lines.extend(warning::advice(row));
     lines.join("\n  ")

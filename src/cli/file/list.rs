@@ -254,7 +254,9 @@ impl Printer<'_> {
                 format!("{size}\t{}", escaped(text("version"))),
             ),
         };
-        self.line(row, time.as_u64(), &detail, text("key"))
+        let author = row["author"]["text"].as_str().filter(|_| self.out.is_terminal && !is_removed);
+        let by = author.map(|it| format!("  (by {it})")).unwrap_or_default();
+        self.line(row, time.as_u64(), &detail, &format!("{}{by}", text("key")))
     }
 
     async fn folder(&mut self, bucket: &str, folder: &str) -> Result<(), Failure> {

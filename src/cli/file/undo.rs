@@ -16,7 +16,7 @@ use crate::output::progress::Progress;
 use crate::remove::ask;
 
 /// The method, and the members of its result that are added up.
-const UNDO: (&str, [&str; 10]) = (
+const UNDO: (&str, [&str; 11]) = (
     "_undo_objects",
     [
         "restored",
@@ -29,6 +29,7 @@ const UNDO: (&str, [&str; 10]) = (
         "earlier",
         "later",
         "thinned",
+"others",
     ],
 );
 
@@ -53,6 +54,10 @@ pub(crate) struct Args {
     /// Also remove the files that did not exist at that time.
     #[arg(long, conflicts_with = "partial")]
     remove_new: bool,
+    /// Undo only the changes of this key or token, or `all` [default: at the time of a warning,
+    /// those that it names].
+    #[arg(long, value_name = "KEY")]
+    by: Option<String>,
     /// Also restore locks, temporary files, and files that seem to have been renamed.
     #[arg(long)]
     all: bool,
@@ -74,7 +79,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         location.bucket.as_str(),
     );
     let mut params = json!({"bucket": bucket, "path": location.key, "remove_new": args.remove_new,
-        "all": args.all.then_some(true)});
+        "all": args.all.then_some(true), "by": args.by});
     for (name, value) in args.earlier.resolve(client).await? {
         params[name] = value;
     }
@@ -87,6 +92,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let (mut counts, last) = repeat(client, UNDO, &params, args.yes).await?;
     if counts[4] == 0 && last["names"].is_u64() && !location.key.is_empty() {
         return Err(never_existed(&location));
+    }
+    if last["by"][0].is_object() {
+        note(&format!("only the changes{} are undone", warning::by(&last)));
     }
     let plan = describe(counts, args.remove_new, ["bring back", "revert", "remove"]);
     let mut left_out = account(counts, &args, bucket);
@@ -135,7 +143,7 @@ async fn time_of_warning(
     }
     let row = &warning::fresh_state(client, bucket).await?["buckets"][0];
     let end_ms = warnings(row).last().and_then(|it| it["end_ms"].as_u64());
-    if !removes_new && repeat(client, UNDO, params, false).await?.1["removed_ms"].as_u64() > end_ms
+    if !removes_new && params["by"].is_null() && repeat(client, UNDO, params, false).await?.1["removed_ms"].as_u64() > end_ms
     {
         return Ok(Value::Null);
     }
@@ -177,13 +185,14 @@ pub(super) fn never_existed(location: &Location) -> Failure {
 
 /// Names each kind of file that the undo leaves out, with the way to get it.
 fn account(
-    [.., newer, _, renamed, temporary, earlier, later, thinned]: [u64; 10],
+    [.., newer, _, renamed, temporary, earlier, later, thinned, others]: [u64; 11],
     args: &Args,
     bucket: &str,
 ) -> Vec<String> {
     let all = "add --all to bring back such files";
     let times = format!("`roundel history ring:{bucket} --changes` shows the times for --as-of");
     let kinds = [
+(others, "that another key has replaced or removed since", "--by all undoes that too"),
         (
             renamed,
             "with the same content as a newer file, as after a rename",
@@ -218,7 +227,7 @@ fn account(
 
 /// Describes the changes, or returns `None` if there are none.
 fn describe(
-    [restored, reverted, bytes, newer, ..]: [u64; 10],
+    [restored, reverted, bytes, newer, ..]: [u64; 11],
     removes_new: bool,
     verbs: [&str; 3],
 ) -> Option<String> {

@@ -56,24 +56,55 @@ pub(super) fn exact_time(time: &Value) -> String {
     format!("{}.{:03}Z", WallTime(time_ms), time_ms % 1_000).replace(' ', "T")
 }
 
+fn authors(row: &Value) -> impl Iterator<Item = &Value> {
+    row["by"].as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> String {
+    escaped(value.as_str().unwrap_or_default())
+}
+
+/// Names the authors in a result, after " by ". The text is empty if there are none.
+pub(super) fn by(row: &Value) -> String {
+    let each = authors(row).map(|it| match text(&it["text"]) {
+        name if name.ends_with(&text(&it["id"])) => name,
+        name => format!("{name} ({})", text(&it["id"])),
+    });
+    match Vec::from_iter(each).join(" and ") {
+        names if names.is_empty() => names,
+        names => format!(" by {names}"),
+    }
+}
+
+/// Describes a warning with its remedies.
+fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
+    let files = counted(warning["files"].as_u64().unwrap_or(0), "file");
+    let (time, shown, by) = (exact_time(&warning["time_ms"]), text(&warning["text"]), by(warning));
+    let mut lines = vec![format!("warning: {files} were replaced or removed after {shown}{by}")];
+    for author in authors(warning).filter(|it| it["revocable"] == true) {
+        let command = match author["kind"] == "key" {
+            true => format!("s3 --remove {}", text(&author["id"])),
+            false => format!("token --remove={}", text(&author["name"])),
+        };
+        lines.push(format!("  to shut it out:  `roundel key {command}`"));
+    }
+    let ids = Vec::from_iter(authors(warning).map(|it| text(&it["id"]))).join(",");
+    let by = if ids.is_empty() { ids } else { format!(" --by {ids}") };
+    lines.extend([
+        format!("  to undo that:    `roundel undo {bucket} --as-of {time} --remove-new{by}`"),
+        format!("  if it was meant: `roundel history {bucket} --dismiss --as-of {time}`"),
+    ]);
+    let normal = format!("  if it is normal: `roundel history {bucket} --normal --as-of {time}`");
+    lines.extend(warning["by"].is_array().then_some(normal));
+    lines
+}
+
 /// Describes the warnings of a bucket with their remedies, and what an undo has left in the trash.
 pub(super) fn advice(row: &Value) -> Vec<String> {
-    let text = |value: &Value| escaped(value.as_str().unwrap_or_default());
     let (name, mut lines) = (format!("ring:{}", text(&row["name"])), Vec::new());
     for warning in warnings(row) {
-        let (files, time) = (
-            counted(warning["files"].as_u64().unwrap_or(0), "file"),
-            exact_time(&warning["time_ms"]),
-        );
-        lines.extend([
-            format!(
-                "warning: {files} were replaced or removed after {}",
-                text(&warning["text"])
-            ),
-            format!("  to undo that:   `roundel undo {name} --as-of {time} --remove-new`"),
-            format!("  if it was meant: `roundel history {name} --dismiss --as-of {time}`"),
-        ]);
-    }
+lines.extend(remedies(warning, &name));
+}
     let order = "dismiss the changes that you meant, and undo the earliest of the others";
     lines.extend((warnings(row).len() > 1).then(|| order.to_owned()));
     let needed = &row["needed_until_ms"];
@@ -104,8 +135,8 @@ pub(super) fn changes(state: &Value, hours_max: usize) -> Vec<String> {
         let [written, replaced, removed] =
             ["written", "replaced", "removed"].map(|name| it[name].as_u64().unwrap_or(0));
         format!(
-            "{written:>8}  {replaced:>8}  {removed:>8}  {}",
-            escaped(it["text"].as_str().unwrap_or_default())
+            "{written:>8}  {replaced:>8}  {removed:>8}  {}{}",
+            text(&it["text"]), by(it)
         )
     });
     let head = shown.first().map(|_| {

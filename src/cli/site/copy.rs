@@ -36,9 +36,15 @@ pub(super) struct Args {
     /// Bring the copy up to date now.
     #[arg(long)]
     now: bool,
-    /// Continue a copy that is held because much of it would be removed or replaced.
+    /// End the hold of a copy, so that the files from before a large change expire as usual.
     #[arg(long)]
     accept_removals: bool,
+    /// End the hold, and begin no other for such a change.
+    #[arg(long, conflicts_with_all = ["stop", "forget_normal"])]
+    normal: bool,
+    /// Hold the copy at every large change again.
+    #[arg(long, conflicts_with = "stop")]
+    forget_normal: bool,
     /// Stop copying. The files stay, in an ordinary bucket.
     #[arg(long)]
     #[arg(conflicts_with_all = ["max", "bucket", "keep_days", "history", "now", "accept_removals"])]
@@ -61,6 +67,7 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         "site": site, "share": share, "max_bytes": args.max, "bucket": args.bucket,
         "keep_days": args.keep_days, "now": args.now.then_some(true),
         "accept_removals": args.accept_removals.then_some(true), "stop": args.stop.then_some(true),
+        "normal": (args.normal || args.forget_normal).then_some(args.normal),
     });
     let result = call(board, "_set_copy", params).await?;
     let bucket = result["bucket"].as_str().unwrap_or_default();

@@ -181,8 +181,9 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
         .flat_map(|it| it.remote_copies);
     match copies.find(|it| it.share == share) {
         Some(kept) if kept.held => note(
-            "the copy is held: it lacks later edits, and may have followed the first unwanted \
-             changes. Check the files; --old restores what the copy had before",
+            "the copy is held: removed files come back, but overwritten ones have their new \
+             content. For their originals, repeat this with --as-of TIME if the copy has history, \
+             or else with --old, and see the folder that ends in .before",
         ),
         Some(kept) if kept.lacking > 0 => note(&escaped(&format!(
             "the copy is incomplete, and may have been then. {}",

@@ -17,6 +17,7 @@
 //! A write with a [`Condition`] also takes a strong key; see `condition`. In a bucket with
 //! history, every write is logged first; see `history`. `folder` treats keys as a tree.
 
+pub(crate) mod author;
 mod bucket;
 mod condition;
 pub(crate) mod detector;
@@ -109,6 +110,8 @@ pub struct Objects<R> {
     ring: R,
     /// Conditional writes also exclude those of a board that is cut off.
     has_strict_claims: bool,
+    /// The client for which the procedures write.
+    author: Option<std::sync::Arc<author::Author>>,
 }
 
 /// A write of a name.
@@ -134,6 +137,7 @@ impl<R: Ring> Objects<R> {
         Objects {
             ring,
             has_strict_claims: true,
+author: None,
         }
     }
 
@@ -143,6 +147,16 @@ impl<R: Ring> Objects<R> {
     pub fn with_local_claims(self) -> Self {
         Objects {
             has_strict_claims: false,
+            ..self
+        }
+    }
+
+    /// Names the client whose writes the history records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn by(self, author: Option<author::Author>) -> Self {
+        Objects {
+            author: author.map(Into::into),
             ..self
         }
     }

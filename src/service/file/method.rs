@@ -230,7 +230,7 @@ impl<B: Backend> Service<B> {
             return Ok(describe(&name, &object));
         }
         self.create_missing_bucket(name.bucket(), time_ms).await?;
-        let objects = self.objects();
+        let objects = self.objects_for(context);
         let mut writer = objects.writer();
         writer.write(&content, 1).await?;
         let attributes = Attributes {
@@ -254,7 +254,7 @@ impl<B: Backend> Service<B> {
         let to = ObjectName::parse(&args.text_of("to")?.unwrap_or_default());
         let to = self.writable(to.map_err(|error| invalid_name("'to' (BUCKET/KEY)", error))?)?;
         self.check_bucket_reach(context.caller, to.bucket())?;
-        let objects = self.objects();
+        let objects = self.objects_for(context);
         let version = self
             .histories()
             .selector(from.bucket(), args, context.caller)
@@ -275,7 +275,7 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let (name, objects) = (self.writable(object_name(args)?)?, self.objects());
+        let (name, objects) = (self.writable(object_name(args)?)?, self.objects_for(context));
         objects.check_bucket(name.bucket()).await?;
         let removed = if context.dry.is_some() {
             match objects.get(&name).await {

@@ -63,6 +63,7 @@ pub(crate) use survivor::Fallback;
 pub(crate) use total::{JOB_REPORT, Total};
 pub(crate) use upload::{UploadPlan, Uploaded, has_condition, stored_headers, write_condition};
 
+use crate::context::CallContext;
 use crate::program::S3Key;
 use crate::{Backend, Service};
 
@@ -112,6 +113,11 @@ impl<B: Backend> Service<B> {
     /// Returns the procedures on files. They check no rights.
     pub(crate) fn objects(&self) -> Objects<ServiceRing<B>> {
         self.objects_with(Fallback::Nothing)
+    }
+
+    /// Like [`Service::objects`], for a method that writes.
+    fn objects_for(&self, context: &CallContext) -> Objects<ServiceRing<B>> {
+        self.objects().by(self.file_author(context.caller, context.token.id))
     }
 
     /// Like [`Service::objects`], for a request that changes nothing.

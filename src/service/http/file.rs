@@ -327,7 +327,7 @@ impl<B: Backend> Service<B> {
             let reason = "a file is written as a whole; leave out Content-Range";
             return Err(Rejection::bad(reason));
         }
-        let (objects, generation) = (self.objects(), self.generation());
+        let (objects, generation) = (self.objects().by(request.author.clone()), self.generation());
         let expected_md5 = expected_md5(request)?;
         let mut metadata = stored_headers(&request.headers)?;
         // curl sends this type with --data-binary, whatever the data is.
@@ -384,7 +384,7 @@ impl<B: Backend> Service<B> {
         };
         let current = objects.get(name).await?;
         let condition = write_condition(&request.headers, Some((current.etag(), current.time_ms)))?;
-        if let Some(version) = objects.delete(name, &condition).await? {
+        if let Some(version) = objects.by(request.author.clone()).delete(name, &condition).await? {
             self.notify_object(name, None, version).await;
         }
         Ok(StreamAnswer::empty(204))

@@ -105,7 +105,9 @@ impl<B: Backend> Service<B> {
         if (fields.authorization.as_ref()).is_some_and(|it| it.starts_with(SCHEME)) {
             return refuse(401, SIGNED_FILE);
         }
-        let caller = self.principal(&request.head, fields, &self.keys())?.caller;
+        let principal = self.principal(&request.head, fields, &self.keys())?;
+let caller = principal.caller;
+request.author = self.file_author(caller, principal.token.id);
         let path = path(&request.head.target).to_owned();
         let may_be_link = matches!(request.head.method.as_str(), "GET" | "HEAD")
             && request.path_and_query().1.contains("share=");

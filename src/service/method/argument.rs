@@ -186,6 +186,12 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// Returns a boolean parameter, or `None` if it is absent.
+    pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>, Failure> {
+        let given = self.raw(name).filter(|it| !it.is_null());
+        given.map(|_| flag(self, name)).transpose()
+    }
+
     /// Returns whether the method has a parameter `triggers` and the argument is false.
     ///
     /// # Errors

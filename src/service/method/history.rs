@@ -5,6 +5,7 @@ use super::{Method, Param, Scope};
 
 const AFTER: Param = Param::optional("after", "the next of the previous call");
 const COUNT: Param = Param::optional("count", "true: only count, and change nothing");
+const BY: Param = Param::optional("by", "authors' ids or names with commas, or \"all\"; by default those of the warning");
 const FORCE: Param = Param::optional("force", "true to drop versions from before a warning");
 
 /// The methods for history.
@@ -19,7 +20,7 @@ pub(super) const METHODS: &[Method] = &[
         ],
         "{raised, default_keep_s, buckets: [{name, keep_s, warn, versioning, protected, oldest_ms, \
          versions, bytes, warning, warnings, numbered, numbered_bytes, needed_until_ms, \
-         unwanted_after_ms, counting, error}], changes, time: {time_ms, text}}",
+         unwanted_after_ms, normal, counting, error}], changes, time: {time_ms, text}}",
         "Reports which buckets have history, the room that it takes, and its warnings.",
     ),
     method(
@@ -39,8 +40,9 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("warn", "false: no warning when much changes at once"),
             Param::optional("dismiss", "true to end the warnings"),
             Param::optional("now", "true to count the old versions again"),
-            Param::optional("as_of", "with dismiss: the time of the one warning to end"),
+            Param::optional("as_of", "the time of the one warning to answer"),
             FORCE,
+Param::optional("normal", "true: no more warnings like this one; false: all again"),
         ],
         "{bucket, keep_s, warn}",
         "Switches history on, or changes it. The first use upgrades the storage format for good.",
@@ -64,8 +66,8 @@ pub(super) const METHODS: &[Method] = &[
             AFTER,
             Param::optional("limit", "1 to 1000 versions and folders, 1000 by default"),
         ],
-        "{versions: [{key, version, written_ms, current, size, etag, time_ms, removed_ms}], \
-         folders, next, synced_ms}",
+        "{versions: [{key, version, written_ms, current, size, etag, time_ms, removed_ms, \
+         author}], folders, next, synced_ms}",
         "Lists the versions of files from the newest, or the trash.",
     ),
     method(
@@ -84,9 +86,10 @@ pub(super) const METHODS: &[Method] = &[
             COUNT,
             AFTER,
             Param::optional("all", "true: also the files that seem renamed or temporary"),
+BY,
         ],
         "{restored, reverted, bytes, newer, next, renamed, temporary, earlier, later, thinned, \
-         names, removed_ms}",
+         names, removed_ms, others, by}",
         "Brings back the files of as_of, or else the removed ones. Repeat it until next is null.",
     ),
     method(
@@ -105,9 +108,9 @@ pub(super) const METHODS: &[Method] = &[
                 "versions",
                 "true: also the old versions that S3 clients see",
             ),
-            FORCE,
+            FORCE, BY,
         ],
-        "{versions, bytes, next}",
+        "{versions, bytes, next, by}",
         "Drops removed and replaced files for good. Repeat it until next is null.",
     ),
 ];

@@ -138,7 +138,7 @@ impl<B: Backend> Service<B> {
                 S3Key {
                     secret,
                     scope,
-                    bucket,
+                    bucket, name: None,
                 },
                 context,
             );

@@ -274,6 +274,7 @@ pub(crate) struct S3Key {
     pub(crate) scope: Scope,
     /// The only bucket that the key may use; `None` for all.
     pub(crate) bucket: Option<BucketName>,
+    pub(crate) name: Option<Arc<str>>,
 }
 
 impl S3Key {
@@ -284,6 +285,7 @@ impl S3Key {
         let key = S3Key {
             secret: stored.secret_key,
             scope: stored.scope,
+name: stored.name,
             bucket: bucket.transpose().ok()?,
         };
         Some((stored.access_key, key))
@@ -329,6 +331,7 @@ pub(super) struct Catalog {
     pub(super) devices: BTreeMap<Arc<str>, Arc<Device>>,
     /// The revocable tokens that are valid, by their id, with the reach of those that are limited.
     pub(super) tokens: BTreeMap<[u8; 8], Option<Arc<Reach>>>,
+    pub(super) token_names: BTreeMap<[u8; 8], Arc<str>>,
     pub(super) share_salt: Option<String>,
     /// The webhooks, by the hash of their secret.
     pub(super) hooks: BTreeMap<Id, Arc<Hook>>,
@@ -411,8 +414,9 @@ impl Catalog {
     }
 
     fn add_token(&mut self, text: &str) {
-        if let Some(ListedToken { id, reach, .. }) = read(text) {
+        if let Some(ListedToken { id, reach, name, .. }) = read(text) {
             let id = hex::decode(id.trim_start_matches(LIMITED));
+self.token_names.extend(id.map(|id| (id, name)));
             self.tokens.extend(id.map(|id| (id, reach.map(Arc::new))));
         }
     }

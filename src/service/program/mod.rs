@@ -15,6 +15,7 @@
 
 mod alert;
 mod alias;
+mod author;
 mod bucket;
 mod budget;
 mod call;

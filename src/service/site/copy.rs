@@ -8,7 +8,7 @@ use roundel_base::program::Kind;
 use roundel_base::rng::RngExt;
 use roundel_base::site::{COPIES_MAX, CopyProblem, Share};
 use roundel_proto::site::collection::{Collection, bounds};
-use roundel_proto::site::copy::CopyState;
+use roundel_proto::site::copy::{CopyState, set_normal};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::site::{Hello, Origin, VERSION_HISTORY};
 
@@ -39,7 +39,8 @@ impl<B: Backend> Sites<'_, B> {
         }
         let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
         let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
-        let (is_now, accepts) = (flag(args, "now")?, flag(args, "accept_removals")?);
+        let (is_now, normal) = (flag(args, "now")?, args.switch("normal")?);
+let accepts = flag(args, "accept_removals")? || normal == Some(true);
         let (bucket, known) = (
             args.bucket("bucket")?,
             self.definitions().copy(&site.name, &share, false).cloned(),
@@ -69,7 +70,7 @@ impl<B: Backend> Sites<'_, B> {
             max_bytes: (max_bytes.or(old.map(|it| it.max_bytes)))
                 .ok_or_else(|| Failure::params(reason))?,
             keep_days: (keep_days.or(old.map(|it| it.keep_days))).unwrap_or(KEEP_DAYS_DEFAULT),
-            binding: renewed(!is_now && !accepts, old.map(|it| it.binding)),
+            binding: renewed(!is_now && !accepts && normal.is_none(), old.map(|it| it.binding)),
             acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
             requested: self.host.rng().random(),
         });
@@ -79,6 +80,9 @@ impl<B: Backend> Sites<'_, B> {
         if context.dry.is_none() {
             self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
                 .await?;
+if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
+set_normal(&self.host.objects(), bucket, is_normal).await?;
+}
         }
         self.store_copy(&copy, context).await?;
         Ok(describe(&copy))

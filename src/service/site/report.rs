@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use roundel_proto::site::copy::HOLD_DAYS;
 use roundel_base::access::Scope;
 use roundel_base::site::{
     CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, SITES_MAX, Share, SiteName,
@@ -320,7 +321,9 @@ fn incomplete(
         Some(at) => format!("was last complete on {:.10}", WallTime(at).to_string()),
         None => "has never been complete".to_owned(),
     };
+    let is_held = matches!(status.problem, Some(CopyProblem::Held(_)));
     match problem {
+        Some(problem) if is_held && !is_stale && (status.running || status.lacking == 0) => Some(format!("{subject} is held. {problem}")),
         Some(problem) => Some(format!("{subject} is incomplete. {problem} It {since}.")),
         None => is_stale.then(|| format!("{subject} {since}. See `roundel site list`.")),
     }
@@ -357,7 +360,9 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
     match problem {
         CopyProblem::Held(count) => format!(
             "Site {site} has removed or replaced {}, much of the copy with earlier changes. \
-             If its owner meant that, run `{keep} --accept-removals`.",
+             The earlier files are kept for {HOLD_DAYS} days, and new ones still arrive while \
+             there is room. If its owner meant that, run `{keep} --accept-removals`, or with \
+             --normal if it happens regularly.",
             counted(count, "file")
         ),
         CopyProblem::LimitReached => {
@@ -404,9 +409,10 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     match problem {
         CopyProblem::Held(count) => format!(
             "This ring has removed or replaced {}, much of the copy with earlier changes. \
-             If you did not mean that, undo it, or restore the copy into a new bucket. {}",
+             Site {site} keeps the earlier files for {HOLD_DAYS} days. If you did not mean that, \
+             undo it, or restore the copy into a new bucket. {}",
             counted(count, "file"),
-            ask("accept the removals otherwise")
+            ask("accept the change once you have all your files")
         ),
         CopyProblem::LimitReached => {
             format!("The copy has reached its size limit. {}", ask("raise it"))

@@ -135,6 +135,8 @@ pub(super) fn check_supported(head: &Head, allowed: &str) -> Result<(), Error> {
                 let message = "S3 keys of a ring have no session token; unset AWS_SESSION_TOKEN";
                 return Err(Error::new(Code::InvalidToken, message));
             }
+            // A read may ignore all but a client's encryption key.
+            _ if matches!(head.method(), "GET" | "HEAD") => !short.contains("encryption-customer"),
             "security-token" | "tagging" => value.is_empty(),
             "bucket-object-lock-enabled" => value.eq_ignore_ascii_case("false"),
             "acl" if is_listed(short) => check_private(value).map(|()| true)?,

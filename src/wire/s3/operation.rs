@@ -197,9 +197,16 @@ impl Operation {
     }
 }
 
-/// Checks that the request has no parameters and fields but the general ones and those listed.
+/// The parameters that choose what a read returns, in S3 and in MinIO. A read that ignored one
+/// would answer another question.
+const SELECTORS: &str = "continuation-token delimiter encoding-type events key-marker lambdaArn \
+    list-type marker part-number-marker partNumber prefix start-after upload-id-marker uploadId \
+    version-id-marker versionId";
+
+/// Checks that the request has no parameters and fields but the general ones, those listed, and
+/// extras that a read may ignore.
 fn allow(head: &Head, parameters: &str, fields: &[&str]) -> Result<(), Error> {
-    for (name, _) in &head.parameters {
+    for (name, value) in &head.parameters {
         let overridden = name.strip_prefix("response-");
         let word = match overridden.filter(|it| field::STORED.contains(it)) {
             Some(_) => "response-*",
@@ -208,7 +215,11 @@ fn allow(head: &Head, parameters: &str, fields: &[&str]) -> Result<(), Error> {
         };
         // The AWS SDKs add the operation's name as `x-id`.
         let is_listed = parameters.split_whitespace().any(|it| it == word);
-        if !(is_listed || is_amz(name) || name == "x-id") {
+        // A parameter without a value names another operation.
+        let is_extra = matches!(head.method(), "GET" | "HEAD")
+            && !value.is_empty()
+            && !SELECTORS.split_whitespace().any(|it| it == name);
+        if !(is_listed || is_extra || is_amz(name) || name == "x-id") {
             let what = format!("{} with the parameter {}", head.method, quoted(name));
             return Err(Error::not_implemented(&what));
         }

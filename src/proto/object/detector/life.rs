@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::name::Restic;
 use super::{HOUR_MS, WINDOW_MS};
+use crate::object::author::AuthorTag;
 
 /// Returns a hash that is the same in every release: FNV-1a, with its high bits folded in.
 pub(crate) fn hash(seed: u64, bytes: &[u8]) -> u64 {
@@ -25,11 +26,14 @@ pub(crate) struct File<'a> {
 }
 
 /// The event that took a content from its name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct End {
     pub(crate) time_ms: u64,
     /// The name was removed, and not overwritten.
     pub(crate) is_removal: bool,
+    pub(crate) author: AuthorTag,
+    /// Another author had written the file.
+    pub(crate) is_foreign: bool,
 }
 
 /// A [`File`] and its [`End`]. The members that are not stored follow from all other lives.
@@ -54,6 +58,14 @@ pub(super) struct Life {
     pub(super) lost_ms: Option<u64>,
     #[serde(skip)]
     pub(super) is_old: bool,
+    /// The owner has called such losses normal.
+    #[serde(skip)]
+    pub(super) is_normal: bool,
+    /// These two are from the [`End`]. Only a copy stores lives, and it knows no authors.
+    #[serde(skip)]
+    pub(super) ended_by: AuthorTag,
+    #[serde(skip)]
+    pub(super) is_foreign: bool,
     /// Only `burst` uses these, and it gets no stored lives.
     #[serde(skip)]
     pub(super) path: PathHashes,
@@ -87,7 +99,9 @@ impl Life {
             written_ms: file.written_ms,
             ended_ms: end.map_or(u64::MAX, |it| it.time_ms),
             is_removal: end.is_some_and(|it| it.is_removal),
-            role: Restic::of(file.key),
+            ended_by: end.unwrap_or_default().author,
+is_foreign: end.is_some_and(|it| it.is_foreign),
+role: Restic::of(file.key),
             born_ms: file.written_ms,
             ..Life::default()
         }
@@ -95,6 +109,11 @@ impl Life {
 
     pub(super) fn weight(&self) -> u64 {
         1 << self.level.min(LEVEL_MAX)
+    }
+
+    /// Returns the bytes of all lives that this one stands for.
+    pub(super) fn total_bytes(&self) -> i128 {
+        i128::from(self.bytes) * i128::from(self.weight())
     }
 
     /// Returns whether the content did not live on under another name.

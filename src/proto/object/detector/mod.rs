@@ -11,8 +11,8 @@
 //!
 //! No steady turnover reaches the last two, however fast it is. One or two files count only if they
 //! are all, or if the bucket shrinks by 60 %. The removals of restic count only if they take every
-//! snapshot, or 60 % of the repository. A handful of files that are all replaced every few days
-//! cause only the first alarm. `burst` finds the time before the losses.
+//! snapshot, or 60 % of the repository. Any other program that turns its files over causes one
+//! alarm, which the owner can call normal (`pattern`). `burst` finds the time before the losses.
 //!
 //! With one fixed window for all files, every rotating archive would look like an attack. So would
 //! a prune of restic, which can rewrite most of a small repository. Above 32,768 changes (4,096 in
@@ -21,6 +21,7 @@
 mod burst;
 mod life;
 pub(crate) mod name;
+mod pattern;
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,7 @@ pub use burst::Burst;
 use life::Life;
 pub(crate) use life::{End, File, Sample, hash};
 use name::Restic;
+pub use pattern::Pattern;
 
 pub(crate) const MINUTE_MS: u64 = 60_000;
 pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -35,10 +37,7 @@ pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
 pub(crate) const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
 const OLD_AGE_MS: u64 = 60 * 24 * HOUR_MS;
 const FIRST_UPLOAD_MS: u64 = 12 * HOUR_MS;
-/// The number and the ages of the dumps that a daily or weekly job replaces.
-const DUMPS_MAX: i128 = 6;
-const DUMP_AGES_MS: std::ops::Range<u64> = 12 * HOUR_MS..8 * 24 * HOUR_MS;
-/// The size of a sample, at 80 bytes for each life.
+/// The size of a sample, at 88 bytes for each life.
 const LIVES_MAX: usize = 32_768;
 /// The hashes of current files, at 8 bytes each. A move to any further file counts as a loss.
 const HASHES_MAX: usize = 524_288;
@@ -57,7 +56,8 @@ pub(crate) struct Detector {
     hashes: Vec<u64>,
     /// The first life that ends in each minute, because a sample may omit the first loss.
     minutes: BTreeMap<u64, Life>,
-    has_alarmed: bool,
+    /// The bytes of the files that the bucket is about to get.
+    pending_bytes: i128,
 }
 
 /// A detector that has all files.
@@ -86,7 +86,6 @@ struct Lost {
     weighted_bytes: i128,
     paced_files: i128,
     paced_snapshots: i128,
-    dumps: i128,
 }
 
 /// A span of time in which a life is counted.
@@ -95,6 +94,31 @@ enum Span {
     Present,
     Window,
     PacedWindow,
+}
+
+/// The beginning or the end of a span.
+#[derive(Clone, Copy)]
+struct Event<'a> {
+    time_ms: u64,
+    life: &'a Life,
+    span: Span,
+    is_end: bool,
+}
+
+impl Event<'_> {
+    /// Returns the change in the number of files.
+    fn count(&self) -> i128 {
+        i128::from(self.life.weight()) * if self.is_end { -1 } else { 1 }
+    }
+}
+
+/// The verdict on the files that existed just before a time.
+#[derive(Clone, Copy)]
+struct Moment {
+    time_ms: u64,
+    files: i128,
+    is_alarming: bool,
+    is_alarming_without_prune: bool,
 }
 
 impl Detector {
@@ -111,7 +135,7 @@ impl Detector {
     pub(crate) fn add(&mut self, file: File<'_>, end: Option<End>) {
         match end {
             None => {
-                self.add_pending(file);
+                self.add_current(file);
                 match file.written_ms > self.since_ms {
                     true => self.recent.add(file, None, LIVES_MAX),
                     false => self.earlier.add(&Life::new(file, None), 1),
@@ -131,6 +155,11 @@ impl Detector {
 
     /// Adds a file that the bucket is about to get.
     pub(crate) fn add_pending(&mut self, file: File<'_>) {
+        self.pending_bytes += i128::from(file.bytes);
+        self.add_current(file);
+    }
+
+    fn add_current(&mut self, file: File<'_>) {
         self.now.add(&Life::new(file, None), 1);
         if self.hashes.len() < HASHES_MAX - 5 {
             self.hashes.push(file.content);
@@ -141,10 +170,9 @@ impl Detector {
 
     /// Tells the moves from the losses. `first_ms` is the beginning of the first upload, until the
     /// owner has answered an alarm.
-    pub(crate) fn finish(mut self, first_ms: Option<u64>) -> Losses {
+    pub(crate) fn finish(mut self, first_ms: Option<u64>, normal: &[Pattern]) -> Losses {
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.sort_unstable();
-        self.has_alarmed = first_ms.unwrap_or(0) == 0;
         let is_current = |hash: u64| hashes.binary_search(&hash).is_ok();
         self.ended.lives.sort_unstable_by_key(|it| it.content);
         let groups = self.ended.lives.chunk_by_mut(|a, b| a.content == b.content);
@@ -162,18 +190,18 @@ impl Detector {
                     || first_ms.is_some_and(|it| born_ms <= it.saturating_add(FIRST_UPLOAD_MS));
             }
         }
-        Losses(self)
+        let mut losses = Losses(self);
+losses.excuse(normal);
+losses
     }
 }
 
 impl Losses {
-    /// Returns the number of files that were lost at a time, and the last write of any.
-    pub(crate) fn at(&self, time_ms: u64) -> (u64, u64) {
+    /// Returns the number of files that were lost at a time.
+    pub(crate) fn at(&self, time_ms: u64) -> u64 {
         let lives = self.0.ended.lives.iter();
         let lost = lives.filter(|it| it.is_lost() && it.ended_ms == time_ms);
-        lost.fold((0, 0), |sum, it| {
-            (sum.0 + it.weight(), sum.1.max(it.written_ms))
-        })
+        lost.map(Life::weight).sum()
     }
 
     /// Returns the first moment from `since_ms` on whose files cause an alarm, of which at least
@@ -187,50 +215,45 @@ impl Losses {
         let (mut changed_ms, mut at_rest) = (0, Vec::new());
         let events = self.events();
         let backups = self.sizes_at_backups(&events);
-        for events in events.chunk_by(|a, b| a.0 == b.0) {
-            let (time_ms, now) = (events[0].0, &self.0.now);
-            let next = backups.get(backups.partition_point(|it| it.0 <= time_ms));
+        for events in events.chunk_by(|a, b| a.time_ms == b.time_ms) {
+            let (time_ms, now) = (events[0].time_ms, &self.0.now);
+            let next_backup = backups.range(time_ms.saturating_add(1)..).next();
+            let next_bytes = next_backup.map_or(now.restic_bytes, |(_, bytes)| *bytes);
             // A copy sees a new snapshot together with the removal of all older ones.
             let is_renewed = now.snapshots > 0 && 3 * all.bytes < present.bytes;
-            let is_routine = self.0.has_alarmed
-                && (1..=DUMPS_MAX).contains(&all.dumps)
-                && (all.dumps..=DUMPS_MAX).contains(&now.files)
-                && all.dumps == all.files
-                && !has_shrunk(all.bytes, now.bytes);
             let is_prune = (all.paced_snapshots < present.snapshots || is_renewed)
-                && !has_shrunk(
-                    present.lasting_restic_bytes,
-                    next.map_or(now.restic_bytes, |it| it.1),
-                );
-            let is_due = |lost: &Lost| {
-                time_ms > since_ms
-                    && !is_routine
-                    && lost.is_alarming(&present, now, files_min.into())
+                && !has_shrunk(present.lasting_restic_bytes, next_bytes);
+            let is_due = |lost: &Lost| time_ms > since_ms && lost.is_alarming(&present, now, files_min.into());
+            let moment = Moment {
+                time_ms,
+                files: present.files,
+                is_alarming: is_due(&all),
+                is_alarming_without_prune: is_due(&unpruned),
             };
-            let moment = (time_ms, present.files, [&all, &unpruned].map(is_due));
-            if events.iter().any(|it| it.3 < 0 && it.1.lost_ms.is_some()) {
+            if events.iter().any(|it| it.is_end && it.life.lost_ms.is_some()) {
+                let moments = at_rest.drain(..).chain([moment]);
                 // A few trial files say nothing about a bucket that has grown since.
-                let mut moments = at_rest
-                    .drain(..)
-                    .chain([moment])
-                    .filter(|it| present.files <= 4 * it.1);
-                if let Some((found_ms, ..)) = moments.find(|it| it.2[usize::from(is_prune)]) {
-                    return Some(found_ms - 1);
+                let mut moments = moments.filter(|it| present.files <= 4 * it.files);
+                let found = moments.find(|it| match is_prune {
+                    true => it.is_alarming_without_prune,
+                    false => it.is_alarming,
+                });
+                if let Some(found) = found {
+                    return Some(found.time_ms - 1);
                 }
             }
-            if events.iter().any(|it| it.2 == Span::Present) {
+            if events.iter().any(|it| it.span == Span::Present) {
                 at_rest.extend((time_ms >= changed_ms + HOUR_MS / 2).then_some(moment));
                 changed_ms = time_ms;
             }
-            for &(_, life, span, sign) in events {
-                let count = i128::from(sign) * i128::from(life.weight());
-                present.add(life, count * i128::from(span == Span::Present));
-                all.add(life, span, count);
-                unpruned.add(
-                    life,
-                    span,
-                    count * i128::from(!life.is_removal || life.role.is_none()),
-                );
+            for event @ &Event { life, span, .. } in events {
+                if span == Span::Present {
+                    present.add(life, event.count());
+                }
+                all.add(life, span, event.count());
+                if !life.is_removal || life.role.is_none() {
+                    unpruned.add(life, span, event.count());
+                }
             }
         }
         None
@@ -238,22 +261,24 @@ impl Losses {
 
     /// Returns the bytes of restic at each new snapshot. A later attack must not make a prune
     /// count.
-    fn sizes_at_backups(&self, events: &[(u64, &Life, Span, i8)]) -> Vec<(u64, i128)> {
-        let (mut present, mut sizes) = (self.0.earlier, Vec::new());
-        for &(time_ms, life, _, sign) in events.iter().filter(|it| it.2 == Span::Present) {
-            present.add(life, i128::from(sign) * i128::from(life.weight()));
-            sizes.extend(
-                (sign > 0 && life.role == Some(Restic::Snapshot))
-                    .then_some((time_ms, present.restic_bytes)),
-            );
+    fn sizes_at_backups(&self, events: &[Event<'_>]) -> BTreeMap<u64, i128> {
+        let (mut present, mut sizes) = (self.0.earlier, BTreeMap::new());
+        for event in events.iter().filter(|it| it.span == Span::Present) {
+            present.add(event.life, event.count());
+            if !event.is_end && event.life.role == Some(Restic::Snapshot) {
+                sizes.entry(event.time_ms).or_insert(present.restic_bytes);
+            }
         }
         sizes
     }
 
-    /// Returns the beginnings (1) and the ends (-1) of all spans, by time.
-    fn events(&self) -> Vec<(u64, &Life, Span, i8)> {
-        let recent = self.0.recent.lives.iter();
-        let mut events = Vec::from_iter(recent.map(|it| (it.written_ms, it, Span::Present, 1)));
+    /// Returns the beginnings and the ends of all spans, by time.
+    fn events(&self) -> Vec<Event<'_>> {
+        let mut events = Vec::new();
+        let mut add = |time_ms, life, span, is_end| events.push(Event { time_ms, life, span, is_end });
+        for life in &self.0.recent.lives {
+            add(life.written_ms, life, Span::Present, false);
+        }
         for life in &self.0.ended.lives {
             let spans = [
                 (Span::Present, u64::MAX),
@@ -267,11 +292,12 @@ impl Losses {
                     .saturating_sub(length_ms)
                     .max(life.written_ms);
                 if from_ms < life.ended_ms {
-                    events.extend([(from_ms, life, span, 1), (life.ended_ms, life, span, -1)]);
+                    add(from_ms, life, span, false);
+add(life.ended_ms, life, span, true);
                 }
             }
         }
-        events.sort_unstable_by_key(|it| it.0);
+        events.sort_unstable_by_key(|it| it.time_ms);
         events
     }
 }
@@ -300,8 +326,6 @@ impl Lost {
             self.files += count;
             self.bytes += bytes;
             self.squared_bytes += count.signum() * bytes.abs().min(1 << 50).pow(2);
-            self.dumps +=
-                count * i128::from(life.role.is_none() && DUMP_AGES_MS.contains(&life.age_ms()));
             self.weighted_files += factor * count;
             self.weighted_bytes += factor * bytes;
         } else if span == Span::PacedWindow {

@@ -10,6 +10,8 @@
 //! | `purge` | drops old versions at the owner's request |
 //! | `pass` | the upkeep: retires, expires and adds up |
 //! | `thinning` | selects the versions of a name that is written very often |
+//! | `survey` | collects the changes for the detector |
+//! | `extended` | appends the authors to released records |
 //! | `warning` | records that much of a bucket has changed, and the owner's answer |
 //! | `moves` | guesses which removed files were renamed |
 //!
@@ -18,9 +20,11 @@
 //!
 //! Age is counted, and never read from a clock: wrong dates and outages only lengthen retention.
 
+mod extended;
 mod moves;
 mod pass;
 mod purge;
+mod survey;
 mod thinning;
 mod undo;
 mod view;
@@ -31,7 +35,8 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use super::detector::Burst;
+pub use super::author::{Author, AuthorTag};
+pub use super::detector::{Burst, Pattern};
 pub use super::error::HistoryError;
 pub use moves::Moves;
 pub(crate) use pass::COPY_HORIZON_STEP_MS;

@@ -17,14 +17,14 @@ use super::moves::Moves;
 use super::thinning::{Thinning, hour_of};
 use super::undo::CONCURRENT_WRITES_MAX;
 use super::walk::{Name, Place, Row, Walk};
-use super::warning::Survey;
+use super::survey::Survey;
 use crate::object::pipeline::Pipeline;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
 use roundel_base::object::history::{
-    Reason, Role, RunningTime, TRASH, Totals, Trashed, Versioning, Warning, entry_key,
+    Reason, Role, RunningTime, TRASH, Totals, Versioning, Warning, entry_key,
 };
-use roundel_base::object::{BucketName, Extent, Hold, ObjectName, Stored, key, metadata_bytes};
+use roundel_base::object::{BucketName, Extent, Hold, ObjectName, key, metadata_bytes};
 use roundel_base::version::{Stamp, Version};
 
 /// Names that are read under one hold.
@@ -347,8 +347,7 @@ impl<R: Ring> Pass<'_, R> {
             self.result.totals.has_trash = true;
             if at.epoch != now.epoch && self.chunk.role.is_whole {
                 let (key, hold) = (entry_key(TRASH, &name.name, row.id), Some(self.chunk.hold));
-                let (entry, at) = (row.entry.clone(), now);
-                let value = Trashed { entry, at, reason }.to_value();
+                let value = row.clone().into_trash(now, reason);
                 self.write(|it| async move { it.write_held(key, value, hold).await.map(drop) })
                     .await?;
             }

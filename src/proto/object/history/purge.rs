@@ -1,6 +1,7 @@
 //! Drops old versions for good, at the owner's request. It only removes records, so it works on a
 //! full ring.
 
+use super::AuthorTag;
 use super::undo::CONCURRENT_WRITES_MAX;
 use super::walk::{Name, Place, Row, Walk};
 use crate::object::pipeline::Pipeline;
@@ -19,6 +20,8 @@ const REMOVALS_MAX: usize = 256;
 pub struct Purge<'a> {
     /// Drops only what was written after this time, which includes S3's numbered versions.
     pub written_after: Option<Stamp>,
+    /// Spares the versions of all other known authors, unless it is empty.
+    pub by: &'a [AuthorTag],
     /// Without this, the versions are only counted.
     pub is_applied: bool,
     /// The key after which the step begins.
@@ -129,6 +132,7 @@ impl Purge<'_> {
         let is_numbered_marker = row.entry.is_numbered && row.entry.object.is_none();
         match (row.place, self.written_after) {
             (_, Some(time)) if row.id.stamp <= time => false,
+            _ if row.writer().is_outside(self.by) => false,
             (Place::Trash(..), _) => true,
             _ if name.is_current(row) && row.entry.object.is_some() => false,
             (Place::Misdated, time) => time.is_some() || !row.entry.is_numbered,

@@ -1,12 +1,13 @@
 //! Writes an earlier state again. It copies records and no data, and is itself logged, so it can be
 //! repeated or undone.
 
-use super::Moves;
-use super::walk::{Name, Walk};
+use super::{AuthorTag, Moves};
+use super::walk::{NEWEST_KEPT, Name, Place, State, Walk};
 use crate::object::detector::name::{is_lock, is_temporary};
-use crate::object::detector::{MINUTE_MS, WINDOW_MS};
+use crate::object::detector::{HOUR_MS, MINUTE_MS, WINDOW_MS};
 use crate::object::pipeline::Pipeline;
 use crate::object::{Condition, ObjectError, Objects, Ring};
+use roundel_base::mtime;
 use roundel_base::object::{BucketName, Hold, Object, ObjectName};
 use roundel_base::version::{Stamp, Version};
 
@@ -23,6 +24,8 @@ pub struct Undo<'a> {
     pub path: &'a str,
     /// The time to go back to. Without one, the removed files are restored.
     pub time: Option<Stamp>,
+    /// With a time: keeps the changes of all other known authors, unless it is empty.
+    pub by: &'a [AuthorTag],
     /// The renamed files, which do not count as removed.
     pub moves: &'a Moves,
     /// Removes the files that did not exist at that time.
@@ -65,6 +68,8 @@ pub struct LeftOut {
     pub later: u64,
     /// Files whose version at that time may have been thinned.
     pub thinned: u64,
+    /// Files that another author has replaced or removed after the time.
+    pub others: u64,
     /// The number of names at the path, now or in the history.
     pub names: u64,
     /// Without a time: the last removal that is undone, in milliseconds since 1970.
@@ -128,12 +133,10 @@ impl<R: Ring> Objects<R> {
         hold: Hold,
         may_use_reserve: bool,
     ) -> Result<Option<(ObjectName, bool, Version)>, ObjectError> {
-        // Older share links sign the content and `time_ms`, so restoring both would revive them.
-        // Changing only the milliseconds keeps the displayed date. Empty objects are skipped,
+        // Clients that compare upload times must see the change. Empty objects are skipped,
         // because `Moves` identifies a folder's marker by its exact time.
         if let Some(object) = object.as_mut().filter(|it| it.size() > 0) {
-            let part_ms = object.time_ms % 1_000;
-            object.time_ms = (object.time_ms - part_ms).saturating_add((part_ms + 999) % 1_000);
+            object.set_copy_time(self.next_version().await?.stamp.wall_ms());
         }
         let mut change = self.change(&name, object.as_ref(), Some(hold)).await?;
         (change.is_undo, change.may_use_reserve) = (true, may_use_reserve);
@@ -159,7 +162,17 @@ impl Undo<'_> {
         left.names += 1;
         let may_guess = !wants_all && key != self.path && name.object().is_none();
         if let Some(time) = self.time {
-            let state = walk.state_at(time).await?;
+            let state = match self.by {
+                [] => walk.state_at(time).await?,
+                _ => self.state_without_authors(walk, time).await?,
+            };
+            if let Some(row) = state.row.as_ref().filter(|it| it.id.stamp > time || it.writer().is_outside(self.by)) {
+                let object = row.entry.object.clone();
+                let is_change = row.id.stamp > time && !row.entry.is_undo && !is_temporary(key);
+                left.others += u64::from(is_change && (object.is_none() || has_other(walk, object.as_ref()).await?));
+                left.thinned += u64::from(state.is_thinned);
+                return Ok((!(may_guess && is_lock(key))).then_some(object));
+            }
             let row = state.row.as_ref().filter(|it| !it.entry.is_undo);
             let age_ms = row.map_or(u64::MAX, |it| {
                 time.wall_ms().saturating_sub(it.id.time_ms())
@@ -197,6 +210,40 @@ impl Undo<'_> {
         Ok(None)
     }
 
+    /// Returns the state that the walk's name would have without the chosen authors' changes since
+    /// a time.
+    async fn state_without_authors<R: Ring>(
+        &self,
+        walk: &mut Walk<'_, R>,
+        time: Stamp,
+    ) -> Result<State, ObjectError> {
+        let (mut state, mut newer, mut is_lost) = (State::default(), 0, false);
+        // Another author's removal or undo stands, unless it has only cleared up after the chosen.
+        let mut cleanup = None;
+        while let Some(row) = walk.next_row().await? {
+            let is_gone = |at| at <= time || row.deleter().is_outside(self.by);
+            // A head without its entry was written during this walk.
+            let is_others = row.writer().is_outside(self.by)
+                || row.place == Place::Head { is_logged: true };
+            if row.is_misdated() || row.deleted_at().is_some_and(is_gone) {
+                continue;
+            } else if row.id.stamp > time && !is_others {
+                let has_content = row.entry.object.as_ref().is_some_and(|it| it.size() > 0);
+                state.has_later_loss |= is_lost && has_content && !row.entry.is_undo;
+                (cleanup, newer, is_lost) = (None, newer + 1, !row.entry.is_undo);
+                state.is_thinned = newer >= NEWEST_KEPT && row.id.time_ms() / HOUR_MS == time.wall_ms() / HOUR_MS;
+            } else if row.id.stamp > time && (row.entry.is_undo || row.entry.object.is_none()) {
+                cleanup.get_or_insert(row);
+            } else {
+                state.row = Some(row);
+                break;
+            }
+        }
+        state.row = cleanup.or(state.row);
+        state.is_thinned &= state.row.is_some();
+        Ok(state)
+    }
+
     /// Returns what must be written under a name, if anything, and counts it.
     fn wanted(
         &self,
@@ -204,9 +251,6 @@ impl Undo<'_> {
         current: Option<&Object>,
         done: &mut Undone,
     ) -> Option<Option<Object>> {
-        let is_same = |one: &Object, other: &Object| {
-            (one.md5, one.size(), &one.metadata) == (other.md5, other.size(), &other.metadata)
-        };
         match (earlier, current) {
             (None, None) => None,
             (None, Some(_)) => {
@@ -222,6 +266,17 @@ impl Undo<'_> {
             }
         }
     }
+}
+
+/// Returns whether a file is as it was, or as an undo has restored it.
+fn is_same(earlier: &Object, current: &Object) -> bool {
+    let fields = |object: &Object| {
+        let all = object.metadata.iter().cloned();
+        Vec::from_iter(all.filter(|(name, _)| name != mtime::FIELD))
+    };
+    (earlier.md5, earlier.size()) == (current.md5, current.size())
+        && (earlier.metadata == current.metadata
+            || (earlier.modified_ms(), fields(earlier)) == (current.modified_ms(), fields(current)))
 }
 
 /// Returns whether the next older content that is not empty differs from this one.

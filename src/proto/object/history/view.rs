@@ -58,6 +58,8 @@ pub struct Listed {
     pub is_current: bool,
     /// In [`View::Removed`], the time of the removal in milliseconds since 1970.
     pub removed_ms: Option<u64>,
+    /// The client that has written the entry, if that is known.
+    pub author: Option<Box<super::Author>>,
 }
 
 impl Listed {
@@ -72,6 +74,7 @@ impl Listed {
             modified_ms: row.entry.object.as_ref().map(Object::modified_ms),
             file: row.entry.object.map(|object| Entry::new(key, object)),
             removed_ms: None,
+author: row.authors.writer,
         }
     }
 }

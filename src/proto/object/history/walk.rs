@@ -3,9 +3,13 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
+
+use super::extended;
+use crate::object::author::{Author, AuthorTag};
 use crate::object::detector::HOUR_MS;
 use crate::object::list::{Cursor, PAGE_ITEMS_MIN, after_all};
-use crate::object::{ObjectError, Objects, Ring, decode};
+use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::object::history::{
@@ -25,6 +29,15 @@ pub struct Row {
     /// The entry.
     pub entry: Entry,
     pub(super) place: Place,
+    pub(super) authors: Authors,
+}
+
+/// The clients behind an entry, where they are known.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Authors {
+    pub(super) writer: Option<Box<Author>>,
+    /// The client that has deleted this version by its id.
+    pub(super) deleter: Option<Box<Author>>,
 }
 
 /// The record that holds an entry.
@@ -54,7 +67,7 @@ impl Row {
         };
         let is_logged = tag.is_some();
         let place = Place::Head { is_logged };
-        Row { id, entry, place }
+        Row { id, entry, place, authors: Authors::default() }
     }
 
     /// Decodes a record of the log or of the trash.
@@ -64,12 +77,29 @@ impl Row {
         value: &Value,
         version: Version,
     ) -> Result<Self, ObjectError> {
-        let (entry, place) = match letter {
-            TRASH => decode(value).map(|it: Trashed| (it.entry, Place::Trash(it.at, it.reason)))?,
-            _ if id.is_misdated(version) => (decode(value)?, Place::Misdated),
-            _ => (decode(value)?, Place::Log),
+        let row = |place, (entry, authors)| Row { id, entry, place, authors };
+        let decoded = match letter {
+            TRASH => extended::decode(value).map(|(Trashed { entry, at, reason }, authors)| {
+                row(Place::Trash(at, reason), (entry, authors))
+            }),
+            _ if id.is_misdated(version) => extended::decode(value).map(|it| row(Place::Misdated, it)),
+            _ => extended::decode(value).map(|it| row(Place::Log, it)),
         };
-        Ok(Row { id, entry, place })
+        decoded.ok_or(ObjectError::Unreadable)
+    }
+
+    /// Encodes the entry for the trash.
+    pub(super) fn into_trash(self, at: RunningTime, reason: Reason) -> Value {
+        let entry = self.entry;
+        extended::encode(Trashed { entry, at, reason }, self.authors)
+    }
+
+    pub(super) fn writer(&self) -> AuthorTag {
+        AuthorTag::of(self.authors.writer.as_deref())
+    }
+
+    pub(super) fn deleter(&self) -> AuthorTag {
+        AuthorTag::of(self.authors.deleter.as_deref())
     }
 
     /// Returns the first letter of the key of the entry's record.

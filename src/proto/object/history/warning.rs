@@ -3,23 +3,17 @@
 //! Passes write the [`Findings`] and the owner's calls the [`Answers`], so neither undoes the
 //! other. Older releases ignore both, and read the latest warning from the totals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::History;
-use super::walk::{Name, Place, Row};
-use crate::object::detector::name::{Restic, is_temporary};
-use crate::object::detector::{Burst, Detector, End, File, HOUR_MS, Sample, WINDOW_MS, hash};
+use super::{Author, AuthorTag, History, extended};
+use crate::object::detector::{Burst, HOUR_MS, Pattern};
+use roundel_base::item::Value;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
 use roundel_base::object::history::{BucketRecord, Dismissal, Warning};
 use roundel_base::object::{BucketName, Stored};
-
-/// Beyond this number of bursts, the first and the latest stay.
-const BURSTS_MAX: usize = 16;
-/// The latest hours with changes that are stored.
-const HOURS_MAX: usize = 336;
 
 /// The changes of one hour, without temporary and empty files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,17 +32,29 @@ pub struct Changes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Findings {
     /// The oldest write that the first pass with any file has found.
-    first_ms: Option<u64>,
+    pub(super) first_ms: Option<u64>,
     /// From the oldest. One that the owner has answered stays for [`WINDOW_MS`].
-    bursts: Vec<Burst>,
+    pub(super) bursts: Vec<Burst>,
     /// By the hour's beginning, in milliseconds since 1970.
-    hours: BTreeMap<u64, Changes>,
+    pub(super) hours: BTreeMap<u64, Changes>,
     /// The number and the bytes of S3's numbered versions that are not current.
-    numbered: (u64, u64),
+    pub(super) numbered: (u64, u64),
     /// The last write of an old version that lies between an undone burst and its undo.
-    displaced_ms: Option<u64>,
+    pub(super) displaced_ms: Option<u64>,
     /// The last write of any old version.
-    newest_old_ms: u64,
+    pub(super) newest_old_ms: u64,
+    #[serde(skip)]
+    pub(super) by: AuthorFindings,
+}
+
+/// The findings about authors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct AuthorFindings {
+    pub(super) authors: BTreeMap<AuthorTag, Author>,
+    /// By the time of their burst.
+    pub(super) patterns: BTreeMap<u64, Vec<Pattern>>,
+    /// By the hour's beginning.
+    pub(super) hours: BTreeMap<u64, BTreeSet<AuthorTag>>,
 }
 
 /// The owner's answers to single warnings. A [`Dismissal`] answers all.
@@ -57,17 +63,46 @@ pub(super) struct Answers {
     /// The times of the bursts that are accepted or undone.
     ended: Vec<u64>,
     /// The last undo of the whole bucket: the time that it went back to, and its own.
-    undo: Option<(u64, u64)>,
+    pub(super) undo: Option<(u64, u64)>,
     /// The versions that this undo has displaced were dropped.
     is_purged: bool,
+    #[serde(skip)]
+    by: AuthorAnswers,
 }
 
-impl Stored for Findings {}
+/// The answers about authors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct AuthorAnswers {
+    /// The changes that cause no warning.
+    normal: Vec<Pattern>,
+    /// The authors to which the last undo was limited.
+    undone: Vec<AuthorTag>,
+}
+
+impl Stored for Findings {
+    fn to_value(&self) -> Value {
+        extended::encode(self.clone(), self.by.clone())
+    }
+
+    fn from_value(value: &Value) -> Option<Self> {
+        extended::decode(value).map(|(released, by)| Findings { by, ..released })
+    }
+}
+
 impl BucketRecord for Findings {
     const KIND: char = 'f';
 }
 
-impl Stored for Answers {}
+impl Stored for Answers {
+    fn to_value(&self) -> Value {
+        extended::encode(self.clone(), self.by.clone())
+    }
+
+    fn from_value(value: &Value) -> Option<Self> {
+        extended::decode(value).map(|(released, by)| Answers { by, ..released })
+    }
+}
+
 impl BucketRecord for Answers {
     const KIND: char = 'a';
 }
@@ -103,6 +138,48 @@ impl History {
             .collect()
     }
 
+    /// Returns the clients that have written the bucket, as of the last pass.
+    pub fn authors(&self) -> &BTreeMap<AuthorTag, Author> {
+        &self.findings.by.authors
+    }
+
+    /// Returns the authors of the changes in the hour that begins at this time.
+    pub fn authors_in(&self, hour_ms: u64) -> Vec<AuthorTag> {
+        let tags = self.findings.by.hours.get(&hour_ms);
+        tags.into_iter().flatten().copied().collect()
+    }
+
+    /// Returns the authors of the burst of this time, or none unless all are known.
+    pub fn authors_of(&self, time_ms: u64) -> Vec<AuthorTag> {
+        let tags = Vec::from_iter(self.patterns(time_ms).iter().map(|it| it.author));
+        match tags.iter().all(|it| self.authors().contains_key(it)) {
+            true => tags,
+            false => Vec::new(),
+        }
+    }
+
+    /// Returns the authors of the undone and the unanswered bursts that last beyond a time, or
+    /// none unless all are known.
+    pub fn suspects_after(&self, time_ms: u64) -> Vec<AuthorTag> {
+        let bursts = self.undone().into_iter().chain(self.warnings());
+        let later = bursts.filter(|it| it.end_ms >= time_ms);
+        let each = Vec::from_iter(later.map(|it| self.authors_of(it.time_ms)));
+        match each.iter().any(Vec::is_empty) {
+            true => Vec::new(),
+            false => Vec::from_iter(BTreeSet::from_iter(each.concat())),
+        }
+    }
+
+    /// Returns what was done in the burst of this time. An older release does not record that.
+    pub fn patterns(&self, time_ms: u64) -> &[Pattern] {
+        self.findings.by.patterns.get(&time_ms).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the changes that the owner has called normal.
+    pub fn normal(&self) -> &[Pattern] {
+        &self.answers.by.normal
+    }
+
     /// Returns the changes of the latest hours that had any, by the hour's beginning.
     pub fn changes(&self) -> &BTreeMap<u64, Changes> {
         &self.findings.hours
@@ -118,7 +195,7 @@ impl History {
     pub fn needed_until_ms(&self) -> Option<u64> {
         let skipped = self.undone().into_iter().skip(1);
         let is_open = !self.undone().is_empty() && !self.answers.is_purged;
-        let times = skipped.chain(self.warnings()).map(|it| it.time_ms);
+        let times = skipped.chain(self.warnings()).map(|it| it.time_ms.max(it.newest_ms));
         times
             .chain(self.findings.displaced_ms.filter(|_| is_open))
             .max()
@@ -134,15 +211,13 @@ impl History {
             .filter(|it| Some(*it) >= self.needed_until_ms())
     }
 
-    fn undone(&self) -> Vec<Burst> {
-        let undo = self.answers.undo.filter(|it| it.1 >= self.dismissed_ms);
-        let is_undone =
-            |it: &Burst| undo.is_some_and(|(from, to)| (from..to).contains(&it.time_ms));
+    pub(super) fn undone(&self) -> Vec<Burst> {
+let is_undone = |it: &Burst| self.undo_ms(it).is_some_and(|ms| ms >= self.dismissed_ms && ms > it.time_ms);
         self.bursts().into_iter().filter(is_undone).collect()
     }
 
     /// Returns the stored bursts, with the warning that an older release has stored.
-    fn bursts(&self) -> Vec<Burst> {
+    pub(super) fn bursts(&self) -> Vec<Burst> {
         let mut bursts = self.findings.bursts.clone();
         if let Some(Warning {
             time_ms,
@@ -162,16 +237,22 @@ impl History {
         bursts
     }
 
-    fn stands(&self, burst: &Burst) -> bool {
+    pub(super) fn stands(&self, burst: &Burst) -> bool {
         self.settings.is_some_and(|it| it.warns && it.keep_s > 0)
             && burst.time_ms >= self.answered_ms(burst)
             && !self.answers.ended.contains(&burst.time_ms)
     }
 
     /// Returns the time of the last answer that covers a burst without naming it.
-    fn answered_ms(&self, burst: &Burst) -> u64 {
-        let undo = self.answers.undo.filter(|it| it.0 <= burst.time_ms);
-        self.dismissed_ms.max(undo.map_or(0, |it| it.1))
+    pub(super) fn answered_ms(&self, burst: &Burst) -> u64 {
+        self.dismissed_ms.max(self.undo_ms(burst).unwrap_or(0))
+    }
+
+    /// Returns the time of the last undo, if that went back to before a burst, for all its authors.
+    fn undo_ms(&self, burst: &Burst) -> Option<u64> {
+        let ((from_ms, undo_ms), by) = (self.answers.undo?, &self.answers.by.undone);
+        let mut patterns = self.patterns(burst.time_ms).iter();
+        (from_ms <= burst.time_ms && !patterns.any(|it| it.author.is_outside(by))).then_some(undo_ms)
     }
 }
 
@@ -194,13 +275,41 @@ impl<R: Ring> Objects<R> {
         self.answer(bucket, |it| it.ended.push(time_ms)).await
     }
 
+    /// Ends the warnings that these patterns cover, and gives no more for such changes.
+    ///
+    /// # Errors
+    /// As [`Objects::history`].
+    pub async fn add_normal(&self, bucket: &BucketName, patterns: &[Pattern]) -> Result<(), ObjectError> {
+        let history = self.history(bucket).await?;
+        let is_covered = |time_ms: &u64| {
+            let own = history.patterns(*time_ms);
+            !own.is_empty() && own.iter().all(|own| patterns.iter().any(|it| it.covers(own)))
+        };
+        let change = |answers: &mut Answers| {
+            let times = history.warnings().into_iter().map(|it| it.time_ms);
+            answers.ended.extend(times.filter(is_covered));
+            for pattern in patterns {
+                pattern.merge_into(&mut answers.by.normal);
+            }
+        };
+        self.answer(bucket, change).await
+    }
+
+    /// Makes every large change cause a warning again.
+    ///
+    /// # Errors
+    /// As [`Objects::history`].
+    pub async fn forget_normal(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        self.answer(bucket, |it| it.by.normal.clear()).await
+    }
+
     /// Ends the warnings that an undo of the whole bucket has covered. The undo causes no other.
     ///
     /// # Errors
     /// As [`Objects::history`].
-    pub async fn note_undo(&self, bucket: &BucketName, time_ms: u64) -> Result<(), ObjectError> {
+    pub async fn note_undo(&self, bucket: &BucketName, time_ms: u64, by: &[AuthorTag]) -> Result<(), ObjectError> {
         let undo = Some((time_ms, self.next_version().await?.stamp.wall_ms()));
-        self.answer(bucket, |it| (it.undo, it.is_purged) = (undo, false))
+        self.answer(bucket, |it| (it.undo, it.is_purged, it.by.undone) = (undo, false, by.to_vec()))
             .await
     }
 
@@ -234,187 +343,5 @@ impl<R: Ring> Objects<R> {
                 .await?;
         }
         Ok(())
-    }
-}
-
-/// Collects the findings of a pass.
-pub(super) struct Survey {
-    detector: Detector,
-    found: Findings,
-    /// The oldest content of the current name so far, which older entries may prolong.
-    open: Option<(File<'static>, Option<End>)>,
-    /// The end that the previous entry gives to the next older one.
-    newer: Option<End>,
-    /// Whether an undo has written the previous entry, and whether one has ended `open`.
-    by_undo: (bool, bool),
-    /// The bursts that were known before this pass.
-    known: Vec<Burst>,
-    /// The end of the last burst that was undone, and the time of that undo.
-    undone: Option<(u64, u64)>,
-}
-
-impl Survey {
-    pub(super) fn new(history: &History, now_ms: u64) -> Self {
-        let times = [
-            history.oldest_ms(),
-            history.dismissed_ms,
-            history.answers.undo.map_or(0, |it| it.1),
-            // The rest of a burst that the owner has accepted is a new one.
-            history
-                .bursts()
-                .last()
-                .map_or(0, |it| it.end_ms + u64::from(!history.stands(it))),
-        ];
-        let since_ms = times
-            .into_iter()
-            .fold(now_ms.saturating_sub(WINDOW_MS), u64::max);
-        Survey {
-            detector: Detector::new(since_ms, Sample::default()),
-            found: Findings::default(),
-            open: None,
-            newer: None,
-            by_undo: (false, false),
-            known: history.bursts(),
-            undone: history
-                .undone()
-                .pop()
-                .zip(history.answers.undo)
-                .map(|(burst, undo)| (burst.end_ms, undo.1)),
-        }
-    }
-
-    /// Takes the entries of a name, from the newest.
-    pub(super) fn add(&mut self, name: &Name, row: &Row) {
-        let (object, written_ms) = (row.entry.object.as_ref(), row.id.time_ms());
-        let is_removal = self.newer.is_none_or(|it| it.is_removal);
-        let ended_ms = row
-            .ended_ms(self.newer.map(|it| it.time_ms))
-            .filter(|_| !name.is_current(row));
-        self.newer = Some(End {
-            time_ms: written_ms,
-            is_removal: object.is_none(),
-        });
-        if let Some(object) = object
-            .filter(|_| row.entry.is_numbered && row.place == Place::Log && !name.is_current(row))
-        {
-            let (count, bytes) = self.found.numbered;
-            self.found.numbered = (count + 1, bytes.saturating_add(object.size()));
-        }
-        let file = object.filter(|it| it.size() > 0).map(|it| File {
-            key: "",
-            content: hash(it.size(), &it.md5),
-            bytes: it.size(),
-            written_ms,
-        });
-        let is_undone = std::mem::replace(&mut self.by_undo.0, row.entry.is_undo);
-        match (&mut self.open, file) {
-            (Some((open, _)), Some(file)) if open.content == file.content => *open = file,
-            _ => {
-                self.close(name);
-                self.by_undo.1 = is_undone;
-                self.open = file.map(|it| {
-                    (
-                        it,
-                        ended_ms.map(|time_ms| End {
-                            time_ms,
-                            is_removal,
-                        }),
-                    )
-                });
-            }
-        }
-    }
-
-    pub(super) fn end_name(&mut self, name: &Name) {
-        self.close(name);
-        (self.newer, self.by_undo.0) = (None, false);
-    }
-
-    fn close(&mut self, name: &Name) {
-        let key = name.name.key();
-        let Some((file, end)) = self.open.take().filter(|_| !is_temporary(key)) else {
-            return;
-        };
-        // Undoing the work of a burst is no loss.
-        let has_written =
-            |it: &Burst| (it.time_ms + 1..=it.end_ms + HOUR_MS).contains(&file.written_ms);
-        if !(self.by_undo.1 && self.known.iter().any(has_written)) {
-            self.detector.add(File { key, ..file }, end);
-        }
-        if end.is_some() {
-            self.note_old(key, file.written_ms);
-        }
-        let Findings {
-            first_ms, hours, ..
-        } = &mut self.found;
-        *first_ms = Some(first_ms.unwrap_or(u64::MAX).min(file.written_ms));
-        hours
-            .entry(file.written_ms / HOUR_MS * HOUR_MS)
-            .or_default()
-            .written += 1;
-        if let Some(End {
-            time_ms,
-            is_removal,
-        }) = end
-        {
-            let hour = hours.entry(time_ms / HOUR_MS * HOUR_MS).or_default();
-            hour.before_ms = Some(
-                hour.before_ms
-                    .unwrap_or(u64::MAX)
-                    .min(time_ms.saturating_sub(1)),
-            );
-            hour.removed += u64::from(is_removal);
-            hour.replaced += u64::from(!is_removal);
-        }
-        while hours.len() > HOURS_MAX {
-            hours.pop_first();
-        }
-    }
-
-    /// Malware may go on writing after the last loss, but it makes no backups.
-    fn note_old(&mut self, key: &str, written_ms: u64) {
-        let found = &mut self.found;
-        found.newest_old_ms = found.newest_old_ms.max(written_ms);
-        let pause_ms = HOUR_MS * u64::from(Restic::of(key) != Some(Restic::Snapshot));
-        if self
-            .undone
-            .is_some_and(|(end_ms, undo_ms)| (end_ms + pause_ms + 1..undo_ms).contains(&written_ms))
-        {
-            found.displaced_ms = found.displaced_ms.max(Some(written_ms));
-        }
-    }
-
-    /// Returns the findings. `history` was read after the walk.
-    pub(super) fn finish(self, history: &History, now_ms: u64) -> Findings {
-        let (mut bursts, first_ms) = (
-            history.bursts(),
-            history.findings.first_ms.or(self.found.first_ms),
-        );
-        // A clock that was ahead must not hide the bursts that follow.
-        bursts
-            .iter_mut()
-            .for_each(|it| it.end_ms = it.end_ms.min(now_ms));
-        if history.settings.is_some_and(|it| it.warns && it.keep_s > 0) {
-            let is_first = bursts.is_empty() && history.dismissed_ms == 0;
-            self.detector
-                .finish(first_ms.filter(|_| is_first))
-                .extend(&mut bursts);
-        }
-        bursts.retain(|it| {
-            history.stands(it) || it.end_ms.max(history.answered_ms(it)) + WINDOW_MS > now_ms
-        });
-        while bursts.len() > BURSTS_MAX {
-            bursts.remove(
-                bursts
-                    .iter()
-                    .position(|it| !history.stands(it))
-                    .unwrap_or(1),
-            );
-        }
-        Findings {
-            first_ms,
-            bursts,
-            ..self.found
-        }
     }
 }

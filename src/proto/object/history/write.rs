@@ -10,7 +10,8 @@
 //! An entry is *retired* by writing it to the trash and then removing it from the log. If it may be
 //! current, the head first becomes a lookup, so no pointer can go stale.
 
-use super::walk::{Place, Row, Stream, Walk};
+use super::extended;
+use super::walk::{Authors, Place, Row, Stream, Walk};
 use super::{HistoryError, Selector};
 use crate::object::{
     Change, Condition, ObjectError, Objects, Ring, unexpected_reply, version_and_copies,
@@ -18,7 +19,7 @@ use crate::object::{
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::object::history::{
-    Counter, Entry, Head, HistoryCall, LOG, LogTag, Reason, RunningTime, TRASH, Trashed, VersionId,
+    Counter, Entry, Head, HistoryCall, LOG, LogTag, Reason, RunningTime, TRASH, VersionId,
     Versioning, entry_key,
 };
 use roundel_base::object::{Hold, Object, ObjectName, Stored, extents_of, key};
@@ -111,9 +112,9 @@ impl<R: Ring> Objects<R> {
         let older = log
             .entry_before(self, &name.to_string(), Some(VersionId::of(version)))
             .await?;
-        let Some(upload) = older
+        let Some((upload, author)) = older
             .filter(|it| it.id > source)
-            .and_then(|it| it.entry.object)
+            .and_then(|it| Some((it.entry.object?, it.authors.writer)))
         else {
             return Ok(Some(version));
         };
@@ -121,7 +122,8 @@ impl<R: Ring> Objects<R> {
             object: Some(&upload),
             ..change
         };
-        let (head, _) = self.log_change(name, change, above).await?;
+        let uploader = self.clone().by(author.map(|it| *it));
+let (head, _) = uploader.log_change(name, change, above).await?;
         self.write_at(key::object(name), head, above, change.hold)
             .await?;
         Ok(None)
@@ -213,7 +215,11 @@ impl<R: Ring> Objects<R> {
             is_numbered,
             is_undo: change.is_undo,
         };
-        let (key, value) = (entry_key(LOG, name, id), entry.to_value());
+        let authors = Authors {
+            writer: self.author.as_deref().cloned().map(Box::new),
+            deleter: None,
+        };
+        let (key, value) = (entry_key(LOG, name, id), extended::encode(entry.clone(), authors));
         let copies = self
             .write_at(key, Some(value), version, change.hold)
             .await?;
@@ -256,13 +262,16 @@ impl<R: Ring> Objects<R> {
     pub(super) async fn retire(
         &self,
         name: &ObjectName,
-        row: Row,
+        mut row: Row,
         trash: Option<(RunningTime, Reason)>,
         hold: Hold,
     ) -> Result<(), ObjectError> {
-        let Row { id, entry, .. } = row;
+        let id = row.id;
         if let Some((at, reason)) = trash {
-            let value = Trashed { entry, at, reason }.to_value();
+            if let Reason::Deleted(_) = reason {
+row.authors.deleter = self.author.as_deref().cloned().map(Box::new);
+}
+let value = row.into_trash(at, reason);
             self.write_held(entry_key(TRASH, name, id), value, Some(hold))
                 .await?;
         }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use super::hold::{Census, cost};
+use super::past::{Census, cost};
 use super::{Pass, Stop};
 use crate::object::Ring;
 use crate::object::detector::name::{Restic, is_temporary};

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::compare::Wanted;
 use super::download::Download;
-use super::hold::cost;
+use super::past::cost;
 use super::{Host, Pass, Response, Stop};
 use crate::object::detector::name::Restic;
 use crate::object::{Condition, ObjectError, Ring};

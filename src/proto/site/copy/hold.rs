@@ -1,158 +1,149 @@
-//! Decides whether the source has lost so much that the copy must wait for its owner.
+//! The hold of a copy, which pins what the copy had before a large change.
 //!
-//! `object/detector` has the rules. A copy need not have history, so it stores a sample of the
-//! files that have left it lately. A file counts as lost at the pass that finds it missing.
+//! A held copy goes on fetching, but removes nothing, and none of its old objects expires. Only the
+//! keeper ends a hold, or [`HOLD_DAYS`] of running time. The source cannot, since malware there
+//! could put the files back for one pass.
 
 use serde::{Deserialize, Serialize};
 
-use crate::object::detector::{Detector, End, File, Sample, WINDOW_MS, hash, name};
-use roundel_base::object::Stored;
-use roundel_wire::site::Head;
+use super::compare::Difference;
+use super::old::count_time;
+use super::past::Past;
+use super::state::{key_beside_state, read};
+use super::{Pass, Stop};
+use crate::object::detector::{HOUR_MS, Pattern};
+use crate::object::history::HistoryError;
+use crate::object::{ObjectError, Objects, Ring};
+use roundel_base::object::{BucketName, Stored};
 
-/// The departures that are stored, at about 40 bytes each.
-const DEPARTURES_MAX: usize = 4_096;
-/// Bytes that each object counts besides its key, metadata and content: the rest of its record.
-const RECORD_BYTES: u64 = 128;
+/// The days of running time after which a hold ends as if the keeper had accepted the change.
+#[doc(hidden)]
+pub const HOLD_DAYS: u64 = 180;
 
-/// Returns the bytes with which an object counts towards the size limit of a copy.
-pub(super) fn cost(head: &Head) -> u64 {
-    head.size + head.key.len() as u64 + u64::from(head.metadata_bytes) + RECORD_BYTES
-}
-
-/// The stored past of a copy.
+/// The record of the last hold. `CopyState::held_cost` says whether it is in force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Past {
-    departures: Sample,
-    /// The date of the oldest file that the first pass found; 0 once the owner has accepted losses.
-    first_ms: Option<u64>,
-    /// The number of files that the source had lost when the hold began; 0 if unknown.
-    held_files: u64,
-    /// The last write of those files. An undo removes the newer ones, which is no loss.
-    newest_held_ms: Option<u64>,
-    /// The number of removals and replacements that the owner was last asked about; 0 if none.
-    pub(super) reported: u64,
+pub(super) struct Hold {
+    /// Differs from `CopyState::held_cost` if an older release has begun another hold since.
+    cost: u64,
+    running_ms: u64,
+    patterns: Vec<Pattern>,
+    /// The folder of old objects that gets the first replaced version of each name.
+    pub(super) folder: String,
 }
 
-impl Stored for Past {}
+impl Stored for Hold {}
 
-/// The files of one comparison.
-#[derive(Debug, Default)]
-pub(super) struct Census {
-    detector: Detector,
-    now_ms: u64,
-    oldest_ms: Option<u64>,
-    /// The files are keys, whose values are replaced all the time, and are often equal.
-    has_keys: bool,
-    newest_held_ms: Option<u64>,
-}
+/// The changes that the keeper has called normal. Passes only read this record.
+#[derive(Default, Serialize, Deserialize)]
+struct Normal(Vec<Pattern>);
 
-impl Past {
-    /// Returns the past of a copy whose losses the owner has accepted.
-    pub(super) fn accepted() -> Self {
-        Past {
-            first_ms: Some(0),
-            ..Past::default()
-        }
+impl Stored for Normal {}
+
+/// Lets changes like the one that has caused the hold pass from now on, or none any more.
+///
+/// # Errors
+/// If too few boards answer.
+#[doc(hidden)]
+pub async fn set_normal<R: Ring>(objects: &Objects<R>, bucket: &BucketName, is_normal: bool) -> Result<(), ObjectError> {
+    let (key, mut normal) = (key_beside_state(bucket, "normal"), Normal::default());
+    if is_normal {
+        normal = read(objects, key.clone()).await?;
+        let hold: Hold = read(objects, key_beside_state(bucket, "hold")).await?;
+        hold.patterns.iter().for_each(|it| it.merge_into(&mut normal.0));
     }
-
-    /// Returns whether an acceptance extends to this number of removals and replacements.
-    pub(super) fn covers(&self, count: u64) -> bool {
-        self.reported == 0 || count <= self.reported + self.reported / 4 + 2
-    }
-
-    /// Records that the copy has followed all removals. Returns whether that is a change.
-    pub(super) fn end_hold(&mut self) -> bool {
-        self.newest_held_ms.take().is_some()
-    }
-
-    /// Begins a comparison.
-    pub(super) fn census(&mut self, now_ms: u64, has_keys: bool) -> Census {
-        self.departures.expire(now_ms, DEPARTURES_MAX);
-        let detector = Detector::new(now_ms.saturating_sub(WINDOW_MS), self.departures.clone());
-        Census {
-            detector,
-            now_ms,
-            oldest_ms: None,
-            has_keys,
-            newest_held_ms: self.newest_held_ms.filter(|_| !has_keys),
-        }
-    }
-
-    /// Returns whether the copy is held. A hold lasts until most of its files are back.
-    pub(super) fn judge(&mut self, census: Census, was_held: bool) -> bool {
-        self.first_ms = self
-            .first_ms
-            .or(census.oldest_ms.filter(|_| !census.has_keys));
-        let losses = census.detector.finish(self.first_ms);
-        let (files, newest_ms) = losses.at(census.now_ms);
-        if was_held && files > self.held_files / 2 {
-            return true;
-        }
-        let is_held = files > 0 && losses.alarm(0, 1).is_some();
-        self.held_files = if is_held { files } else { 0 };
-        if is_held {
-            // The dates of a source whose clock is ahead were cut off, and separate nothing.
-            self.newest_held_ms = Some(newest_ms).filter(|it| it + 1 < census.now_ms);
-        }
-        is_held
-    }
-
-    /// Records that an object has left the copy in the pass of `time_ms`.
-    pub(super) fn add(&mut self, head: &Head, time_ms: u64, is_removal: bool) {
-        let is_undone = is_removal && self.newest_held_ms.is_some_and(|it| it < head.time_ms);
-        if !is_undone && !name::is_temporary(&head.key) {
-            let end = End {
-                time_ms,
-                is_removal,
-            };
-            self.departures
-                .add(file_of(head, time_ms), Some(end), DEPARTURES_MAX);
-        }
-    }
-}
-
-impl Census {
-    /// Adds a name, with the object of the copy and that of the source.
-    pub(super) fn add(&mut self, mine: Option<&Head>, theirs: Option<&Head>) {
-        let is_undone =
-            |it: &Head| theirs.is_none() && self.newest_held_ms.is_some_and(|ms| ms < it.time_ms);
-        let mine = mine.filter(|it| !is_undone(it));
-        let [mine, theirs] = [mine, theirs].map(|head| {
-            let file = file_of(head?, self.now_ms);
-            match self.has_keys {
-                true => Some(File {
-                    content: hash(0, file.key.as_bytes()),
-                    written_ms: self.now_ms.saturating_sub(1),
-                    ..file
-                }),
-                false => Some(file).filter(|it| !name::is_temporary(it.key)),
-            }
-        });
-        let written_ms = mine.or(theirs).map(|it| it.written_ms);
-        self.oldest_ms = self.oldest_ms.into_iter().chain(written_ms).min();
-        let is_same = mine.map(|it| it.content) == theirs.map(|it| it.content);
-        let end = End {
-            time_ms: self.now_ms,
-            is_removal: theirs.is_none(),
-        };
-        mine.inspect(|it| self.detector.add(*it, (!is_same).then_some(end)));
-        theirs
-            .filter(|_| !is_same)
-            .inspect(|it| self.detector.add_pending(*it));
-    }
-}
-
-fn file_of(head: &Head, now_ms: u64) -> File<'_> {
-    // Empty files are all equal, so that one is no sign of a move.
-    let identity = if head.size == 0 {
-        &head.key
-    } else {
-        &head.etag
+    objects.write(key, normal.to_value()).await?;
+    let answered = match is_normal {
+        true => objects.add_normal(bucket, &normal.0).await,
+        false => objects.forget_normal(bucket).await,
     };
-    File {
-        key: &head.key,
-        content: hash(head.size, identity.as_bytes()),
-        bytes: cost(head),
-        written_ms: head.time_ms.min(now_ms.saturating_sub(1)),
+    match answered {
+        Err(ObjectError::History(HistoryError::Off(_))) => Ok(()),
+        answered => answered,
+    }
+}
+
+impl<R: Ring> Pass<'_, R> {
+    /// Lets this pass follow the source, unless that has lost more than the owner knew.
+    pub(super) async fn accept(&mut self, difference: &Difference) -> Result<(), Stop> {
+        let count = difference.removed.objects + difference.replaced.objects;
+        let usual = self.normal().await?.first().map_or(0, Pattern::files_max);
+        let unusual = count.saturating_sub(usual);
+        if self.past.as_ref().is_some_and(|it| !it.covers(unusual)) {
+            return self.use_up_acceptance().await;
+        }
+        self.past.insert(Past::accepted()).reported = count.max(1);
+        self.unstored += 1;
+        self.store_past().await?;
+        self.past = None;
+        Ok(())
+    }
+
+    pub(super) async fn use_up_acceptance(&mut self) -> Result<(), Stop> {
+        if let Some(rules) = &self.plan.rules {
+            self.update_state(|it| it.acceptance = rules.acceptance)
+                .await?;
+            self.unstored += usize::from(self.past.is_none());
+            self.past.get_or_insert_with(Past::accepted);
+        }
+        Ok(())
+    }
+
+    async fn normal(&self) -> Result<Vec<Pattern>, ObjectError> {
+        let key = key_beside_state(&self.plan.target, "normal");
+        read(self.objects, key).await.map(|Normal(all)| all)
+    }
+
+    /// Returns the number of objects that the source has removed or replaced, if the copy is held.
+    pub(super) async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
+        if difference.is_stale {
+            return Ok(None);
+        }
+        let count = difference.removed.objects + difference.replaced.objects;
+        let normal = match self.past.is_some() && count > 0 {
+            true => self.normal().await?,
+            false => Vec::new(),
+        };
+        let (mut held, mut begun) = (None, None);
+        if let Some(past) = &mut self.past {
+            let before = past.clone();
+            let census = difference.census.take().filter(|_| !self.was_held);
+            begun = census.and_then(|it| past.judge(it, &normal));
+            held = (self.was_held || begun.is_some()).then_some(count.max(past.held_files));
+            past.reported = held.map_or(0, |_| count.max(1));
+            self.unstored += usize::from(*past != before);
+        }
+        self.store_past().await?;
+        let cost = difference.present.cost;
+        let state = self.update_state(|it| it.held_cost = held.map(|_| it.held_cost.unwrap_or(cost)));
+        if let Some(cost) = state.await?.held_cost {
+            self.continue_hold(cost, begun).await?;
+        }
+        Ok(held)
+    }
+
+    /// Counts the time of the hold. `begun` is set in the pass that begins it.
+    async fn continue_hold(&mut self, cost: u64, begun: Option<Vec<Pattern>>) -> Result<(), ObjectError> {
+        let key = key_beside_state(&self.plan.target, "hold");
+        let stored: Hold = read(self.objects, key.clone()).await?;
+        let mut hold = stored.clone();
+        if begun.is_some() || hold.cost != cost || hold.folder.is_empty() {
+            hold = Hold {
+                cost,
+                running_ms: 0,
+                patterns: begun.unwrap_or_default(),
+                folder: self.new_folder().await? + ".before/",
+            };
+        }
+        count_time(&mut hold.running_ms, &mut self.memory.held, self.host.now().time);
+        if hold != stored {
+            self.objects.write(key, hold.to_value()).await?;
+        }
+        if let Some(rules) = &self.plan.rules
+            && hold.running_ms >= HOLD_DAYS * 24 * HOUR_MS
+        {
+            self.update_state(|it| it.acceptance = !rules.acceptance).await?;
+        }
+        self.hold = Some(hold);
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Copies changes that left a file's content as it was.
 
-use super::hold::cost;
+use super::past::cost;
 use super::old::name_in;
 use super::{Pass, Stop};
 use crate::object::{Condition, Ring};

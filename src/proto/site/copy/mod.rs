@@ -6,7 +6,7 @@
 //! | Step | Module | Work |
 //! |---|---|---|
 //! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
-//! | judge | `hold` | holds the copy if the source has lost much of it |
+//! | judge | `past`, `hold` | holds the copy if the source has lost much of it |
 //! | expire | `old` | deletes the old objects whose days have passed |
 //! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
 //! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
@@ -14,7 +14,7 @@
 //!
 //! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
 //! If the copy has history, that keeps it instead (`history`).
-//! A held copy does neither until the owner accepts it. A restore only adds objects.
+//! A held copy removes nothing, and lets nothing expire. A restore only adds objects.
 //!
 //! Two boards may run passes at once while a link moves. Each write to a copy is therefore
 //! conditional: the name must be free, or have the version that this pass has kept.
@@ -29,6 +29,7 @@ mod history;
 mod hold;
 mod metadata;
 mod old;
+mod past;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -38,12 +39,15 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
+#[doc(hidden)]
+pub use hold::{HOLD_DAYS, set_normal};
 pub use state::CopyState;
 
 use crate::object::history::Stopwatch;
 use crate::object::{ObjectError, Objects, Ring};
 use compare::Difference;
-use hold::Past;
+use hold::Hold;
+use past::Past;
 use old::Folder;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
@@ -125,6 +129,8 @@ pub struct Memory {
     /// The stored running time as this board last saw it, and when. The board adds the time since
     /// then only if the stored one is unchanged, so two boards never count the same hour.
     running: Option<(u64, Time)>,
+    /// The same for the time of a hold.
+    held: Option<(u64, Time)>,
     /// The passes in a row that ended because the source could not read an object.
     failed_reads: u32,
     stopwatch: Stopwatch,
@@ -182,6 +188,8 @@ struct Pass<'a, R> {
     unstored: usize,
     /// The copy was held when the pass began.
     was_held: bool,
+    /// Set while the copy is held.
+    hold: Option<Hold>,
     /// The copy's history keeps the removed and replaced objects.
     skips_old: bool,
     /// If the copy has history: the timestamp of its newest entry before this pass wrote any.
@@ -209,6 +217,7 @@ pub async fn run<R: Ring>(
         past: None,
         unstored: 0,
         was_held: false,
+hold: None,
         skips_old: false,
         newest_entry: None,
     };
@@ -267,9 +276,6 @@ impl<R: Ring> Pass<'_, R> {
             .map(CopyProblem::Held)
             .or_else(|| keeps_all.then(CopyProblem::outdated_source));
         self.host.report(&self.status);
-        if held.is_some() {
-            difference.wanted.retain(|_, it| it.replaces.is_none());
-        }
         let used = difference.present.cost.saturating_add(old_cost);
         let wanted = std::mem::take(&mut difference.wanted).into_values();
         let fetched = self.fetch(wanted.collect(), used).await;
@@ -292,7 +298,13 @@ impl<R: Ring> Pass<'_, R> {
             }
             (Err(stop), _) => Err(stop),
             (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
-            (_, Some(count)) => Err(CopyProblem::Held(count).into()),
+            (_, Some(count)) => {
+                if self.status.lacking == 0 {
+                    Box::pin(self.record_complete()).await?;
+                    self.status.whole_at = Some(self.began_ms);
+                }
+                Err(CopyProblem::Held(count).into())
+            }
             (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
             (Ok(_), None) if keeps_all => Err(CopyProblem::outdated_source().into()),
             (Ok(_), None) => self.finish(difference, used).await,
@@ -312,9 +324,7 @@ impl<R: Ring> Pass<'_, R> {
         for head in difference.removals.values().rev() {
             self.remove(head).await?;
         }
-        let is_done = difference.removals.len() as u64 == difference.removed.objects;
-        self.unstored += usize::from(is_done && self.past.as_mut().is_some_and(Past::end_hold));
-        Ok(is_done)
+        Ok(difference.removals.len() as u64 == difference.removed.objects)
     }
 
     /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
@@ -357,51 +367,6 @@ impl<R: Ring> Pass<'_, R> {
             true => Ok(state.acceptance != rules.acceptance),
             false => Err(CopyProblem::OtherRing.into()),
         }
-    }
-
-    /// Lets this pass follow the source, unless that has lost more than the owner knew.
-    async fn accept(&mut self, difference: &Difference) -> Result<(), Stop> {
-        let count = difference.removed.objects + difference.replaced.objects;
-        if self.past.as_ref().is_some_and(|it| !it.covers(count)) {
-            return self.use_up_acceptance().await;
-        }
-        self.past.insert(Past::accepted()).reported = count.max(1);
-        self.unstored += 1;
-        self.store_past().await?;
-        self.past = None;
-        Ok(())
-    }
-
-    async fn use_up_acceptance(&mut self) -> Result<(), Stop> {
-        if let Some(rules) = &self.plan.rules {
-            self.update_state(|it| it.acceptance = rules.acceptance)
-                .await?;
-            self.unstored += usize::from(self.past.is_none());
-            self.past.get_or_insert_with(Past::accepted);
-        }
-        Ok(())
-    }
-
-    /// Returns the number of objects that the pass would remove or replace, if the copy is held.
-    async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
-        if difference.is_stale {
-            return Ok(None);
-        }
-        let (mut is_held, count) = (
-            false,
-            difference.removed.objects + difference.replaced.objects,
-        );
-        if let Some((past, census)) = self.past.as_mut().zip(difference.census.take()) {
-            let before = past.clone();
-            is_held = past.judge(census, self.was_held);
-            past.reported = count * u64::from(is_held);
-            self.unstored += usize::from(*past != before);
-        }
-        self.store_past().await?;
-        let cost = difference.present.cost;
-        self.update_state(|it| it.held_cost = is_held.then(|| it.held_cost.unwrap_or(cost)))
-            .await?;
-        Ok(is_held.then_some(count))
     }
 }
 

@@ -73,19 +73,10 @@ impl<R: Ring> Pass<'_, R> {
 
     /// Adds the time since the last count to the stored running time, and returns that.
     async fn count_running_time(&mut self) -> Result<u64, ObjectError> {
-        let (now, last) = (self.host.now().time, self.memory.running);
-        let due = last.filter(|(_, at)| now.since(*at) >= STEP_MIN);
-        let state = self.update_state(|state| {
-            if let Some((seen, at)) = due
-                && seen == state.running_ms
-            {
-                state.running_ms += now.since(at).min(STEP_MAX).as_millis() as u64;
-            }
-        });
+        let (now, mut last) = (self.host.now().time, self.memory.running);
+        let state = self.update_state(|it| count_time(&mut it.running_ms, &mut last, now));
         let running_ms = state.await?.running_ms;
-        if last.is_none_or(|(seen, _)| seen != running_ms) {
-            self.memory.running = Some((running_ms, now));
-        }
+        self.memory.running = last;
         Ok(running_ms)
     }
 
@@ -108,8 +99,8 @@ impl<R: Ring> Pass<'_, R> {
         );
         self.has_written = true;
         if !self.skips_old {
-            let old = name_in(&rules.old, &self.old_key(name.key()).await?)?;
-            self.objects.copy(source, &old, &Condition::None).await?;
+            let (old, condition) = self.old_name(&rules.old, name.key()).await?;
+            self.objects.copy(source, &old, &condition).await?;
         }
         self.status.old_bytes += size;
         Ok(Some((size, is_kept)))
@@ -131,32 +122,57 @@ impl<R: Ring> Pass<'_, R> {
         Ok(())
     }
 
-    /// Returns the key of an old object. One that would be too long ends in a hash instead.
-    async fn old_key(&mut self, key: &str) -> Result<String, ObjectError> {
-        let now = self.host.now();
-        let current = self.folder.take();
-        let folder = match current.filter(|it| now.time.since(it.created) < FOLDER_TIME_MAX) {
-            Some(folder) => folder,
-            None => {
-                let hour = self.update_state(|_| {}).await?.running_ms / HOUR_MS + MARGIN_HOURS;
-                let random = u128::from_be_bytes(self.objects.ring().random()) as u64;
-                Folder {
-                    name: format!("{:.10}.{hour}.{random:016x}/", now.wall.to_string()),
-                    created: now.time,
-                }
+    /// Returns the name of an old object, and the condition for writing it.
+    async fn old_name(&mut self, bucket: &BucketName, key: &str) -> Result<(ObjectName, Condition), ObjectError> {
+        if let Some(hold) = &self.hold {
+            let name = name_in(bucket, &key_in(&hold.folder, key))?;
+            if self.objects.current(&name).await?.is_none() {
+                return Ok((name, Condition::Absent));
             }
-        };
-        let mut old = format!("{}{key}", self.folder.insert(folder).name);
-        if old.len() > KEY_BYTES_MAX {
-            // The hash covers the random folder, so the source cannot choose a key that equals it.
-            let hash = format!("~{}", Id::of(old.as_bytes()));
-            while old.len() + hash.len() > KEY_BYTES_MAX {
-                old.pop();
-            }
-            old += &hash;
         }
-        Ok(old)
+        let (now, current) = (self.host.now().time, self.folder.take());
+        let folder = match current.filter(|it| now.since(it.created) < FOLDER_TIME_MAX) {
+            Some(folder) => folder,
+            None => Folder {
+                name: self.new_folder().await? + "/",
+                created: now,
+            },
+        };
+        let key = key_in(&self.folder.insert(folder).name, key);
+        Ok((name_in(bucket, &key)?, Condition::None))
     }
+
+    /// Returns the name of a new folder, without its slash.
+    pub(super) async fn new_folder(&self) -> Result<String, ObjectError> {
+        let hour = self.update_state(|_| {}).await?.running_ms / HOUR_MS + MARGIN_HOURS;
+        let random = u128::from_be_bytes(self.objects.ring().random()) as u64;
+        let date = self.host.now().wall.to_string();
+        Ok(format!("{date:.10}.{hour}.{random:016x}"))
+    }
+}
+
+/// Adds the time since `last` to a stored running time, unless another board has added to it.
+pub(super) fn count_time(running_ms: &mut u64, last: &mut Option<(u64, Time)>, now: Time) {
+    match last.filter(|(seen, _)| seen == running_ms) {
+        Some((_, at)) if now.since(at) < STEP_MIN => return,
+        Some((_, at)) => *running_ms += now.since(at).min(STEP_MAX).as_millis() as u64,
+        None => {}
+    }
+    *last = Some((*running_ms, now));
+}
+
+/// Returns the key of an old object. One that would be too long ends in a hash instead.
+fn key_in(folder: &str, key: &str) -> String {
+    let mut old = format!("{folder}{key}");
+    if old.len() > KEY_BYTES_MAX {
+        // The hash covers the random folder, so the source cannot choose a key that equals it.
+        let hash = format!("~{}", Id::of(old.as_bytes()));
+        while old.len() + hash.len() > KEY_BYTES_MAX {
+            old.pop();
+        }
+        old += &hash;
+    }
+    old
 }
 
 /// Returns the name of an object that was listed in a bucket.

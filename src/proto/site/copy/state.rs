@@ -62,7 +62,12 @@ impl CopyState {
     }
 }
 
-async fn read<T: Stored + Default, R: Ring>(
+/// Returns the key of a further record of a copy. Releases that do not know it ignore it.
+pub(super) fn key_beside_state(bucket: &impl std::fmt::Display, name: &str) -> Key {
+    Key::own(&format!("rs{bucket}/{name}")).expect("a bucket's name is short")
+}
+
+pub(super) async fn read<T: Stored + Default, R: Ring>(
     objects: &Objects<R>,
     key: Key,
 ) -> Result<T, ObjectError> {
@@ -74,9 +79,8 @@ async fn read<T: Stored + Default, R: Ring>(
 }
 
 impl<R: Ring> Pass<'_, R> {
-    /// Returns the key of the copy's past, beside that of the state. Older releases ignore it.
     fn past_key(&self) -> Key {
-        Key::own(&format!("rs{}/past", self.plan.target)).expect("a bucket's name is short")
+        key_beside_state(&self.plan.target, "past")
     }
 
     pub(super) async fn load_past(&mut self) -> Result<(), ObjectError> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::hold::Past;
+use super::past::Past;
 use crate::object::detector::*;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_wire::site::Head;

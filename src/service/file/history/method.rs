@@ -43,7 +43,7 @@ impl<B: Backend> Histories<'_, B> {
         match op {
             HistoryMethod::Get => self.get(bucket, args, context.caller).await,
             HistoryMethod::Set => self.set(bucket, args, context).await,
-            HistoryMethod::ListVersions => self.list_versions(&named()?, args).await,
+            HistoryMethod::ListVersions => self.list_versions(&named()?, args, context.caller).await,
             HistoryMethod::Undo => self.undo(&named()?, args, context).await,
             HistoryMethod::Purge => self.purge(&named()?, args, context).await,
         }
@@ -130,15 +130,16 @@ impl<B: Backend> Histories<'_, B> {
         });
         let rows = histories
             .iter()
-            .map(|(name, it)| self.describe(name, it, requested.contains_key(name)));
+            .map(|(name, it)| self.describe(name, it, requested.contains_key(name), caller));
         let rows: Value = rows.collect();
         let named = bucket.and_then(|it| histories.get(&it));
         let changes = named
             .iter()
             .flat_map(|it| it.changes())
             .map(|(hour_ms, it)| {
+let by = named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), caller));
                 json!({"hour_ms": hour_ms, "written": it.written, "replaced": it.replaced,
-                "removed": it.removed, "before_ms": it.before_ms,
+                "removed": it.removed, "before_ms": it.before_ms, "by": by,
                 "text": self.local_time(it.before_ms.unwrap_or(*hour_ms))})
             });
         Ok(json!({
@@ -154,11 +155,16 @@ impl<B: Backend> Histories<'_, B> {
         json!({"time_ms": time_ms, "text": self.local_time(time_ms)})
     }
 
-    fn describe(&self, bucket: &BucketName, history: &History, is_counting: bool) -> Value {
+    fn describe(&self, bucket: &BucketName, history: &History, is_counting: bool, caller: Caller) -> Value {
         let totals = history.totals.unwrap_or_default();
         let warnings = Vec::from_iter(history.warnings().iter().map(|it| {
             json!({"time_ms": it.time_ms, "text": self.local_time(it.time_ms), "files": it.files,
-                "bytes": it.bytes, "end_ms": it.end_ms})
+                "bytes": it.bytes, "end_ms": it.end_ms,
+                "by": self.describe_authors(history, &history.authors_of(it.time_ms), caller)})
+        }));
+        let normal = Value::from_iter(history.normal().iter().map(|it| {
+            let by = self.describe_authors(history, &[it.author], caller);
+            json!({"by": by, "files_max": it.files_max()})
         }));
         let (numbered, numbered_bytes) = history.numbered();
         let versioning = match history.versioning.unwrap_or_default() {
@@ -171,7 +177,7 @@ impl<B: Backend> Histories<'_, B> {
             "protected": history.totals.is_some(), "oldest_ms": history.oldest_ms(),
             "versions": totals.versions, "bytes": totals.bytes, "warning": warnings.last(),
             "warnings": warnings, "numbered": numbered, "numbered_bytes": numbered_bytes,
-            "needed_until_ms": history.needed_until_ms(),
+            "needed_until_ms": history.needed_until_ms(), "normal": normal,
             "unwanted_after_ms": history.unwanted_after_ms(),
             "counting": is_counting, "error": lock(&self.state.errors).get(bucket)})
     }
@@ -186,11 +192,7 @@ impl<B: Backend> Histories<'_, B> {
             self.service.objects(),
             args.number("keep_s", 0, KEEP_S_MAX)?,
         );
-        let warns = args
-            .raw("warn")
-            .filter(|it| !it.is_null())
-            .map(|_| flag(args, "warn"))
-            .transpose()?;
+        let warns = args.switch("warn")?;
         let (dismisses, is_now) = (flag(args, "dismiss")?, flag(args, "now")?);
         let old = match (&bucket, flag(args, "default")?) {
             (None, true) if keep_s.is_some() && !dismisses && !is_now => {
@@ -222,9 +224,8 @@ impl<B: Backend> Histories<'_, B> {
             if keep_s.is_some() || warns.is_some() {
                 objects.set_history(bucket.as_ref(), settings).await?;
             }
-            if let Some(bucket) = bucket.as_ref().filter(|_| dismisses) {
-                self.dismiss(bucket, self.time(args, "as_of").await?)
-                    .await?;
+            if let Some(bucket) = &bucket {
+                self.answer(bucket, args).await?;
             }
             bucket
                 .iter()
@@ -236,6 +237,19 @@ impl<B: Backend> Histories<'_, B> {
             json!({"bucket": bucket.as_ref().map(BucketName::as_str), "keep_s": settings.keep_s,
             "warn": settings.warns}),
         )
+    }
+
+    /// Stores the owner's answer to the warnings, if the call has one.
+    async fn answer(&self, bucket: &BucketName, args: &Args<'_>) -> Result<(), Failure> {
+        match args.switch("normal")? {
+            Some(true) => return self.add_normal(bucket, self.time(args, "as_of").await?).await,
+            Some(false) => self.service.objects().forget_normal(bucket).await?,
+            None => {}
+        }
+        match flag(args, "dismiss")? {
+            true => self.dismiss(bucket, self.time(args, "as_of").await?).await,
+            false => Ok(()),
+        }
     }
 
     /// Ends the warning of a time, or else all.
@@ -254,7 +268,7 @@ impl<B: Backend> Histories<'_, B> {
         Ok(objects.dismiss_one(bucket, time_ms).await?)
     }
 
-    async fn list_versions(&self, bucket: &BucketName, args: &Args<'_>) -> Result<Value, Failure> {
+    async fn list_versions(&self, bucket: &BucketName, args: &Args<'_>, caller: Caller) -> Result<Value, Failure> {
         let (synced_ms, mut request) = (Arc::<OnceLock<u64>>::default(), list_request(args)?);
         let objects = self
             .service
@@ -275,6 +289,7 @@ impl<B: Backend> Histories<'_, B> {
             json!({"key": it.key, "version": it.id.to_string(), "written_ms": it.id.time_ms(),
                 "current": it.is_current, "size": file.map(|it| it.size),
                 "etag": file.map(|it| &it.etag), "time_ms": file.map(|it| it.time_ms),
+                "author": it.author.as_ref().and_then(|it| self.describe_author(it, caller)),
                 "removed_ms": it.removed_ms.or(file.is_none().then(|| it.id.time_ms()))})
         });
         Ok(

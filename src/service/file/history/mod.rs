@@ -2,11 +2,13 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | `author` | the authors in parameters and results |
 //! | `method` | the JSON-RPC methods, and the parameters that name a version or a time |
 //! | `problem` | the warnings for `status` and for notifications |
 //! | `undo` | the methods that restore and drop old versions |
 //! | `upkeep` | counts running time, and runs the passes when they are due |
 
+mod author;
 mod method;
 mod problem;
 mod undo;
@@ -85,7 +87,7 @@ impl<'a, B: Backend> Histories<'a, B> {
 
     /// Raises the event for a warning that a pass has found.
     pub(crate) fn note_warning(&self, bucket: &BucketName, warning: &Warning) {
-        lock(&self.state.events).push(self.describe_warning(bucket, warning));
+        lock(&self.state.events).push(self.describe_warning(bucket, warning, &[]));
         self.state.wake.notify_one();
     }
 

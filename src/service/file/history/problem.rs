@@ -94,17 +94,19 @@ impl<B: Backend> Histories<'_, B> {
         report
             .undecided
             .extend((!known.is_read).then(|| "history ".into()));
-        let all = known.histories.iter();
-        let all = Vec::from_iter(all.map(|it| (it.0.clone(), it.1.warnings())));
+        let all = known.histories.iter().filter(|it| it.1.warning().is_some());
+        let all = Vec::from_iter(all.map(|it| (it.0.clone(), it.1.clone())));
         drop(known);
-        for (bucket, bursts) in all {
-            for burst in bursts {
+        for (bucket, history) in all {
+            for burst in history.warnings() {
+let tags = history.authors_of(burst.time_ms);
+let authors = Vec::from_iter(tags.iter().map(|it| history.authors()[it].to_string()));
                 // The warning of an older release keeps its key, so that it is not sent again.
                 let time = burst.main_ms.map(|_| format!(" {}", burst.time_ms));
                 let key = format!("history {bucket}{}", time.unwrap_or_default());
                 let (subject, text) = (
                     Subject::Bucket(bucket.to_string()),
-                    self.describe_warning(&bucket, &burst.into()),
+                    self.describe_warning(&bucket, &burst.into(), &authors),
                 );
                 report
                     .alerts
@@ -113,7 +115,8 @@ impl<B: Backend> Histories<'_, B> {
         }
     }
 
-    pub(super) fn describe_warning(&self, bucket: &BucketName, warning: &Warning) -> String {
+    pub(super) fn describe_warning(&self, bucket: &BucketName, warning: &Warning, authors: &[String]) -> String {
+let by = if authors.is_empty() { String::new() } else { format!(", by {}", authors.join(" and ")) };
         let (files, time) = (counted(warning.files, "file"), exact_time(warning.time_ms));
         let remedy = match self.service.sites().copied_site(bucket) {
             Some(site) => format!(
@@ -126,8 +129,9 @@ impl<B: Backend> Histories<'_, B> {
             ),
         };
         format!(
-            "{files} in the bucket {bucket} were replaced or removed after {}. {remedy} To accept \
-             the change, run `roundel history ring:{bucket} --dismiss --as-of {time}`.",
+            "{files} in the bucket {bucket} were replaced or removed after {}{by}. {remedy} To \
+             accept the change, run `roundel history ring:{bucket} --dismiss --as-of {time}`, or \
+             with --normal if it happens regularly.",
             self.local_time(warning.time_ms)
         )
     }

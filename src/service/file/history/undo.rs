@@ -12,6 +12,7 @@ use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Moves, Purge, Undo};
 
 use super::Histories;
+use super::author::chosen_authors;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::flag;
@@ -24,7 +25,7 @@ impl<B: Backend> Histories<'_, B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let (service, objects) = (self.service, self.service.objects());
+        let (service, objects) = (self.service, self.service.objects_for(context));
         service
             .check_writable(bucket)
             .map_err(|error| Failure::params(error.to_string()))?;
@@ -36,13 +37,9 @@ impl<B: Backend> Histories<'_, B> {
             args.text_of("path")?.unwrap_or_default(),
             args.text_of("after")?,
         );
-        let removes_new = flag(args, "remove_new")?;
-        if path.contains('\0') || (removes_new && (time.is_none() || flag(args, "partial")?)) {
-            return Err(Failure::params(
-                "'remove_new' needs the complete state at 'as_of', and 'path' must not contain \
-                 NUL; leave out 'partial' or 'remove_new'",
-            ));
-        }
+        check_undo(args, &path, time.is_some())?;
+        let by = chosen_authors(&history, args)?;
+        let by = by.unwrap_or_else(|| history.authors_of(time.map_or(0, Stamp::wall_ms)));
         let is_admin = service.authorize(context.caller, Scope::Admin).is_ok();
         let moves = match time {
             Some(_) => Arc::default(),
@@ -55,7 +52,8 @@ impl<B: Backend> Histories<'_, B> {
             path: &path,
             time,
             moves: &moves,
-            removes_new,
+            by: &by,
+removes_new: flag(args, "remove_new")?,
             is_applied: context.dry.is_none() && !flag(args, "count")?,
             may_use_reserve: is_admin,
             after: after.as_deref(),
@@ -76,7 +74,7 @@ impl<B: Backend> Histories<'_, B> {
         if done.next.is_none() {
             lock(&self.state.moves).take();
             if let Some(time) = time.filter(|_| is_admin && undo.is_applied && path.is_empty()) {
-                objects.note_undo(bucket, time.wall_ms()).await?;
+                objects.note_undo(bucket, time.wall_ms(), &by).await?;
                 let _ = self.read().await;
                 self.request_pass(bucket);
             }
@@ -85,7 +83,8 @@ impl<B: Backend> Histories<'_, B> {
             json!({"restored": done.restored, "reverted": done.reverted, "bytes": done.bytes,
             "newer": done.newer, "next": done.next, "renamed": left.renamed,
             "temporary": left.temporary, "earlier": left.earlier, "later": left.later,
-            "thinned": left.thinned, "names": left.names, "removed_ms": left.removed_ms}),
+            "thinned": left.thinned, "names": left.names, "removed_ms": left.removed_ms,
+            "others": left.others, "by": self.describe_authors(&history, &by, context.caller)}),
         )
     }
 
@@ -146,7 +145,13 @@ impl<B: Backend> Histories<'_, B> {
         let written_after = self.time(args, "written_after").await?;
         self.check_drop(bucket, &history, written_after, args)?;
         let beginning = flag(args, "versions")?.then_some(Stamp(0));
+        let by = match (chosen_authors(&history, args)?, written_after) {
+            (Some(by), _) => by,
+            (None, Some(time_ms)) if !flag(args, "force")? => history.suspects_after(time_ms),
+            (None, _) => Vec::new(),
+        };
         let purge = Purge {
+by: &by,
             written_after: written_after
                 .map(|it| Stamp::new(it, u16::MAX))
                 .or(beginning),
@@ -156,7 +161,7 @@ impl<B: Backend> Histories<'_, B> {
         let done = objects.purge(bucket, &purge).await?;
         if purge.is_applied && done.next.is_none() {
             // Neither answer is needed for safety, and a full disk may refuse it.
-            if written_after.is_none() && history.needed_until_ms().is_some() {
+            if written_after.is_none() && by.is_empty() && history.needed_until_ms().is_some() {
                 let _ = objects.dismiss(bucket).await;
             } else if history
                 .unwanted_after_ms()
@@ -166,6 +171,21 @@ impl<B: Backend> Histories<'_, B> {
             }
             self.request_pass(bucket);
         }
-        Ok(json!({"versions": done.versions, "bytes": done.bytes, "next": done.next}))
+        Ok(json!({"versions": done.versions, "bytes": done.bytes, "next": done.next,
+            "by": self.describe_authors(&history, &by, context.caller)}))
+    }
+}
+
+fn check_undo(args: &Args<'_>, path: &str, has_time: bool) -> Result<(), Failure> {
+    let is_complete = has_time && !flag(args, "partial")?;
+    if path.contains('\0') || (flag(args, "remove_new")? && !is_complete) {
+        Err(Failure::params(
+            "'remove_new' needs the complete state at 'as_of', and 'path' must not contain NUL; \
+             leave out 'partial' or 'remove_new'",
+        ))
+    } else if !has_time && args.text_of("by")?.is_some_and(|it| it != "all") {
+        Err(Failure::params("'by' needs a time; add 'as_of', or --as-of TIME"))
+    } else {
+        Ok(())
     }
 }

@@ -202,6 +202,10 @@ impl<B: Backend> DavCall<B> {
             self.list(bucket, None, text).await?
         };
         answer.status = 200;
+        // Clients such as lftp take a name without this redirect for that of a file.
+        if !self.request.path_and_query().0.ends_with('/') {
+            answer = xml(301, String::new()).with("location", self.place.href(true));
+        }
         Ok(answer
             .with("content-type", "text/html; charset=utf-8")
             .with("content-security-policy", "default-src 'none'")

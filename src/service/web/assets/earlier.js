@@ -13,7 +13,7 @@ import * as undo from './undo.js';
 /**
  * @typedef {import('./object.js').Place} Place
  * @typedef {{isTrash?: boolean, timeMs?: number, isPartial?: boolean, isThinned?: boolean}} Past The files to show. It is empty for the current ones.
- * @typedef {{version: string, written_ms: number, current: boolean, size: ?number}} Version
+ * @typedef {{version: string, written_ms: number, current: boolean, size: ?number, author: ?import('./retention.js').Author}} Version
  */
 
 const VERSIONS_MAX = 200;
@@ -67,8 +67,8 @@ export const restore = (place) => undo.restore(place, past);
  */
 const showChanges = (bucket) => run(`Counting the changes of ${bucket}`, async ({ signal }) => {
   const { buckets: [history], changes } = await retention.count(bucket, signal);
-  const items = changes.reverse().map(({ hour_ms: hourMs, before_ms: timeMs, written, replaced, removed }) => make('li', {},
-    make('div', {}, make('b', {}, moment(timeMs ?? hourMs)), ` · ${written} written, ${replaced} replaced, ${removed} removed`),
+  const items = changes.reverse().map(({ hour_ms: hourMs, before_ms: timeMs, written, replaced, removed, by }) => make('li', {},
+    make('div', {}, make('b', {}, moment(timeMs ?? hourMs)), ` · ${written} written, ${replaced} replaced, ${removed} removed${retention.byText(by)}`),
     timeMs && button('Before', () => {
       byId('notice-close').click();
       go({ timeMs, isPartial: timeMs < history.oldest_ms });
@@ -87,14 +87,14 @@ export async function showVersions({ bucket, key }) {
     fault.hidden = false;
   };
   /** @type {(it: Version) => HTMLElement} */
-  const itemOf = ({ version, written_ms: writtenMs, current: isCurrent, size }) => {
+  const itemOf = ({ version, written_ms: writtenMs, current: isCurrent, size, author }) => {
     const time = moment(writtenMs);
     const bringBack = () => call('_copy_object', { bucket, key, version, to: `${bucket}/${key}` }).then(() => {
       byId('notice-close').click();
       say(byId('file-done'), `Restored ${title} as it was at ${time}.`);
       reload(false);
     }, fail);
-    return make('li', {}, make('div', {}, make('b', {}, time), ` · ${size === null ? 'removed' : bytes(size)}${isCurrent && size !== null ? ' · current' : ''}`),
+    return make('li', {}, make('div', {}, make('b', {}, time), ` · ${size === null ? 'removed' : bytes(size)}${isCurrent && size !== null ? ' · current' : ''}${author ? ` · by ${author.text}` : ''}`),
       size === null ? null : make('a', { href: urlOf({ bucket, key, query: `version=${version}` }, true), download: '', 'aria-label': `Download the version of ${time}` }, 'Download'),
       size === null || isCurrent ? null : button('Restore', bringBack, 'plain', `Restore the version of ${time}`));
   };
@@ -109,15 +109,28 @@ export async function showVersions({ bucket, key }) {
  * @param {import('./retention.js').History} history
  * @param {import('./retention.js').Warning} warning
  */
-function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs }) {
+function noticeOf({ name: bucket, oldest_ms: oldestMs }, { files, time_ms: timeMs, by }) {
   const before = { timeMs, isPartial: timeMs < oldestMs };
   const accept = () => ask('Accept the change?', ['This warning ends, and the old files expire as usual.'], 'Accept',
     () => call('_set_history', { bucket, dismiss: true, as_of: timeMs }).then(() => reload(false)));
-  return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}. If you did not mean that, stop the program that writes here, and undo it.`),
+  const acceptAll = () => ask('Is this normal?', [`Such changes${retention.byText(by)} will cause no more warnings here. Another key, or a clearly larger change, still does.`,
+    'Choose this for a program that replaces its files regularly.'], 'This is normal',
+  () => call('_set_history', { bucket, normal: true, as_of: timeMs }).then(() => reload(false)));
+  return [make('p', {}, `${many(files, 'file')} were replaced or removed after ${moment(timeMs)}${retention.byText(by)}. If you did not mean that, stop the program that writes here, and undo it.`),
+    ...by.filter((it) => it.revocable).map((it) => button(`Revoke ${it.text}…`, () => revoke(it))),
     button('Undo…', () => undo.restore({ bucket, key: '' }, before), 'strong'),
     button('Show them as they were', () => go(before)),
-    owner.rules() && button('I meant that…', accept)];
+    owner.rules() && button('I meant that…', accept), owner.rules() && button('This is normal…', acceptAll)];
 }
+
+/** @param {import('./retention.js').Author} author */
+const revoke = ({ id, name, kind, text }) => ask(`Revoke ${text}?`, ['The program that uses it is refused at once, in all buckets. Give it a new one when its computer is clean.'], 'Revoke',
+  () => (kind === 'key' ? call('_remove_s3_key', { access_key: id }) : call('_revoke_token', { name })).then(() => reload(false)));
+
+/** @param {import('./retention.js').History} history */
+const showNormal = ({ name: bucket, normal }) => ask('Warn about these changes again?',
+  normal.map((it) => `The usual changes${retention.byText(it.by)}, of up to ${many(it.files_max, 'file')} at once.`), 'Warn again',
+  () => call('_set_history', { bucket, normal: false }).then(() => reload(false)));
 
 /**
  * Shows the buttons and notices for the past of a folder.
@@ -134,7 +147,7 @@ export function show(folder) {
   ]));
   const warnings = history?.warnings ?? [];
   byId('file-notice').hidden = !isShown() && warnings.length === 0;
-  render(byId('file-notice'), [folder, past, warnings, owner.rules()], () => {
+  render(byId('file-notice'), [folder, past, warnings, history?.normal, owner.rules()], () => {
     if (isShown()) {
       return [make('p', {}, isTrash ? 'These files were removed. A moved file leaves its old name here. For a replaced file, choose History in its own menu.' : `These are the files as they were at ${moment(timeMs)}${past.isPartial ? ', as far as they have not expired' : ''}.`),
         past.isThinned && make('p', {}, undo.THINNED),
@@ -142,6 +155,7 @@ export function show(folder) {
         make('div', { class: 'pager', id: 'history-actions' },
           isTrash ? null : button('Removed files', () => go({ isTrash: true }), 'plain'),
           history ? button('An earlier time…', () => pickTime(history), 'plain') : null, button('Hour by hour', () => showChanges(bucket), 'plain'),
+          owner.rules() && history?.normal.length ? button('Normal changes…', () => showNormal(history), 'plain') : null,
           ...owner.rules() ? [button('How long to keep…', configure, 'plain'), button('Empty the history…', () => undo.purge(bucket), 'plain')] : [])];
     }
     return history ? [warnings.length > 1 && make('p', {}, 'Accept the changes that you meant, and undo the earliest of the others.'),

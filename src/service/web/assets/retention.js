@@ -8,6 +8,7 @@ import * as owner from './owner.js';
 /**
  * @typedef {object} History A row of `get_history`.
  * @property {string} name
+ * @property {{by: Author[], files_max: number}[]} normal
  * @property {number} keep_s
  * @property {boolean} warn
  * @property {boolean} protected
@@ -20,8 +21,9 @@ import * as owner from './owner.js';
  * @property {number} numbered_bytes
  * @property {?number} needed_until_ms
  * @property {?number} unwanted_after_ms
- * @typedef {{time_ms: number, files: number}} Warning
- * @typedef {{hour_ms: number, before_ms: ?number, written: number, replaced: number, removed: number}} Hour
+ * @typedef {{time_ms: number, files: number, by: Author[]}} Warning
+ * @typedef {{id: string, name: ?string, kind: string, text: string, revocable: boolean}} Author
+ * @typedef {{hour_ms: number, before_ms: ?number, written: number, replaced: number, removed: number, by: Author[]}} Hour
  */
 
 const DAY_S = 86400;
@@ -142,3 +144,6 @@ export function recommend(onChange) {
     },
   });
 }
+
+/** @param {Author[]} authors */
+export const byText = (authors) => (authors.length ? ` by ${authors.map((it) => it.text).join(' and ')}` : '');

@@ -201,10 +201,12 @@ export function keep(site, share, copy) {
  * @param {string} site
  * @param {Copy} copy
  */
-export const acceptRemovals = (site, { share, bucket, keep_days: days }) => ask('Accept the removals?', [
+export const acceptRemovals = (site, { share, keep_days: days }) => ask('Accept the removals?', [
   `Much of ${shareText(share)} was removed or replaced at ${site}. Ask its owner first: malware or a mistake looks the same.`,
-  `The affected files move to the bucket ${bucket}.old, and are deleted after ${duration(days * 86400000)}.`,
-], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }));
+  `The earlier files are then deleted after ${duration(days * 86400000)}.`,
+], 'Accept removals', () => call('_set_copy', { site, share, accept_removals: true }), ['This is normal…', () => ask('Is this normal?', [
+  'This accepts the change, and all later ones like it. Choose it for a program that replaces its files regularly. A clearly larger change is still reported.',
+], 'This is normal', () => call('_set_copy', { site, share, normal: true }))]);
 
 /**
  * @param {string} site

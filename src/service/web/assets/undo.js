@@ -17,7 +17,7 @@ const [WITH_ALL, WITH_REMOVAL] = ['Restore those too', 'Restore, and remove newe
  * @param {string} method
  * @param {object} params
  * @param {AbortSignal} signal
- * @param {(sums: Sums) => void} [onStep]
+ * @param {(sums: Sums, by: string) => void} [onStep]
  */
 async function repeat(method, params, signal, onStep) {
   /** @type {Sums} */
@@ -25,9 +25,9 @@ async function repeat(method, params, signal, onStep) {
   /** @type {string | undefined} */
   let after;
   do {
-    const { next, ...counts } = await call(method, { ...params, after });
+    const { next, by, ...counts } = await call(method, { ...params, after });
     for (const [name, count] of Object.entries(counts)) sums[name] = (sums[name] ?? 0) + count;
-    onStep?.(sums);
+    onStep?.(sums, retention.byText(by));
     after = next ?? undefined;
   } while (after !== undefined && !signal.aborted);
   return sums;
@@ -37,7 +37,8 @@ async function repeat(method, params, signal, onStep) {
  * Names each kind of file that an undo leaves out, with the way to get it.
  * @param {Sums} sums
  */
-const leftOut = ({ renamed, temporary, earlier, later, thinned }) => [
+const leftOut = ({ renamed, temporary, earlier, later, thinned, others }) => [
+  others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See the History.`,
   renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the History.`,
   temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the History.`,
   earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Changes.`,
@@ -54,11 +55,13 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
   const params = { bucket: place.bucket, path: place.key, as_of: timeMs, partial: isPartial };
   const history = timeMs && place.key === '' ? (await retention.count(place.bucket, signal)).buckets[0] : undefined;
   const next = history?.warnings.filter((it) => it.time_ms >= (timeMs ?? 0))[1];
-  const plan = await repeat('_undo_objects', { ...params, count: true }, signal);
+  let by = '';
+  const plan = await repeat('_undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
   const { restored, reverted, newer } = plan;
   const other = newer && !isPartial ? WITH_REMOVAL : (plan.renamed + plan.temporary && WITH_ALL) || undefined;
   if (restored + reverted === 0 && !other) return [timeMs ? 'Nothing has changed here since then.' : 'Nothing was removed here.', ...leftOut(plan)].join(' ');
   const texts = [next && `Much was changed again after ${moment(next.time_ms)}. If only that was not meant, cancel, and undo that warning.`,
+    by && `Only the changes${by} are undone. The files of others stay.`,
     restored && `This brings back ${many(restored, 'removed file')}.`,
     reverted && `It gives ${many(reverted, 'file')} the content of ${moment(timeMs)}. The present content stays in the history.`,
     newer && `Restore keeps ${many(newer, 'newer file')}.${other === WITH_REMOVAL ? ' After an attack, remove such files.' : ''}`];
@@ -82,8 +85,9 @@ export const purge = (bucket) => run(`Emptying the history of ${bucket}`, async 
   }
   const isRisky = !afterMs && history.needed_until_ms !== null;
   const walk = async (/** @type {object} */ more) => {
-    const sums = await repeat('_purge_history', { bucket, written_after: afterMs, force: isRisky, ...more }, signal);
-    return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})`;
+    let by = '';
+    const sums = await repeat('_purge_history', { bucket, written_after: afterMs, force: isRisky, ...more }, signal, (_, text) => { by = text; });
+    return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})${by}`;
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];
   const texts = [afterMs ? `This drops the old versions that were written after ${moment(afterMs)}, when the undone change began: ${amount}. Check your files first, and restore from the history whatever you stored since.`
