@@ -54,7 +54,7 @@ function stateOf({ bucket, report, snapshotMs }) {
 
 /** @param {Backup} backup */
 function factsOf({ report, snapshotMs }) {
-  if (!report) return { 'Last backup': snapshotMs ? ago(snapshotMs) : 'None yet', Verified: 'Unknown. Renew this backup, and it checks itself.' };
+  if (!report) return { 'Last backup': snapshotMs ? ago(snapshotMs) : 'None yet', Verified: snapshotMs ? 'Unknown. Renew this backup, and it checks itself.' : 'Not yet' };
   const [goodS, verifiedS, files, size, locked, closed, links] = ['good_s', 'verified_s', 'files', 'bytes', 'locked', 'closed', 'links'].map((it) => Number(report[it]) || 0);
   const left = [report.missing, closed && many(closed, 'unreadable folder'), locked > closed && many(locked - closed, 'locked file'), links && many(links, 'linked folder')];
   return {

@@ -163,7 +163,7 @@ function BackUp {
         $force = @('--force')
     }
     if ($mode -eq 'repair') { Save check-options }
-    $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp @force 2>&1 | ForEach-Object { "$_" })
+    $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp --exclude "$here/pack*" @force 2>&1 | ForEach-Object { "$_" })
     $summary = $lines -match '"snapshot_id"' | ConvertFrom-Json
     # Running programs always lock their own files.
     Save locked @($lines -match '"during":"archival"' -notmatch '\\AppData\\|\\ntuser\.').Count
@@ -183,16 +183,22 @@ Set-Location -LiteralPath $here
 if ($mode -eq 'restore') {
     FindRing
     $target = Join-Path $HOME "restored-$(Get-Date -Format yyyy-MM-dd-HHmmss)"
-    # A repair may have replaced the snapshot.
-    $ids = @(& $restic --no-lock list snapshots) -like "$((@(Load snapshot) + 'none')[0])*"
+    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
+    $retry = @(if ($now - (Number retry_s) -lt 604800) { Load retry })
+    $wanted = "$(($retry + @(Load snapshot) + 'none')[0])*"
+    $snapshots = & $restic --no-lock snapshots --json | ConvertFrom-Json
+    $ids = @($snapshots | Where-Object { $_.id -like $wanted -or $_.original -like $wanted } | ForEach-Object { $_.id })
+    if (-not $ids) { 'The last good backup was not found, so you get the newest. It may LACK FILES.' }
     [IO.File]::WriteAllText("$([IO.Directory]::CreateDirectory($target).FullName)/CACHEDIR.TAG", 'Signature: 8a477f597d28d172789f06886806bc55')
     & $restic --no-lock restore ($ids + 'latest')[0] --target $target
     if ($LASTEXITCODE) {
-        Save check-options '--read-data'
+        Save check-options '--read-data'; Save retry $ids; Save retry_s $now
         "NOT ALL files are in $target. Keep that folder, choose Repair on the web page, and restore again."
         exit 1
     }
     "Your files are in $target"
+    if ($retry) { 'This is the backup that had failed, without the files that you gave up. Restore again to get the last good one.' }
+    Save retry
     'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     if ((Load report) -match '^state=(incomplete|shrunk|damaged)$') {
         "A NEWER backup exists, which lacks files. To get it too, run: & `"$restic`" restore latest --target newer"

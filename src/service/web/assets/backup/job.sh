@@ -80,14 +80,15 @@ follow_links() {
 
 # Many hidden folders are closed to their user, so only one that was open before counts.
 check_hidden() {
-    for sub in "$1"/.[!.]*/; do
-        [ "$sub" != "$1/.Trash/" ] || continue
-        if ls "$sub" >/dev/null 2>&1; then
-            grep -qsxF "$sub" seen || printf '%s\n' "$sub" >>seen
+    for sub in "$1"/.[!.]*/ "$1"/.[!.]*/*/ "$1"/.[!.]*/*/*/; do
+        case $sub in "$1"/.Trash/* | "$1"/.cache/*) continue ;; esac
+        if [ -r "$sub" ] && [ -x "$sub" ]; then
+            printf '%s\n' "$sub" >>seen
         elif grep -qsxF "$sub" seen; then
             printf 'Cannot open %s\n' "$sub" >>unplugged
         fi
     done
+    [ ! -e seen ] || LC_ALL=C sort -uo seen seen
 }
 
 # Writes the folders to back up to `found`, and those within them that cannot be opened to `denied`.
@@ -162,7 +163,8 @@ summary() {
 }
 
 back_up() {
-    ./restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache "$@" 2>errors |
+    ./restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude .cache \
+        --exclude "$PWD/pack*" --exclude "$PWD/damaged-*" "$@" 2>errors |
         grep '"snapshot_id"' >summary || :
     grep -ac '"during":"archival"' errors >locked || :
     sed 's/.*"item":\(".*"\)}$/Cannot read \1/' errors | sort -u | head -n 50
@@ -203,15 +205,20 @@ bucket=${PWD##*/}
 if [ "$mode" = restore ]; then
     find_ring
     target=$HOME/restored-$(date +%F-%H%M%S)
-    # A repair may have replaced the snapshot.
-    id=$(./restic --no-lock list snapshots | grep "^$(grep -s . snapshot || echo none)") || id=latest
+    # For a week, a restore that has failed is tried again. A repair may have replaced its snapshot.
+    wanted=$(find retry -mtime -7 -exec cat {} \; 2>/dev/null | grep . || grep -s . snapshot || echo none)
+    id=$(./restic --no-lock snapshots --json | grep -oE '"(original|id)":"[0-9a-f]*' |
+        awk -F'"' -v wanted="$wanted" 'index($4, wanted) == 1 { found = 1 } found && $2 == "id" { print $4; exit }' | grep .) ||
+        { id=latest && echo 'The last good backup was not found, so you get the newest. It may LACK FILES.'; }
     mkdir "$target" && echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$target/CACHEDIR.TAG"
     if ! ./restic --no-lock restore "$id" --target "$target"; then
-        : >unrestored
+        : >unrestored && echo "$id" >retry
         printf 'NOT ALL files are in %s. Keep that folder, choose Repair on the web page, and restore again.\n' "$target"
         exit 1
     fi
     echo "Your files are in $target"
+    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed, without the files that you gave up. Restore again to get the last good one.'; fi
+    rm -f retry
     echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     grep -qsxE 'state=(incomplete|shrunk|damaged)' report || exit 0
     printf 'A NEWER backup exists, which lacks files. To get it too, run: "%s/restic" restore latest --target ~/newer\n' "$PWD"
