@@ -127,7 +127,7 @@ pub enum Refusal {
     /// The caller is authenticated, but its scope is too small.
     #[error(
         "this requires the scope '{needed}', but the caller has '{granted}'; use another token or \
-         the current key"
+         the cluster key"
     )]
     Scope {
         /// The scope that the call needs.

@@ -126,7 +126,7 @@ pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Wr
             let (path, owner) = (path.clone(), owner.clone());
             let write = move || {
                 owner.map_or(Ok(()), |owner| owner.remove_stale_file())?;
-                write_atomically(&path, text.as_bytes())
+                replace(&path, &text)
             };
             let result = match tokio::task::spawn_blocking(write).await {
                 Ok(written) => written.map_err(|error| error.to_string()),
@@ -140,6 +140,22 @@ pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Wr
         }
     });
     (texts, results)
+}
+
+/// Writes a keyring. The day of a replaced key counts from the file's date, so that stays while the
+/// replaced key does.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let previous = text.lines().find(|line| line.starts_with("previous "));
+    let old = read_text(path).ok().flatten();
+    let stays = previous
+        .zip(old)
+        .is_some_and(|(line, old)| old.contains(line));
+    let date = fs::metadata(path).and_then(|it| it.modified()).ok();
+    write_atomically(path, text.as_bytes())?;
+    match date.filter(|_| stays) {
+        Some(date) => fs::File::open(path)?.set_modified(date),
+        None => Ok(()),
+    }
 }
 
 fn io_error(path: &Path, source: io::Error) -> KeyringFileError {

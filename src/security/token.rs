@@ -52,7 +52,7 @@ pub enum TokenError {
     /// The token is malformed, forged or from another cluster. The client is not told which.
     #[error(
         "the token is not valid for this ring, or its cluster key was replaced; create one on the \
-         page or with `roundel key token`"
+         page, or run `roundel login`"
     )]
     Foreign,
     /// The token has expired.

@@ -14,7 +14,7 @@ const START: &str = r#"
 "#;
 
 #[track_caller]
-fn run(script: &str) {
+pub fn run(script: &str) {
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new("unshare")
         .args([
@@ -54,7 +54,9 @@ fn replaced_key_and_its_tokens_only_read_and_write_until_their_day_is_ended() {
         roundel status | grep 'token leaked is in use'
         share() { roundel call share_object '{"bucket":"box","key":"a","expires_s":0}' "$@"; }
         test "$(share --key old.key)" != "$(share)"
-        roundel key rotate --now
+        touch -d 2027-01-01 data/keyring; roundel key private on; roundel key private off
+        test "$(date -r data/keyring +%F%H%M)" = 2027-01-010000
+        roundel key rotate --now | grep 'still accepted' && exit 1
         test "$(rpc "$(call echo)")" = 401; roundel get lamp --key old.key && exit 1
         roundel status | grep 'token leaked is refused'
         roundel key token --remove leaked; roundel status | grep 'Problems *none'"#);

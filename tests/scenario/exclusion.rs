@@ -217,3 +217,24 @@ fn urgent_rotation_ends_all_earlier_keys_on_every_board() {
     discover(&mut world);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
 }
+
+#[test]
+fn strong_keys_work_in_the_ring_and_on_the_reset_board_whichever_is_revoked() {
+    for (count, revoked, other) in [(2, 0, 1), (2, 1, 0), (3, 2, 0)] {
+        let mut world = ring(count);
+        world.put(0, "strong/x", "v").unwrap();
+        discover(&mut world);
+        world.kill(revoked);
+        world.run_for(SECOND * 20);
+        rotate(&mut world, other, Some(revoked));
+        world.start(revoked);
+        discover(&mut world);
+        let reset = Call::Check(CheckCall::Key(KeyCall::StartNewRing));
+        world.request(revoked, reset).unwrap();
+        discover(&mut world);
+        for at in [other, revoked] {
+            assert_eq!(world.get(at, "strong/x").unwrap(), "v", "{count} {at}");
+            world.put(at, "strong/y", "v").unwrap();
+        }
+    }
+}

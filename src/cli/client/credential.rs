@@ -120,8 +120,7 @@ pub fn key(path: &Path) -> Result<ClusterKey, Failure> {
     read_key(path).map_err(|error| {
         Failure::usage(
             error.to_string(),
-            "give the file with the cluster key; on a board, root can read it from cluster.key \
-             in the data directory",
+            "give the file with the cluster key; on a board, `roundel key export FILE` writes it",
         )
     })
 }

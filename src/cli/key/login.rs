@@ -62,7 +62,7 @@ pub(crate) async fn log_in(args: &Args, out: &mut Out) -> Result<(), Failure> {
     };
     let earlier = Login::load(&ClientArgs::default()).ok().flatten();
     if let Some(earlier) = earlier.filter(|it| it.token != login.token) {
-        revoke(&earlier).await;
+        revoke(&earlier, &[&earlier, &login]).await;
     }
     let path = login.save().map_err(|error| {
         let what = format!("cannot store the login: {error}");
@@ -122,7 +122,7 @@ async fn create_token(client: &mut Client, params: Option<&Value>) -> Result<(Id
 /// Revokes the token that the login has created, and removes the file.
 pub(crate) async fn log_out(json: bool, out: &mut Out) -> Result<(), Failure> {
     if let Ok(Some(login)) = Login::load(&ClientArgs::default()) {
-        revoke(&login).await;
+        revoke(&login, &[&login]).await;
     }
     let path = Login::path().filter(|it| it.exists());
     if let Some(path) = &path {
@@ -136,17 +136,19 @@ pub(crate) async fn log_out(json: bool, out: &mut Out) -> Result<(), Failure> {
     }?)
 }
 
-async fn revoke(login: &Login) {
+/// Revokes the token of a login, with the first of these logins that may.
+async fn revoke(login: &Login, administrators: &[&Login]) {
     let Some(name) = &login.name else {
         return;
     };
-    let revoked = async {
-        let mut client = login.connect(&login.boards).await.ok()?;
-        client.call("_revoke_token", &json!([name])).await.ok()
-    };
-    if revoked.await.is_none() {
-        note(&format!(
-            "cannot revoke the token {name}; do that under Access on the web page"
-        ));
+    for it in administrators {
+        if let Ok(mut client) = it.connect(&it.boards).await
+            && client.call("_revoke_token", &json!([name])).await.is_ok()
+        {
+            return;
+        }
     }
+    note(&format!(
+        "cannot revoke the token {name}; do that under Access on the web page"
+    ));
 }

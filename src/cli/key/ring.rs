@@ -13,7 +13,7 @@ use crate::client::args::ClientArgs;
 use crate::client::rpc;
 use crate::client::shape::{ClusterState, is_waiting_to_join};
 use crate::client::target;
-use crate::failure::Failure;
+use crate::failure::{Failure, Kind};
 use crate::nodes;
 use crate::output::out::{Out, escaped, format_ms, note};
 use crate::site;
@@ -165,7 +165,7 @@ impl KeyRequest<'_> {
         }
         if let KeyRequest::Revoke(_) | KeyRequest::Rotate(_) = self {
             let text = "download the new key under Access on the web page, or run `roundel key \
-                        export FILE` on a board";
+                        export FILE` on a board. If you use `roundel login`, run it again";
             advice.push(text.into());
         }
         if matches!(self, KeyRequest::Revoke(_) | KeyRequest::Rotate(_))
@@ -210,6 +210,9 @@ impl KeyRequest<'_> {
     }
 }
 
+const AFTER_NEW_KEY: &str = "a new cluster key also ends your own credentials; run `roundel \
+                             login`, and see with `roundel key show` whether the key is new";
+
 /// Runs the subcommand and prints the board's key state afterwards.
 ///
 /// # Errors
@@ -240,7 +243,13 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     }
     // Asked first, because a revocation replaces the key that this client may be using.
     let advice = request.advice(&mut board).await;
-    let result = board.call(method, &params).await?;
+    let result = board.call(method, &params).await.map_err(Failure::from);
+    let result = result.map_err(|failure| match request {
+        KeyRequest::Rotate(_) | KeyRequest::Revoke(_) if failure.kind() == Kind::Unauthorised => {
+            failure.with_next(AFTER_NEW_KEY)
+        }
+        _ => failure,
+    })?;
     if let Some(previous_state) = previous_state
         .filter(|previous_state| previous_state.access == "provisional" && !client.json)
     {

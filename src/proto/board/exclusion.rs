@@ -22,6 +22,7 @@ use super::{Board, Timer};
 use crate::session::refusal::Refusal;
 use roundel_base::activity::{ExcludedBoard, Exclusion};
 use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::rng::RngExt;
@@ -40,6 +41,7 @@ const RESET_DELAY: Duration = Duration::from_millis(500);
 struct Attempts {
     first: Time,
     last: Time,
+    endpoint: SocketAddr,
 }
 
 /// What this board knows of its own exclusion, and of boards that fail to connect.
@@ -148,12 +150,20 @@ impl Board {
     /// Records the hello of a known board that is revoked or has another cluster key.
     pub(super) fn note_attempt(&mut self, hello: &Hello) {
         let (id, now) = (hello.contact.id, self.cx.now.time);
+        // A board that was reset has another id.
+        let (endpoint, attempts) = (hello.contact.endpoint, &mut self.exclusions.attempts);
+        attempts.retain(|board, it| *board == id || it.endpoint != endpoint);
         let has_key = hello.kids.contains(&self.keys.keyring().current.kid().0);
         if self.knows_board(&id) && (!has_key || self.keys.is_revoked(&id)) {
             let first = self.recent_attempts(&id).map_or(now, |it| it.first);
-            self.exclusions
-                .attempts
-                .insert(id, Attempts { first, last: now });
+            self.exclusions.attempts.insert(
+                id,
+                Attempts {
+                    first,
+                    last: now,
+                    endpoint,
+                },
+            );
         }
     }
 

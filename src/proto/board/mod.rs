@@ -245,7 +245,8 @@ impl Board {
         let vote = metas.remove(META_VOTE);
         let is_vote_lost = damage.is_some() && had_others;
         self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
-        self.strong.disown_log(former);
+        self.strong
+            .disown_log(former, self.member.membership.wants_own_ring);
         if let Some(mark) = metas.remove(META_RECONCILED) {
             self.strong.restore_stray_mark(&mark);
         }

@@ -93,7 +93,7 @@ impl Board {
             },
             is_private: self.keys.is_private(),
             current: key_name(&keyring.current),
-            previous: keyring.previous.as_ref().map(key_name),
+            previous: self.keys.client_keyring().previous.as_ref().map(key_name),
             next: keyring.next.as_ref().map(key_name),
             window: self.keys.window_left(self.cx.now.time),
             members: self.cx.member_ids().len(),
@@ -217,6 +217,9 @@ impl Board {
             false => Purpose::Renew,
         };
         self.begin_rotation(call, kid, purpose);
+        if let Some(id) = revoked {
+            self.strong.declare_lost(&mut self.cx, &id);
+        }
         Ok(None)
     }
 

@@ -10,7 +10,7 @@ use crate::{Backend, Service};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// The caller's scope is too small.
-    #[error(transparent)]
+    #[error("{0}{hint}", hint = replaced_key_hint(.0))]
     Scope(#[from] Refusal),
     /// The ring is private, and the caller has shown no credentials.
     #[error("this ring is private; use --key FILE, or send a token or log in over https://")]
@@ -36,6 +36,16 @@ pub enum Denial {
          dry; see its limits under Access on the web page, or use another token"
     )]
     Limited,
+}
+
+fn replaced_key_hint(refusal: &Refusal) -> &'static str {
+    match refusal {
+        Refusal::Scope {
+            granted: Scope::Write,
+            ..
+        } => ". A replaced key and its tokens can only read and write, so log in again",
+        _ => "",
+    }
 }
 
 impl<B: Backend> Service<B> {

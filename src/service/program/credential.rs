@@ -120,6 +120,9 @@ impl<B: Backend> Service<B> {
             let is_valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
             let mut row = json!({"name": token.name, "scope": token.scope,
                 "expires": token.expires, "valid": is_valid});
+            if is_valid && key != keys.keyring.as_ref().map(|it| &it.current) {
+                row["replaced"] = true.into();
+            }
             if let Some(Reach { prefix, bucket }) = token.reach {
                 (row["prefix"], row["bucket"]) = (prefix.into(), bucket.into());
             }

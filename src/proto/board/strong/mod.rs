@@ -125,6 +125,8 @@ pub(super) struct Strong {
     strays: StrayPuts,
     /// The former identity of this board, while the log that it wrote is being loaded.
     former: Option<Id>,
+    /// This board founds a ring of its own, which has no other copy of that log.
+    needs_former_log: bool,
     /// The running scan for ordinary items to adopt. It may outlive the leader that started it.
     adoption_scan: Option<CallId>,
     /// Messages from this board to itself.
@@ -311,6 +313,9 @@ impl Strong {
     }
 
     fn is_unused(&self) -> bool {
-        self.voter.is_none() && self.client.is_idle() && !self.storage.meta.is_founded
+        self.voter.is_none()
+            && self.client.is_idle()
+            && !self.retirement.has_keys()
+            && !self.storage.meta.is_founded
     }
 }

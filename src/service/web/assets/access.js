@@ -56,9 +56,9 @@ export async function load() {
     const { tokens, hooks } = (answers.find((it) => it.dest === id) ?? answers[0]).result;
     /** @type {any[]} Each board knows only the requests that it has received. */
     const uses = answers.flatMap((it) => it.result.hooks).filter((it) => it.uses > 0);
-    list('token', tokens.map((/** @type {any} */ it) => [it.name, SCOPES.find(([scope]) => scope === it.scope)?.[1],
+    list('token', tokens.map((/** @type {any} */ it) => [it.name, SCOPES.find(([scope]) => scope === (it.replaced && it.scope === 'admin' ? 'write' : it.scope))?.[1],
       ...(typeof it.prefix === 'string' ? [`keys ${keyText(it.prefix, 60)}…`] : []), ...(it.bucket ? [`bucket ${it.bucket}`] : []),
-      !it.valid ? 'no longer valid' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
+      !it.valid ? 'no longer valid' : it.replaced ? 'ends within a day, with the replaced cluster key' : it.expires ? `expires ${moment(it.expires * 1000).slice(0, -3)}` : 'never expires']));
     list('hook', hooks.map((/** @type {any} */ it) => {
       const used = lastUse(uses.filter((use) => use.name === it.name));
       const effect = it.count ? `Counts in ${keyText(it.count, 60)}` : `Writes ${keyText(it.key ?? `${it.prefix}…`, 60)}`;

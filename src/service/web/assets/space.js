@@ -26,6 +26,7 @@ const REFRESH_MS = 5000;
 const KINDS = ['room_low', 'ring_full', 'disk_full', 'board_awaited', 'files_damaged'];
 /** @type {?FileState} Null while the ring has not stored any file, or its state is not known. */
 let state = null;
+let isKnown = false;
 /** @type {import('./remedy.js').Alert[]} */
 let alerts = [];
 /** Whether files are being uploaded, so that the last replica lags. */
@@ -42,6 +43,7 @@ export async function load() {
   /** @type {?FileState} */
   const answer = await poll('_get_file_state');
   if (answer === null) return;
+  isKnown = true;
   isLagging = answer.bytes > (state?.bytes ?? Infinity);
   state = answer.raised ? answer : null;
   show();
@@ -50,6 +52,7 @@ export async function load() {
 
 /** Returns the number of bytes that can still be stored with the replicas that the owner wants. */
 export const roomBytes = () => (state?.accepts_two_replicas ? state.writable_bytes : state?.room_bytes) ?? Infinity;
+export const absentText = () => (isKnown ? 'No files are stored yet.' : 'This board cannot show its files now.');
 export const storedBytes = () => state?.bytes ?? 0;
 export const isLow = () => alerts.some((it) => it.kind === 'room_low' || it.kind === 'ring_full');
 
@@ -97,7 +100,7 @@ const dropUploads = () => ask('Drop unfinished uploads?', ['A program that is up
 function show() {
   const now = state;
   render(byId('space-state'), [now, alerts, isLagging, owner.current().access, owner.writes(), owner.rules()], () => {
-    if (now === null) return [make('p', {}, 'No files are stored yet.')];
+    if (now === null) return [make('p', {}, absentText())];
     const limit = now.limited_by ? `, limited by ${named(now.limited_by)}` : '';
     return [
       make('p', {}, make('b', {}, bytes(now.bytes)), ' stored · ', make('b', {}, bytes(now.room_bytes)), ` of room left${limit}`,

@@ -33,7 +33,7 @@ export async function load() {
 /** @returns {Fact[]} */
 function room() {
   const left = space.roomBytes();
-  if (left === Infinity) return [['', 'No files are stored yet.']];
+  if (left === Infinity) return [['', space.absentText()]];
   return [[space.isLow() ? 'warn' : 'good', `${bytes(left)} left, ${bytes(space.storedBytes())} stored`]];
 }
 

@@ -219,7 +219,8 @@ impl Retirement {
 
 impl Strong {
     /// Records that the log which is being loaded belongs to a `former` identity of this board.
-    pub(in crate::board) fn disown_log(&mut self, former: Option<Id>) {
+    pub(in crate::board) fn disown_log(&mut self, former: Option<Id>, is_needed: bool) {
+        self.needs_former_log = is_needed;
         self.former = former.filter(|_| !self.loader.is_loaded());
     }
 
@@ -246,7 +247,7 @@ impl Strong {
         let ring = if is_retired { header.ring } else { ring };
         let voter = Voter::start(cx, log, header.epoch, []);
         match RetiredKeys::from_log(voter, ring, header.epoch) {
-            Some(keys) if commits_alone || is_retired => {
+            Some(keys) if commits_alone || is_retired || self.needs_former_log => {
                 self.storage.reassign_log(cx, ring);
                 self.retirement.start(cx.now.time, keys);
             }
@@ -284,6 +285,7 @@ impl Strong {
     }
 
     pub(in crate::board::strong) fn offer_retired_keys(&mut self, cx: &mut Context) {
+        self.follow_ring(cx);
         if let Some(batch) = self.retirement.next_offer(cx.now.time) {
             let op = ClientOp::Act(Request::Inherit(batch));
             // If the client is busy, the timer of the offer causes a retry.
