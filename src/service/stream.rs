@@ -164,7 +164,7 @@ impl StreamRequest {
             length,
             host_bucket: None,
             may_be_login_probe: false,
-author: None,
+            author: None,
             account: Arc::new(account),
             body: Mutex::new(body),
         }

@@ -173,7 +173,8 @@ fn undo_skips_a_version_that_was_deleted_by_id_and_a_purge_frees_the_bucket() {
         assert_eq!(it.history(&bucket()).await?.numbered().0, 2);
         it.purge(
             &bucket(),
-            &Purge { by: &[],
+            &Purge {
+                by: &[],
                 written_after: Some(Stamp(0)),
                 is_applied: true,
                 after: None,

@@ -83,7 +83,8 @@ fn count(world: &mut World, periods: u32) {
 
 pub fn undo(world: &mut World, path: &'static str, time: Option<Stamp>) -> Undone {
     let done = run(world, 0, async move |it| {
-        let undo = Undo { by: &[],
+        let undo = Undo {
+            by: &[],
             path,
             time,
             moves: &it.moves(&bucket(), 0).await?,
@@ -373,7 +374,8 @@ fn full_ring_keeps_its_history_and_allows_the_undo_and_the_purge() {
     assert!(put(&mut world, 0, "junk", (20, SIZE)).is_err());
 
     undo(&mut world, "", Some(before));
-    let purge = Purge { by: &[],
+    let purge = Purge {
+        by: &[],
         written_after: Some(before),
         is_applied: true,
         after: None,

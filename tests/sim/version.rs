@@ -290,7 +290,8 @@ async fn use_name(
             return objects.set_versioning(&bucket(), versioning).await;
         }
         (52..58, Some((earlier, _))) => {
-            let undo = Undo { by: &[],
+            let undo = Undo {
+                by: &[],
                 path: name.key(),
                 time: Some(earlier.stamp),
                 moves: &Moves::default(),

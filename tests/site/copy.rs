@@ -66,7 +66,8 @@ fn mass_replacement_is_held_but_a_single_file_is_not() {
     world.source.put("other", &[9_000]);
     assert_eq!(world.pass(), Outcome::Blocked);
     assert_eq!(problem(&world), Some(CopyProblem::Held(2)));
-    assert_eq!(count(&world, "home.copy.old"), 1);
+    assert_eq!(count(&world, "home.copy.old"), 3);
+    world.check_equal();
 }
 
 #[test]

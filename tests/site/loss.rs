@@ -7,7 +7,7 @@ use crate::world::{World, bucket};
 use roundel_base::id::Id;
 use roundel_base::object::{Stored, key};
 use roundel_base::site::CopyProblem;
-use roundel_proto::site::copy::{CopyState, Outcome};
+use roundel_proto::site::copy::{CopyState, HOLD_DAYS, Outcome};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -23,8 +23,8 @@ fn is_held(world: &World) -> bool {
     matches!(problem(world), Some(CopyProblem::Held(_)))
 }
 
-/// Harms `step` of the files before each pass. At least half must stay in the copy, and the others
-/// among the old objects, for as long as nobody accepts that.
+/// Harms `step` of the files before each pass. All must stay in the copy or among the old objects,
+/// for as long as nobody accepts that.
 fn assert_held(files: usize, step: usize, pause: Duration, harm: fn(&mut World, &str)) {
     let mut world = copied(files);
     let good = world.ring.store().objects(&bucket("home.copy"));
@@ -45,10 +45,40 @@ fn assert_held(files: usize, step: usize, pause: Duration, harm: fn(&mut World, 
         .iter()
         .filter(|(name, it)| now.get(*name) == Some(it))
         .count();
-    assert!(left >= files / 2, "{left} good files");
     assert_eq!(left + count(&world, "home.copy.old"), files);
     world.rules().acceptance += 1;
     assert_eq!([world.pass(), world.pass()], [Outcome::Whole; 2]);
+}
+
+#[test]
+fn held_copy_follows_each_night_and_keeps_the_originals_until_its_days_are_over() {
+    let mut world = copied(8);
+    world.rules().keep_days = 1;
+    let good = world.ring.store().objects(&bucket("home.copy"));
+    for hour in (0..HOLD_DAYS * 24).step_by(2) {
+        if hour % 24 == 0 && hour < 72 {
+            (0..8).for_each(|it| world.source.put(&format!("{it:02}.jpg"), &[1_000]));
+        }
+        world.wait(HOUR * 2);
+        world.pass();
+        assert!(is_held(&world), "hour {hour}");
+        world.check_equal();
+    }
+    let old = world.ring.store().objects(&bucket("home.copy.old"));
+    let pinned = old
+        .iter()
+        .filter_map(|(key, it)| Some((key.split_once(".before/")?.1, it)));
+    assert!(pinned.eq(good.iter().map(|(key, it)| (key.as_str(), it))));
+    for left in [24, 0] {
+        for _ in 0..20 {
+            world.wait(HOUR);
+            world.pass();
+        }
+        assert_eq!(
+            (is_held(&world), count(&world, "home.copy.old")),
+            (false, left)
+        );
+    }
 }
 
 #[test]
@@ -91,7 +121,7 @@ fn outdated_source_only_adds_and_neither_begins_nor_ends_a_hold() {
         assert_eq!(status.problem, Some(CopyProblem::outdated_source()));
         assert_eq!(
             ["home.copy", "home.copy.old"].map(|it| count(&world, it)),
-            [21, 0]
+            [21, edits * usize::from(was_held)]
         );
         world.server.is_stale = false;
         world.pass();

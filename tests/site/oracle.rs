@@ -113,13 +113,13 @@ impl Oracle {
         let current = scene.source.current.get(name.key());
         let is_wanted = current.is_some_and(|it| it.etag == object.etag() && it.at < pass.began);
         assert!(!is_wanted, "the source still has {name}");
-        assert!(!pass.is_held, "a held pass removed or replaced {name}");
         let is_kept = pass.kept.contains(&object.etag());
         assert!(is_kept, "{name} left the copy before it was kept");
     }
 
     /// Checks that a pass removes at most half of the copy, unless the owner has accepted it.
     fn check_removal(&self, pass: &mut Pass, name: &ObjectName, object: &Object) {
+        assert!(!pass.is_held, "a held pass removed {name}");
         let is_accepted = pass.plan.rules.as_ref().unwrap().acceptance != self.acceptance;
         // `loss` has the rules for the packs of restic.
         if is_accepted || pass.has_rival || name.key().starts_with("data/ab/") {

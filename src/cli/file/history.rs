@@ -125,7 +125,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
     let warn = (args.warn || args.no_warn).then_some(args.warn);
     let normal = (args.normal || args.forget_normal).then_some(args.normal);
-let is_change = args.keep.is_some() || warn.or(normal).is_some() || args.dismiss || args.now;
+    let is_change = args.keep.is_some() || warn.or(normal).is_some() || args.dismiss || args.now;
     if is_change && bucket.is_none() && !args.default {
         return Err(Failure::usage(
             "no bucket is named",
@@ -138,7 +138,8 @@ let is_change = args.keep.is_some() || warn.or(normal).is_some() || args.dismiss
     let is_asked = !args.yes && stdin().is_terminal();
     let drops = args.purge || is_shorter(&state, &args);
     let row_has_undo = state["buckets"][0]["unwanted_after_ms"].is_u64();
-    let needs_count = args.changes || args.by.is_some()
+    let needs_count = args.changes
+        || args.by.is_some()
         || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty() || row_has_undo))
         || (args.dismiss && is_asked);
     if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {
@@ -236,7 +237,8 @@ async fn purge(client: &mut Client, bucket: &str, args: &Args) -> Result<(), Fai
         format!(
             "{} ({}){}",
             counted(versions, "old version"),
-            format_bytes(bytes), warning::by(&last)
+            format_bytes(bytes),
+            warning::by(&last)
         )
     };
     let step = ("_purge_history", ["versions", "bytes"]);

@@ -254,7 +254,9 @@ impl Printer<'_> {
                 format!("{size}\t{}", escaped(text("version"))),
             ),
         };
-        let author = row["author"]["text"].as_str().filter(|_| self.out.is_terminal && !is_removed);
+        let author = row["author"]["text"]
+            .as_str()
+            .filter(|_| self.out.is_terminal && !is_removed);
         let by = author.map(|it| format!("  (by {it})")).unwrap_or_default();
         self.line(row, time.as_u64(), &detail, &format!("{}{by}", text("key")))
     }

@@ -29,7 +29,7 @@ const UNDO: (&str, [&str; 11]) = (
         "earlier",
         "later",
         "thinned",
-"others",
+        "others",
     ],
 );
 
@@ -94,7 +94,10 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         return Err(never_existed(&location));
     }
     if last["by"][0].is_object() {
-        note(&format!("only the changes{} are undone", warning::by(&last)));
+        note(&format!(
+            "only the changes{} are undone",
+            warning::by(&last)
+        ));
     }
     let plan = describe(counts, args.remove_new, ["bring back", "revert", "remove"]);
     let mut left_out = account(counts, &args, bucket);
@@ -143,7 +146,9 @@ async fn time_of_warning(
     }
     let row = &warning::fresh_state(client, bucket).await?["buckets"][0];
     let end_ms = warnings(row).last().and_then(|it| it["end_ms"].as_u64());
-    if !removes_new && params["by"].is_null() && repeat(client, UNDO, params, false).await?.1["removed_ms"].as_u64() > end_ms
+    if !removes_new
+        && params["by"].is_null()
+        && repeat(client, UNDO, params, false).await?.1["removed_ms"].as_u64() > end_ms
     {
         return Ok(Value::Null);
     }
@@ -185,14 +190,28 @@ pub(super) fn never_existed(location: &Location) -> Failure {
 
 /// Names each kind of file that the undo leaves out, with the way to get it.
 fn account(
-    [.., newer, _, renamed, temporary, earlier, later, thinned, others]: [u64; 11],
+    [
+        ..,
+        newer,
+        _,
+        renamed,
+        temporary,
+        earlier,
+        later,
+        thinned,
+        others,
+    ]: [u64; 11],
     args: &Args,
     bucket: &str,
 ) -> Vec<String> {
     let all = "add --all to bring back such files";
     let times = format!("`roundel history ring:{bucket} --changes` shows the times for --as-of");
     let kinds = [
-(others, "that another key has replaced or removed since", "--by all undoes that too"),
+        (
+            others,
+            "that another key has replaced or removed since",
+            "--by all undoes that too",
+        ),
         (
             renamed,
             "with the same content as a newer file, as after a rename",

@@ -79,8 +79,14 @@ pub(super) fn by(row: &Value) -> String {
 /// Describes a warning with its remedies.
 fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
     let files = counted(warning["files"].as_u64().unwrap_or(0), "file");
-    let (time, shown, by) = (exact_time(&warning["time_ms"]), text(&warning["text"]), by(warning));
-    let mut lines = vec![format!("warning: {files} were replaced or removed after {shown}{by}")];
+    let (time, shown, by) = (
+        exact_time(&warning["time_ms"]),
+        text(&warning["text"]),
+        by(warning),
+    );
+    let mut lines = vec![format!(
+        "warning: {files} were replaced or removed after {shown}{by}"
+    )];
     for author in authors(warning).filter(|it| it["revocable"] == true) {
         let command = match author["kind"] == "key" {
             true => format!("s3 --remove {}", text(&author["id"])),
@@ -89,7 +95,11 @@ fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
         lines.push(format!("  to shut it out:  `roundel key {command}`"));
     }
     let ids = Vec::from_iter(authors(warning).map(|it| text(&it["id"]))).join(",");
-    let by = if ids.is_empty() { ids } else { format!(" --by {ids}") };
+    let by = if ids.is_empty() {
+        ids
+    } else {
+        format!(" --by {ids}")
+    };
     lines.extend([
         format!("  to undo that:    `roundel undo {bucket} --as-of {time} --remove-new{by}`"),
         format!("  if it was meant: `roundel history {bucket} --dismiss --as-of {time}`"),
@@ -103,8 +113,8 @@ fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
 pub(super) fn advice(row: &Value) -> Vec<String> {
     let (name, mut lines) = (format!("ring:{}", text(&row["name"])), Vec::new());
     for warning in warnings(row) {
-lines.extend(remedies(warning, &name));
-}
+        lines.extend(remedies(warning, &name));
+    }
     let order = "dismiss the changes that you meant, and undo the earliest of the others";
     lines.extend((warnings(row).len() > 1).then(|| order.to_owned()));
     let needed = &row["needed_until_ms"];
@@ -136,7 +146,8 @@ pub(super) fn changes(state: &Value, hours_max: usize) -> Vec<String> {
             ["written", "replaced", "removed"].map(|name| it[name].as_u64().unwrap_or(0));
         format!(
             "{written:>8}  {replaced:>8}  {removed:>8}  {}{}",
-            text(&it["text"]), by(it)
+            text(&it["text"]),
+            by(it)
         )
     });
     let head = shown.first().map(|_| {

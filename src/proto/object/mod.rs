@@ -137,7 +137,7 @@ impl<R: Ring> Objects<R> {
         Objects {
             ring,
             has_strict_claims: true,
-author: None,
+            author: None,
         }
     }
 

@@ -275,7 +275,10 @@ impl<B: Backend> Service<B> {
         args: &Args<'_>,
         context: &CallContext,
     ) -> Result<Value, Failure> {
-        let (name, objects) = (self.writable(object_name(args)?)?, self.objects_for(context));
+        let (name, objects) = (
+            self.writable(object_name(args)?)?,
+            self.objects_for(context),
+        );
         objects.check_bucket(name.bucket()).await?;
         let removed = if context.dry.is_some() {
             match objects.get(&name).await {

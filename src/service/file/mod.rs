@@ -117,7 +117,8 @@ impl<B: Backend> Service<B> {
 
     /// Like [`Service::objects`], for a method that writes.
     fn objects_for(&self, context: &CallContext) -> Objects<ServiceRing<B>> {
-        self.objects().by(self.file_author(context.caller, context.token.id))
+        self.objects()
+            .by(self.file_author(context.caller, context.token.id))
     }
 
     /// Like [`Service::objects`], for a request that changes nothing.

@@ -384,7 +384,11 @@ impl<B: Backend> Service<B> {
         };
         let current = objects.get(name).await?;
         let condition = write_condition(&request.headers, Some((current.etag(), current.time_ms)))?;
-        if let Some(version) = objects.by(request.author.clone()).delete(name, &condition).await? {
+        if let Some(version) = objects
+            .by(request.author.clone())
+            .delete(name, &condition)
+            .await?
+        {
             self.notify_object(name, None, version).await;
         }
         Ok(StreamAnswer::empty(204))

@@ -106,8 +106,8 @@ impl<B: Backend> Service<B> {
             return refuse(401, SIGNED_FILE);
         }
         let principal = self.principal(&request.head, fields, &self.keys())?;
-let caller = principal.caller;
-request.author = self.file_author(caller, principal.token.id);
+        let caller = principal.caller;
+        request.author = self.file_author(caller, principal.token.id);
         let path = path(&request.head.target).to_owned();
         let may_be_link = matches!(request.head.method.as_str(), "GET" | "HEAD")
             && request.path_and_query().1.contains("share=");

@@ -5,7 +5,10 @@ use super::{Method, Param, Scope};
 
 const AFTER: Param = Param::optional("after", "the next of the previous call");
 const COUNT: Param = Param::optional("count", "true: only count, and change nothing");
-const BY: Param = Param::optional("by", "authors' ids or names with commas, or \"all\"; by default those of the warning");
+const BY: Param = Param::optional(
+    "by",
+    "authors' ids or names with commas, or \"all\"; by default those of the warning",
+);
 const FORCE: Param = Param::optional("force", "true to drop versions from before a warning");
 
 /// The methods for history.
@@ -42,7 +45,10 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("now", "true to count the old versions again"),
             Param::optional("as_of", "the time of the one warning to answer"),
             FORCE,
-Param::optional("normal", "true: no more warnings like this one; false: all again"),
+            Param::optional(
+                "normal",
+                "true: no more warnings like this one; false: all again",
+            ),
         ],
         "{bucket, keep_s, warn}",
         "Switches history on, or changes it. The first use upgrades the storage format for good.",
@@ -86,7 +92,7 @@ Param::optional("normal", "true: no more warnings like this one; false: all agai
             COUNT,
             AFTER,
             Param::optional("all", "true: also the files that seem renamed or temporary"),
-BY,
+            BY,
         ],
         "{restored, reverted, bytes, newer, next, renamed, temporary, earlier, later, thinned, \
          names, removed_ms, others, by}",
@@ -108,7 +114,8 @@ BY,
                 "versions",
                 "true: also the old versions that S3 clients see",
             ),
-            FORCE, BY,
+            FORCE,
+            BY,
         ],
         "{versions, bytes, next, by}",
         "Drops removed and replaced files for good. Repeat it until next is null.",

@@ -133,7 +133,10 @@ pub(super) const METHODS: &[Method] = &[
                 "history",
                 "true to keep a history instead of the bucket of old files",
             ),
-Param::optional("normal", "true: accept the held change and all like it; false: hold them again"),
+            Param::optional(
+                "normal",
+                "true: accept the held change and all like it; false: hold them again",
+            ),
         ],
         "{site, share, bucket}",
         "Keeps a copy of a site's share, or changes one.",

@@ -13,7 +13,9 @@ impl<B: Backend> Service<B> {
             return Some(Author::Token { id, name });
         }
         match caller {
-            Caller::Owner | Caller::Loopback(_) | Caller::Relayed(Scope::Admin) => Some(Author::Owner),
+            Caller::Owner | Caller::Loopback(_) | Caller::Relayed(Scope::Admin) => {
+                Some(Author::Owner)
+            }
             Caller::Member | Caller::Token(_) => Some(Author::ClusterKey),
             Caller::Script(_) => Some(Author::Script),
             Caller::Stranger { .. } => Some(Author::Nobody),

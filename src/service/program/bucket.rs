@@ -138,7 +138,8 @@ impl<B: Backend> Service<B> {
                 S3Key {
                     secret,
                     scope,
-                    bucket, name: None,
+                    bucket,
+                    name: None,
                 },
                 context,
             );

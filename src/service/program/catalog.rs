@@ -285,7 +285,7 @@ impl S3Key {
         let key = S3Key {
             secret: stored.secret_key,
             scope: stored.scope,
-name: stored.name,
+            name: stored.name,
             bucket: bucket.transpose().ok()?,
         };
         Some((stored.access_key, key))
@@ -414,9 +414,12 @@ impl Catalog {
     }
 
     fn add_token(&mut self, text: &str) {
-        if let Some(ListedToken { id, reach, name, .. }) = read(text) {
+        if let Some(ListedToken {
+            id, reach, name, ..
+        }) = read(text)
+        {
             let id = hex::decode(id.trim_start_matches(LIMITED));
-self.token_names.extend(id.map(|id| (id, name)));
+            self.token_names.extend(id.map(|id| (id, name)));
             self.tokens.extend(id.map(|id| (id, reach.map(Arc::new))));
         }
     }

@@ -30,7 +30,12 @@ impl<B: Backend> S3Call<B> {
         self.service.objects_with(match self.is_read() {
             true if self.is_restore() => Fallback::Degraded(Default::default()),
             true => Fallback::Found,
-            false => return self.service.objects().by(self.service.key_author(&self.access_key)),
+            false => {
+                return self
+                    .service
+                    .objects()
+                    .by(self.service.key_author(&self.access_key));
+            }
         })
     }
 

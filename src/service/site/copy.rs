@@ -40,7 +40,7 @@ impl<B: Backend> Sites<'_, B> {
         let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
         let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
         let (is_now, normal) = (flag(args, "now")?, args.switch("normal")?);
-let accepts = flag(args, "accept_removals")? || normal == Some(true);
+        let accepts = flag(args, "accept_removals")? || normal == Some(true);
         let (bucket, known) = (
             args.bucket("bucket")?,
             self.definitions().copy(&site.name, &share, false).cloned(),
@@ -70,7 +70,10 @@ let accepts = flag(args, "accept_removals")? || normal == Some(true);
             max_bytes: (max_bytes.or(old.map(|it| it.max_bytes)))
                 .ok_or_else(|| Failure::params(reason))?,
             keep_days: (keep_days.or(old.map(|it| it.keep_days))).unwrap_or(KEEP_DAYS_DEFAULT),
-            binding: renewed(!is_now && !accepts && normal.is_none(), old.map(|it| it.binding)),
+            binding: renewed(
+                !is_now && !accepts && normal.is_none(),
+                old.map(|it| it.binding),
+            ),
             acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
             requested: self.host.rng().random(),
         });
@@ -80,9 +83,9 @@ let accepts = flag(args, "accept_removals")? || normal == Some(true);
         if context.dry.is_none() {
             self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
                 .await?;
-if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
-set_normal(&self.host.objects(), bucket, is_normal).await?;
-}
+            if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
+                set_normal(&self.host.objects(), bucket, is_normal).await?;
+            }
         }
         self.store_copy(&copy, context).await?;
         Ok(describe(&copy))

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use roundel_proto::site::copy::HOLD_DAYS;
 use roundel_base::access::Scope;
 use roundel_base::site::{
     CopyProblem, CopyStatus, KEYS_MAX, OBJECTS_MAX, SITES_MAX, Share, SiteName,
 };
 use roundel_base::text::counted;
 use roundel_base::time::{Now, WallTime};
+use roundel_proto::site::copy::HOLD_DAYS;
 
 use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
@@ -323,7 +323,9 @@ fn incomplete(
     };
     let is_held = matches!(status.problem, Some(CopyProblem::Held(_)));
     match problem {
-        Some(problem) if is_held && !is_stale && (status.running || status.lacking == 0) => Some(format!("{subject} is held. {problem}")),
+        Some(problem) if is_held && !is_stale && (status.running || status.lacking == 0) => {
+            Some(format!("{subject} is held. {problem}"))
+        }
         Some(problem) => Some(format!("{subject} is incomplete. {problem} It {since}.")),
         None => is_stale.then(|| format!("{subject} {since}. See `roundel site list`.")),
     }

@@ -86,6 +86,18 @@ fn rclone_and_cadaver_copy_rename_and_compare_a_tree_while_a_board_is_killed() {
 }
 
 #[test]
+fn lftp_mirrors_into_the_folder_that_it_has_entered() {
+    let lab = Site::lab("dav-lftp");
+    Site::start(&lab, "").run(&script(
+        r#"mkdir local; echo new >local/new
+        for name in keep docs/old; do echo old | roundel cp - ring:box/$name; done
+        test "$(status -I "$dav/box")$(status "$dav/box/docs")" = 301301
+        lftp -u "$user,$password" -e 'cd docs; mirror -R --delete local .; exit' "$dav/box/"
+        test "$(roundel ls -r ring:box | awk '{print $NF}' | xargs)" = 'docs/new keep'"#,
+    ));
+}
+
+#[test]
 fn login_needs_a_key_and_never_a_password_in_the_clear() {
     let lab = Site::lab("dav-login");
     Site::start(&lab, "").run(&script(

@@ -155,7 +155,7 @@ impl Losses {
             it.is_removal && last_ms.is_some_and(|last| *last > it.ended_ms + PAUSE_MS)
         };
         let changes = self.0.ended.lives.iter().chain(omitted);
-let changes = changes.filter(|it| !it.is_normal).map(|it| Step {
+        let changes = changes.filter(|it| !it.is_normal).map(|it| Step {
             time_ms: it.ended_ms,
             gain: it.weight() as i64 * if is_sorted(it) { -3 } else { 1 },
             reach_ms: reach_ms(it),

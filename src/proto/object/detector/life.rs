@@ -100,8 +100,8 @@ impl Life {
             ended_ms: end.map_or(u64::MAX, |it| it.time_ms),
             is_removal: end.is_some_and(|it| it.is_removal),
             ended_by: end.unwrap_or_default().author,
-is_foreign: end.is_some_and(|it| it.is_foreign),
-role: Restic::of(file.key),
+            is_foreign: end.is_some_and(|it| it.is_foreign),
+            role: Restic::of(file.key),
             born_ms: file.written_ms,
             ..Life::default()
         }

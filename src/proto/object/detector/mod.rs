@@ -191,8 +191,8 @@ impl Detector {
             }
         }
         let mut losses = Losses(self);
-losses.excuse(normal);
-losses
+        losses.excuse(normal);
+        losses
     }
 }
 
@@ -223,14 +223,19 @@ impl Losses {
             let is_renewed = now.snapshots > 0 && 3 * all.bytes < present.bytes;
             let is_prune = (all.paced_snapshots < present.snapshots || is_renewed)
                 && !has_shrunk(present.lasting_restic_bytes, next_bytes);
-            let is_due = |lost: &Lost| time_ms > since_ms && lost.is_alarming(&present, now, files_min.into());
+            let is_due = |lost: &Lost| {
+                time_ms > since_ms && lost.is_alarming(&present, now, files_min.into())
+            };
             let moment = Moment {
                 time_ms,
                 files: present.files,
                 is_alarming: is_due(&all),
                 is_alarming_without_prune: is_due(&unpruned),
             };
-            if events.iter().any(|it| it.is_end && it.life.lost_ms.is_some()) {
+            if events
+                .iter()
+                .any(|it| it.is_end && it.life.lost_ms.is_some())
+            {
                 let moments = at_rest.drain(..).chain([moment]);
                 // A few trial files say nothing about a bucket that has grown since.
                 let mut moments = moments.filter(|it| present.files <= 4 * it.files);
@@ -275,7 +280,14 @@ impl Losses {
     /// Returns the beginnings and the ends of all spans, by time.
     fn events(&self) -> Vec<Event<'_>> {
         let mut events = Vec::new();
-        let mut add = |time_ms, life, span, is_end| events.push(Event { time_ms, life, span, is_end });
+        let mut add = |time_ms, life, span, is_end| {
+            events.push(Event {
+                time_ms,
+                life,
+                span,
+                is_end,
+            })
+        };
         for life in &self.0.recent.lives {
             add(life.written_ms, life, Span::Present, false);
         }
@@ -293,7 +305,7 @@ impl Losses {
                     .max(life.written_ms);
                 if from_ms < life.ended_ms {
                     add(from_ms, life, span, false);
-add(life.ended_ms, life, span, true);
+                    add(life.ended_ms, life, span, true);
                 }
             }
         }

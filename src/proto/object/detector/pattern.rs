@@ -126,9 +126,13 @@ impl Losses {
         for lives in lost.chunk_by(|a, b| a.ended_by == b.ended_by) {
             let (files, bytes) = totals(lives);
             if 5 * files >= all_files || 5 * bytes >= all_bytes {
-                let peak = Curve::of_changes(lives.iter().copied()).0.into_values().max();
+                let peak = Curve::of_changes(lives.iter().copied())
+                    .0
+                    .into_values()
+                    .max();
                 for life in lives {
-                    Pattern::of(life, peak.unwrap_or(0) as u64, left_bytes).merge_into(&mut patterns);
+                    Pattern::of(life, peak.unwrap_or(0) as u64, left_bytes)
+                        .merge_into(&mut patterns);
                 }
             }
         }
@@ -140,7 +144,8 @@ impl Losses {
         let sizes = (!normal.is_empty()).then(|| self.sizes());
         for (pattern, sizes) in normal.iter().zip(sizes.iter().cycle()) {
             let is_own = |it: &Life| it.is_lost() && it.ended_by == pattern.author;
-            let mut too_many = Curve::of_changes(self.0.ended.lives.iter().filter(|it| is_own(it))).0;
+            let mut too_many =
+                Curve::of_changes(self.0.ended.lives.iter().filter(|it| is_own(it))).0;
             too_many.retain(|_, files| *files > pattern.files_max().into());
             let lives = self.0.ended.lives.iter_mut();
             for life in lives.chain(self.0.minutes.values_mut()) {

@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use super::History;
 use super::moves::Moves;
+use super::survey::Survey;
 use super::thinning::{Thinning, hour_of};
 use super::undo::CONCURRENT_WRITES_MAX;
 use super::walk::{Name, Place, Row, Walk};
-use super::survey::Survey;
 use crate::object::pipeline::Pipeline;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;

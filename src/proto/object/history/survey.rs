@@ -62,7 +62,7 @@ impl Survey {
             open: None,
             newer: None,
             is_newer_undo: false,
-suspects: history.suspects_after(0),
+            suspects: history.suspects_after(0),
             known: history.bursts(),
             undone: history
                 .undone()
@@ -79,7 +79,10 @@ suspects: history.suspects_after(0),
         let ended_ms = row
             .ended_ms(self.newer.map(|it| it.time_ms))
             .filter(|_| !name.is_current(row));
-        let (writer, newer) = (row.writer(), self.newer.filter(|it| Some(it.time_ms) == ended_ms));
+        let (writer, newer) = (
+            row.writer(),
+            self.newer.filter(|it| Some(it.time_ms) == ended_ms),
+        );
         let author = newer.map_or_else(|| row.deleter(), |it| it.author);
         let end = ended_ms.map(|time_ms| End {
             time_ms,
@@ -94,7 +97,10 @@ suspects: history.suspects_after(0),
             is_foreign: false,
         });
         let authors = &mut self.found.by.authors;
-        for (tag, author) in [(writer, &row.authors.writer), (row.deleter(), &row.authors.deleter)] {
+        for (tag, author) in [
+            (writer, &row.authors.writer),
+            (row.deleter(), &row.authors.deleter),
+        ] {
             if let Some(author) = author.as_deref().filter(|_| authors.len() < AUTHORS_MAX) {
                 authors.entry(tag).or_insert_with(|| author.clone());
             }
@@ -118,7 +124,12 @@ suspects: history.suspects_after(0),
             }
             _ => {
                 self.close(name);
-                self.open = file.map(|file| Open { file, writer, end, is_undone });
+                self.open = file.map(|file| Open {
+                    file,
+                    writer,
+                    end,
+                    is_undone,
+                });
             }
         }
     }
@@ -130,7 +141,13 @@ suspects: history.suspects_after(0),
 
     fn close(&mut self, name: &Name) {
         let key = name.name.key();
-        let Some(Open { file, writer, end, is_undone }) = self.open.take().filter(|_| !is_temporary(key)) else {
+        let Some(Open {
+            file,
+            writer,
+            end,
+            is_undone,
+        }) = self.open.take().filter(|_| !is_temporary(key))
+        else {
             return;
         };
         // Undoing the work of a burst is no loss.
@@ -202,11 +219,16 @@ suspects: history.suspects_after(0),
         found.first_ms = history.findings.first_ms.or(found.first_ms);
         found.by.patterns = history.findings.by.patterns.clone();
         // A clock that was ahead must not hide the bursts that follow.
-        bursts.iter_mut().for_each(|it| it.end_ms = it.end_ms.min(now_ms));
+        bursts
+            .iter_mut()
+            .for_each(|it| it.end_ms = it.end_ms.min(now_ms));
         if history.settings.is_some_and(|it| it.warns && it.keep_s > 0) {
             let is_first = bursts.is_empty() && history.dismissed_ms == 0;
             let first_ms = found.first_ms.filter(|_| is_first);
-            let (losses, known) = (self.detector.finish(first_ms, history.normal()), bursts.clone());
+            let (losses, known) = (
+                self.detector.finish(first_ms, history.normal()),
+                bursts.clone(),
+            );
             losses.extend(&mut bursts);
             for burst in bursts.iter().filter(|it| !known.contains(it)) {
                 for pattern in losses.patterns(burst.time_ms + 1..=burst.end_ms) {
@@ -222,7 +244,10 @@ suspects: history.suspects_after(0),
         // A purge may have dropped all versions of an author.
         for pattern in found.by.patterns.values().flatten().chain(history.normal()) {
             let author = history.authors().get(&pattern.author).cloned();
-            found.by.authors.extend(author.map(|it| (pattern.author, it)));
+            found
+                .by
+                .authors
+                .extend(author.map(|it| (pattern.author, it)));
         }
         found
     }

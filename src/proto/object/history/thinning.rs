@@ -158,7 +158,16 @@ mod tests {
                 VersionId::first_at(Stamp::new(clock_s * 1_000, index as u16)),
                 Place::Log,
             );
-            thinning.add(&Row { id, entry, place, authors: Default::default() }, true, &mut decide);
+            thinning.add(
+                &Row {
+                    id,
+                    entry,
+                    place,
+                    authors: Default::default(),
+                },
+                true,
+                &mut decide,
+            );
         }
         thinning.finish(&mut decide);
         assert_eq!(decided, writes.len());

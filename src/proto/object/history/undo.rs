@@ -1,8 +1,8 @@
 //! Writes an earlier state again. It copies records and no data, and is itself logged, so it can be
 //! repeated or undone.
 
-use super::{AuthorTag, Moves};
 use super::walk::{NEWEST_KEPT, Name, Place, State, Walk};
+use super::{AuthorTag, Moves};
 use crate::object::detector::name::{is_lock, is_temporary};
 use crate::object::detector::{HOUR_MS, MINUTE_MS, WINDOW_MS};
 use crate::object::pipeline::Pipeline;
@@ -166,10 +166,16 @@ impl Undo<'_> {
                 [] => walk.state_at(time).await?,
                 _ => self.state_without_authors(walk, time).await?,
             };
-            if let Some(row) = state.row.as_ref().filter(|it| it.id.stamp > time || it.writer().is_outside(self.by)) {
+            if let Some(row) = state
+                .row
+                .as_ref()
+                .filter(|it| it.id.stamp > time || it.writer().is_outside(self.by))
+            {
                 let object = row.entry.object.clone();
                 let is_change = row.id.stamp > time && !row.entry.is_undo && !is_temporary(key);
-                left.others += u64::from(is_change && (object.is_none() || has_other(walk, object.as_ref()).await?));
+                left.others += u64::from(
+                    is_change && (object.is_none() || has_other(walk, object.as_ref()).await?),
+                );
                 left.thinned += u64::from(state.is_thinned);
                 return Ok((!(may_guess && is_lock(key))).then_some(object));
             }
@@ -223,15 +229,16 @@ impl Undo<'_> {
         while let Some(row) = walk.next_row().await? {
             let is_gone = |at| at <= time || row.deleter().is_outside(self.by);
             // A head without its entry was written during this walk.
-            let is_others = row.writer().is_outside(self.by)
-                || row.place == Place::Head { is_logged: true };
+            let is_others =
+                row.writer().is_outside(self.by) || row.place == Place::Head { is_logged: true };
             if row.is_misdated() || row.deleted_at().is_some_and(is_gone) {
                 continue;
             } else if row.id.stamp > time && !is_others {
                 let has_content = row.entry.object.as_ref().is_some_and(|it| it.size() > 0);
                 state.has_later_loss |= is_lost && has_content && !row.entry.is_undo;
                 (cleanup, newer, is_lost) = (None, newer + 1, !row.entry.is_undo);
-                state.is_thinned = newer >= NEWEST_KEPT && row.id.time_ms() / HOUR_MS == time.wall_ms() / HOUR_MS;
+                state.is_thinned =
+                    newer >= NEWEST_KEPT && row.id.time_ms() / HOUR_MS == time.wall_ms() / HOUR_MS;
             } else if row.id.stamp > time && (row.entry.is_undo || row.entry.object.is_none()) {
                 cleanup.get_or_insert(row);
             } else {

@@ -74,7 +74,7 @@ impl Listed {
             modified_ms: row.entry.object.as_ref().map(Object::modified_ms),
             file: row.entry.object.map(|object| Entry::new(key, object)),
             removed_ms: None,
-author: row.authors.writer,
+            author: row.authors.writer,
         }
     }
 }

@@ -67,7 +67,12 @@ impl Row {
         };
         let is_logged = tag.is_some();
         let place = Place::Head { is_logged };
-        Row { id, entry, place, authors: Authors::default() }
+        Row {
+            id,
+            entry,
+            place,
+            authors: Authors::default(),
+        }
     }
 
     /// Decodes a record of the log or of the trash.
@@ -77,12 +82,19 @@ impl Row {
         value: &Value,
         version: Version,
     ) -> Result<Self, ObjectError> {
-        let row = |place, (entry, authors)| Row { id, entry, place, authors };
+        let row = |place, (entry, authors)| Row {
+            id,
+            entry,
+            place,
+            authors,
+        };
         let decoded = match letter {
             TRASH => extended::decode(value).map(|(Trashed { entry, at, reason }, authors)| {
                 row(Place::Trash(at, reason), (entry, authors))
             }),
-            _ if id.is_misdated(version) => extended::decode(value).map(|it| row(Place::Misdated, it)),
+            _ if id.is_misdated(version) => {
+                extended::decode(value).map(|it| row(Place::Misdated, it))
+            }
             _ => extended::decode(value).map(|it| row(Place::Log, it)),
         };
         decoded.ok_or(ObjectError::Unreadable)

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Author, AuthorTag, History, extended};
 use crate::object::detector::{Burst, HOUR_MS, Pattern};
-use roundel_base::item::Value;
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
+use roundel_base::item::Value;
 use roundel_base::object::history::{BucketRecord, Dismissal, Warning};
 use roundel_base::object::{BucketName, Stored};
 
@@ -172,7 +172,11 @@ impl History {
 
     /// Returns what was done in the burst of this time. An older release does not record that.
     pub fn patterns(&self, time_ms: u64) -> &[Pattern] {
-        self.findings.by.patterns.get(&time_ms).map_or(&[], Vec::as_slice)
+        self.findings
+            .by
+            .patterns
+            .get(&time_ms)
+            .map_or(&[], Vec::as_slice)
     }
 
     /// Returns the changes that the owner has called normal.
@@ -195,7 +199,9 @@ impl History {
     pub fn needed_until_ms(&self) -> Option<u64> {
         let skipped = self.undone().into_iter().skip(1);
         let is_open = !self.undone().is_empty() && !self.answers.is_purged;
-        let times = skipped.chain(self.warnings()).map(|it| it.time_ms.max(it.newest_ms));
+        let times = skipped
+            .chain(self.warnings())
+            .map(|it| it.time_ms.max(it.newest_ms));
         times
             .chain(self.findings.displaced_ms.filter(|_| is_open))
             .max()
@@ -212,7 +218,10 @@ impl History {
     }
 
     pub(super) fn undone(&self) -> Vec<Burst> {
-let is_undone = |it: &Burst| self.undo_ms(it).is_some_and(|ms| ms >= self.dismissed_ms && ms > it.time_ms);
+        let is_undone = |it: &Burst| {
+            self.undo_ms(it)
+                .is_some_and(|ms| ms >= self.dismissed_ms && ms > it.time_ms)
+        };
         self.bursts().into_iter().filter(is_undone).collect()
     }
 
@@ -252,7 +261,8 @@ let is_undone = |it: &Burst| self.undo_ms(it).is_some_and(|ms| ms >= self.dismis
     fn undo_ms(&self, burst: &Burst) -> Option<u64> {
         let ((from_ms, undo_ms), by) = (self.answers.undo?, &self.answers.by.undone);
         let mut patterns = self.patterns(burst.time_ms).iter();
-        (from_ms <= burst.time_ms && !patterns.any(|it| it.author.is_outside(by))).then_some(undo_ms)
+        (from_ms <= burst.time_ms && !patterns.any(|it| it.author.is_outside(by)))
+            .then_some(undo_ms)
     }
 }
 
@@ -279,11 +289,18 @@ impl<R: Ring> Objects<R> {
     ///
     /// # Errors
     /// As [`Objects::history`].
-    pub async fn add_normal(&self, bucket: &BucketName, patterns: &[Pattern]) -> Result<(), ObjectError> {
+    pub async fn add_normal(
+        &self,
+        bucket: &BucketName,
+        patterns: &[Pattern],
+    ) -> Result<(), ObjectError> {
         let history = self.history(bucket).await?;
         let is_covered = |time_ms: &u64| {
             let own = history.patterns(*time_ms);
-            !own.is_empty() && own.iter().all(|own| patterns.iter().any(|it| it.covers(own)))
+            !own.is_empty()
+                && own
+                    .iter()
+                    .all(|own| patterns.iter().any(|it| it.covers(own)))
         };
         let change = |answers: &mut Answers| {
             let times = history.warnings().into_iter().map(|it| it.time_ms);
@@ -307,10 +324,17 @@ impl<R: Ring> Objects<R> {
     ///
     /// # Errors
     /// As [`Objects::history`].
-    pub async fn note_undo(&self, bucket: &BucketName, time_ms: u64, by: &[AuthorTag]) -> Result<(), ObjectError> {
+    pub async fn note_undo(
+        &self,
+        bucket: &BucketName,
+        time_ms: u64,
+        by: &[AuthorTag],
+    ) -> Result<(), ObjectError> {
         let undo = Some((time_ms, self.next_version().await?.stamp.wall_ms()));
-        self.answer(bucket, |it| (it.undo, it.is_purged, it.by.undone) = (undo, false, by.to_vec()))
-            .await
+        self.answer(bucket, |it| {
+            (it.undo, it.is_purged, it.by.undone) = (undo, false, by.to_vec())
+        })
+        .await
     }
 
     /// Records that the versions from [`History::unwanted_after_ms`] on are dropped.

@@ -123,7 +123,7 @@ impl<R: Ring> Objects<R> {
             ..change
         };
         let uploader = self.clone().by(author.map(|it| *it));
-let (head, _) = uploader.log_change(name, change, above).await?;
+        let (head, _) = uploader.log_change(name, change, above).await?;
         self.write_at(key::object(name), head, above, change.hold)
             .await?;
         Ok(None)
@@ -219,7 +219,10 @@ let (head, _) = uploader.log_change(name, change, above).await?;
             writer: self.author.as_deref().cloned().map(Box::new),
             deleter: None,
         };
-        let (key, value) = (entry_key(LOG, name, id), extended::encode(entry.clone(), authors));
+        let (key, value) = (
+            entry_key(LOG, name, id),
+            extended::encode(entry.clone(), authors),
+        );
         let copies = self
             .write_at(key, Some(value), version, change.hold)
             .await?;
@@ -269,9 +272,9 @@ let (head, _) = uploader.log_change(name, change, above).await?;
         let id = row.id;
         if let Some((at, reason)) = trash {
             if let Reason::Deleted(_) = reason {
-row.authors.deleter = self.author.as_deref().cloned().map(Box::new);
-}
-let value = row.into_trash(at, reason);
+                row.authors.deleter = self.author.as_deref().cloned().map(Box::new);
+            }
+            let value = row.into_trash(at, reason);
             self.write_held(entry_key(TRASH, name, id), value, Some(hold))
                 .await?;
         }

@@ -44,12 +44,18 @@ impl Stored for Normal {}
 /// # Errors
 /// If too few boards answer.
 #[doc(hidden)]
-pub async fn set_normal<R: Ring>(objects: &Objects<R>, bucket: &BucketName, is_normal: bool) -> Result<(), ObjectError> {
+pub async fn set_normal<R: Ring>(
+    objects: &Objects<R>,
+    bucket: &BucketName,
+    is_normal: bool,
+) -> Result<(), ObjectError> {
     let (key, mut normal) = (key_beside_state(bucket, "normal"), Normal::default());
     if is_normal {
         normal = read(objects, key.clone()).await?;
         let hold: Hold = read(objects, key_beside_state(bucket, "hold")).await?;
-        hold.patterns.iter().for_each(|it| it.merge_into(&mut normal.0));
+        hold.patterns
+            .iter()
+            .for_each(|it| it.merge_into(&mut normal.0));
     }
     objects.write(key, normal.to_value()).await?;
     let answered = match is_normal {
@@ -94,7 +100,10 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Returns the number of objects that the source has removed or replaced, if the copy is held.
-    pub(super) async fn check_hold(&mut self, difference: &mut Difference) -> Result<Option<u64>, Stop> {
+    pub(super) async fn check_hold(
+        &mut self,
+        difference: &mut Difference,
+    ) -> Result<Option<u64>, Stop> {
         if difference.is_stale {
             return Ok(None);
         }
@@ -114,7 +123,8 @@ impl<R: Ring> Pass<'_, R> {
         }
         self.store_past().await?;
         let cost = difference.present.cost;
-        let state = self.update_state(|it| it.held_cost = held.map(|_| it.held_cost.unwrap_or(cost)));
+        let state =
+            self.update_state(|it| it.held_cost = held.map(|_| it.held_cost.unwrap_or(cost)));
         if let Some(cost) = state.await?.held_cost {
             self.continue_hold(cost, begun).await?;
         }
@@ -122,7 +132,11 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Counts the time of the hold. `begun` is set in the pass that begins it.
-    async fn continue_hold(&mut self, cost: u64, begun: Option<Vec<Pattern>>) -> Result<(), ObjectError> {
+    async fn continue_hold(
+        &mut self,
+        cost: u64,
+        begun: Option<Vec<Pattern>>,
+    ) -> Result<(), ObjectError> {
         let key = key_beside_state(&self.plan.target, "hold");
         let stored: Hold = read(self.objects, key.clone()).await?;
         let mut hold = stored.clone();
@@ -134,14 +148,19 @@ impl<R: Ring> Pass<'_, R> {
                 folder: self.new_folder().await? + ".before/",
             };
         }
-        count_time(&mut hold.running_ms, &mut self.memory.held, self.host.now().time);
+        count_time(
+            &mut hold.running_ms,
+            &mut self.memory.held,
+            self.host.now().time,
+        );
         if hold != stored {
             self.objects.write(key, hold.to_value()).await?;
         }
         if let Some(rules) = &self.plan.rules
             && hold.running_ms >= HOLD_DAYS * 24 * HOUR_MS
         {
-            self.update_state(|it| it.acceptance = !rules.acceptance).await?;
+            self.update_state(|it| it.acceptance = !rules.acceptance)
+                .await?;
         }
         self.hold = Some(hold);
         Ok(())

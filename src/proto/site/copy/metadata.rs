@@ -1,7 +1,7 @@
 //! Copies changes that left a file's content as it was.
 
-use super::past::cost;
 use super::old::name_in;
+use super::past::cost;
 use super::{Pass, Stop};
 use crate::object::{Condition, Ring};
 use roundel_base::mtime;

@@ -47,8 +47,8 @@ use crate::object::history::Stopwatch;
 use crate::object::{ObjectError, Objects, Ring};
 use compare::Difference;
 use hold::Hold;
-use past::Past;
 use old::Folder;
+use past::Past;
 use roundel_base::member::ClusterId;
 use roundel_base::object::BucketName;
 use roundel_base::object::history::Warning;
@@ -217,7 +217,7 @@ pub async fn run<R: Ring>(
         past: None,
         unstored: 0,
         was_held: false,
-hold: None,
+        hold: None,
         skips_old: false,
         newest_entry: None,
     };

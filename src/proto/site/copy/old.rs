@@ -123,7 +123,11 @@ impl<R: Ring> Pass<'_, R> {
     }
 
     /// Returns the name of an old object, and the condition for writing it.
-    async fn old_name(&mut self, bucket: &BucketName, key: &str) -> Result<(ObjectName, Condition), ObjectError> {
+    async fn old_name(
+        &mut self,
+        bucket: &BucketName,
+        key: &str,
+    ) -> Result<(ObjectName, Condition), ObjectError> {
         if let Some(hold) = &self.hold {
             let name = name_in(bucket, &key_in(&hold.folder, key))?;
             if self.objects.current(&name).await?.is_none() {

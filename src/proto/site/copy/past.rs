@@ -73,7 +73,9 @@ impl Past {
 
     /// Returns what the source has done, if that is a reason for a hold.
     pub(super) fn judge(&mut self, census: Census, normal: &[Pattern]) -> Option<Vec<Pattern>> {
-        self.first_ms = self.first_ms.or(census.oldest_ms.filter(|_| !census.has_keys));
+        self.first_ms = self
+            .first_ms
+            .or(census.oldest_ms.filter(|_| !census.has_keys));
         let losses = census.detector.finish(self.first_ms, normal);
         let files = Some(losses.at(census.now_ms)).filter(|it| *it > 0)?;
         let alarm_ms = losses.alarm(0, 1)?;
@@ -87,7 +89,7 @@ impl Past {
             let end = End {
                 time_ms,
                 is_removal,
-..End::default()
+                ..End::default()
             };
             self.departures
                 .add(file_of(head, time_ms), Some(end), DEPARTURES_MAX);
@@ -115,7 +117,7 @@ impl Census {
         let end = End {
             time_ms: self.now_ms,
             is_removal: theirs.is_none(),
-..End::default()
+            ..End::default()
         };
         mine.inspect(|it| self.detector.add(*it, (!is_same).then_some(end)));
         theirs

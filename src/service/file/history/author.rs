@@ -19,17 +19,30 @@ impl<B: Backend> Histories<'_, B> {
             Author::Token { .. } => "token",
             _ => "other",
         };
-        Some(json!({"id": author.id(), "name": author.name(), "kind": kind,
-            "text": author.to_string(), "revocable": self.service.is_revocable(author)}))
+        Some(
+            json!({"id": author.id(), "name": author.name(), "kind": kind,
+            "text": author.to_string(), "revocable": self.service.is_revocable(author)}),
+        )
     }
 
-    pub(super) fn describe_authors(&self, history: &History, tags: &[AuthorTag], caller: Caller) -> Value {
+    pub(super) fn describe_authors(
+        &self,
+        history: &History,
+        tags: &[AuthorTag],
+        caller: Caller,
+    ) -> Value {
         let authors = tags.iter().filter_map(|it| history.authors().get(it));
-        authors.filter_map(|it| self.describe_author(it, caller)).collect()
+        authors
+            .filter_map(|it| self.describe_author(it, caller))
+            .collect()
     }
 
     /// Calls the change of a warning normal. Without a time, the bucket must have only one.
-    pub(super) async fn add_normal(&self, bucket: &BucketName, time_ms: Option<u64>) -> Result<(), Failure> {
+    pub(super) async fn add_normal(
+        &self,
+        bucket: &BucketName,
+        time_ms: Option<u64>,
+    ) -> Result<(), Failure> {
         let objects = self.service.objects();
         let history = objects.history(bucket).await?;
         let mut warnings = history.warnings();
@@ -50,7 +63,10 @@ impl<B: Backend> Histories<'_, B> {
 }
 
 /// Reads the parameter `by`. An empty list stands for all authors.
-pub(super) fn chosen_authors(history: &History, args: &Args<'_>) -> Result<Option<Vec<AuthorTag>>, Failure> {
+pub(super) fn chosen_authors(
+    history: &History,
+    args: &Args<'_>,
+) -> Result<Option<Vec<AuthorTag>>, Failure> {
     let find = |word: &str| {
         let mut all = history.authors().values();
         let named = Vec::from_iter(all.clone().filter(|it| it.name() == Some(word)));

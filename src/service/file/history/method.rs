@@ -43,7 +43,9 @@ impl<B: Backend> Histories<'_, B> {
         match op {
             HistoryMethod::Get => self.get(bucket, args, context.caller).await,
             HistoryMethod::Set => self.set(bucket, args, context).await,
-            HistoryMethod::ListVersions => self.list_versions(&named()?, args, context.caller).await,
+            HistoryMethod::ListVersions => {
+                self.list_versions(&named()?, args, context.caller).await
+            }
             HistoryMethod::Undo => self.undo(&named()?, args, context).await,
             HistoryMethod::Purge => self.purge(&named()?, args, context).await,
         }
@@ -137,7 +139,8 @@ impl<B: Backend> Histories<'_, B> {
             .iter()
             .flat_map(|it| it.changes())
             .map(|(hour_ms, it)| {
-let by = named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), caller));
+                let by =
+                    named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), caller));
                 json!({"hour_ms": hour_ms, "written": it.written, "replaced": it.replaced,
                 "removed": it.removed, "before_ms": it.before_ms, "by": by,
                 "text": self.local_time(it.before_ms.unwrap_or(*hour_ms))})
@@ -155,7 +158,13 @@ let by = named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), call
         json!({"time_ms": time_ms, "text": self.local_time(time_ms)})
     }
 
-    fn describe(&self, bucket: &BucketName, history: &History, is_counting: bool, caller: Caller) -> Value {
+    fn describe(
+        &self,
+        bucket: &BucketName,
+        history: &History,
+        is_counting: bool,
+        caller: Caller,
+    ) -> Value {
         let totals = history.totals.unwrap_or_default();
         let warnings = Vec::from_iter(history.warnings().iter().map(|it| {
             json!({"time_ms": it.time_ms, "text": self.local_time(it.time_ms), "files": it.files,
@@ -242,7 +251,11 @@ let by = named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), call
     /// Stores the owner's answer to the warnings, if the call has one.
     async fn answer(&self, bucket: &BucketName, args: &Args<'_>) -> Result<(), Failure> {
         match args.switch("normal")? {
-            Some(true) => return self.add_normal(bucket, self.time(args, "as_of").await?).await,
+            Some(true) => {
+                return self
+                    .add_normal(bucket, self.time(args, "as_of").await?)
+                    .await;
+            }
             Some(false) => self.service.objects().forget_normal(bucket).await?,
             None => {}
         }
@@ -268,7 +281,12 @@ let by = named.map(|it| self.describe_authors(it, &it.authors_in(*hour_ms), call
         Ok(objects.dismiss_one(bucket, time_ms).await?)
     }
 
-    async fn list_versions(&self, bucket: &BucketName, args: &Args<'_>, caller: Caller) -> Result<Value, Failure> {
+    async fn list_versions(
+        &self,
+        bucket: &BucketName,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Result<Value, Failure> {
         let (synced_ms, mut request) = (Arc::<OnceLock<u64>>::default(), list_request(args)?);
         let objects = self
             .service

@@ -99,8 +99,9 @@ impl<B: Backend> Histories<'_, B> {
         drop(known);
         for (bucket, history) in all {
             for burst in history.warnings() {
-let tags = history.authors_of(burst.time_ms);
-let authors = Vec::from_iter(tags.iter().map(|it| history.authors()[it].to_string()));
+                let tags = history.authors_of(burst.time_ms);
+                let authors =
+                    Vec::from_iter(tags.iter().map(|it| history.authors()[it].to_string()));
                 // The warning of an older release keeps its key, so that it is not sent again.
                 let time = burst.main_ms.map(|_| format!(" {}", burst.time_ms));
                 let key = format!("history {bucket}{}", time.unwrap_or_default());
@@ -115,8 +116,17 @@ let authors = Vec::from_iter(tags.iter().map(|it| history.authors()[it].to_strin
         }
     }
 
-    pub(super) fn describe_warning(&self, bucket: &BucketName, warning: &Warning, authors: &[String]) -> String {
-let by = if authors.is_empty() { String::new() } else { format!(", by {}", authors.join(" and ")) };
+    pub(super) fn describe_warning(
+        &self,
+        bucket: &BucketName,
+        warning: &Warning,
+        authors: &[String],
+    ) -> String {
+        let by = if authors.is_empty() {
+            String::new()
+        } else {
+            format!(", by {}", authors.join(" and "))
+        };
         let (files, time) = (counted(warning.files, "file"), exact_time(warning.time_ms));
         let remedy = match self.service.sites().copied_site(bucket) {
             Some(site) => format!(

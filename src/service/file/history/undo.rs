@@ -53,7 +53,7 @@ impl<B: Backend> Histories<'_, B> {
             time,
             moves: &moves,
             by: &by,
-removes_new: flag(args, "remove_new")?,
+            removes_new: flag(args, "remove_new")?,
             is_applied: context.dry.is_none() && !flag(args, "count")?,
             may_use_reserve: is_admin,
             after: after.as_deref(),
@@ -151,7 +151,7 @@ removes_new: flag(args, "remove_new")?,
             (None, _) => Vec::new(),
         };
         let purge = Purge {
-by: &by,
+            by: &by,
             written_after: written_after
                 .map(|it| Stamp::new(it, u16::MAX))
                 .or(beginning),
@@ -171,8 +171,10 @@ by: &by,
             }
             self.request_pass(bucket);
         }
-        Ok(json!({"versions": done.versions, "bytes": done.bytes, "next": done.next,
-            "by": self.describe_authors(&history, &by, context.caller)}))
+        Ok(
+            json!({"versions": done.versions, "bytes": done.bytes, "next": done.next,
+            "by": self.describe_authors(&history, &by, context.caller)}),
+        )
     }
 }
 
@@ -184,7 +186,9 @@ fn check_undo(args: &Args<'_>, path: &str, has_time: bool) -> Result<(), Failure
              leave out 'partial' or 'remove_new'",
         ))
     } else if !has_time && args.text_of("by")?.is_some_and(|it| it != "all") {
-        Err(Failure::params("'by' needs a time; add 'as_of', or --as-of TIME"))
+        Err(Failure::params(
+            "'by' needs a time; add 'as_of', or --as-of TIME",
+        ))
     } else {
         Ok(())
     }

@@ -79,12 +79,15 @@ impl<B: Backend> DavCall<B> {
             None => Fallback::Nothing,
         };
         let author = match &access_key {
-Some(key) => service.key_author(key),
-None => service.file_author(caller, None),
-};
+            Some(key) => service.key_author(key),
+            None => service.file_author(caller, None),
+        };
         Ok(DavCall {
             place: Place::parse(&request.head.target)?.1.unwrap_or_default(),
-            objects: service.objects_with(fallback).with_local_claims().by(author),
+            objects: service
+                .objects_with(fallback)
+                .with_local_claims()
+                .by(author),
             service: service.clone(),
             request,
             access_key,

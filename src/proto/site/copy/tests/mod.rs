@@ -1,8 +1,11 @@
 //! The detector on generated traces of 90 days, as a history sees them and as a copy does.
 
+mod normal;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::past::Past;
+use crate::object::author::AuthorTag;
 use crate::object::detector::*;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_wire::site::Head;
@@ -30,6 +33,15 @@ struct Bucket {
     past: Past,
     is_held: bool,
     holds: usize,
+    /// The key that writes now, and the last writer of each name.
+    author: AuthorTag,
+    writers: BTreeMap<String, AuthorTag>,
+    /// The patterns of the first alarm, if both owners call that normal.
+    calls_normal: bool,
+    normal: Vec<Pattern>,
+    copy_normal: Vec<Pattern>,
+    /// The authors of the last warning.
+    named: Vec<AuthorTag>,
 }
 
 fn file(head: &Head) -> File<'_> {
@@ -45,12 +57,15 @@ impl Bucket {
     fn write(&mut self, key: &str, content: Option<(String, u64)>) {
         self.now_ms += 3;
         let (time_ms, is_removal) = (self.now_ms, content.is_none());
+        let writer = self.writers.insert(key.into(), self.author);
         self.ended.extend(self.files.remove(key).map(|it| {
             (
                 it,
                 End {
                     time_ms,
                     is_removal,
+                    author: self.author,
+                    is_foreign: writer != Some(self.author),
                 },
             )
         }));
@@ -106,10 +121,31 @@ impl Bucket {
         for (head, end) in self.ended.iter().filter(|it| it.1.time_ms > since_ms) {
             detector.add(file(head), Some(*end));
         }
-        detector
-            .finish(self.bursts.is_empty().then_some(START_MS))
-            .extend(&mut self.bursts);
+        let known = self.bursts.len();
+        let losses = detector.finish((known == 0).then_some(START_MS), &self.normal);
+        losses.extend(&mut self.bursts);
+        if let Some(new) = self.bursts.get(known) {
+            let patterns = losses.patterns(new.time_ms + 1..=new.end_ms);
+            self.named = patterns.iter().map(|it| it.author).collect();
+            if self.calls_normal && known == 0 {
+                self.normal = patterns;
+                // The answer ends the warnings that it covers.
+                let is_covered = |it: &Pattern| self.normal[0].covers(it);
+                while let [first, next, ..] = &mut self.bursts[..]
+                    && losses
+                        .patterns(next.time_ms + 1..=next.end_ms)
+                        .iter()
+                        .all(is_covered)
+                {
+                    first.end_ms = next.end_ms;
+                    self.bursts.remove(1);
+                }
+            }
+        }
+        self.copy_pass(accepts);
+    }
 
+    fn copy_pass(&mut self, accepts: bool) {
         let (mut census, mut changed) = (self.past.census(self.now_ms, false), Vec::new());
         let added = self.files.keys().filter(|it| !self.copy.contains_key(*it));
         for key in self.copy.keys().chain(added) {
@@ -117,18 +153,22 @@ impl Bucket {
             census.add(mine, theirs);
             changed.extend((mine != theirs).then(|| (key.clone(), theirs.cloned())));
         }
-        self.is_held = self.past.judge(census, self.is_held);
+        let begun = self.past.judge(census, &self.copy_normal);
+        self.is_held |= begun.is_some();
+        self.copy_normal.extend(
+            begun
+                .filter(|_| self.calls_normal && self.holds == 0)
+                .unwrap_or_default(),
+        );
         for (key, theirs) in changed {
-            if !self.is_held || accepts || !self.copy.contains_key(&key) {
+            if !self.is_held || accepts || theirs.is_some() {
                 self.copy
                     .remove(&key)
                     .inspect(|it| self.past.add(it, self.now_ms, theirs.is_none()));
                 self.copy.extend(theirs.map(|it| (key, it)));
             }
         }
-        if !self.is_held {
-            self.past.end_hold();
-        } else if accepts {
+        if self.is_held && accepts {
             (self.past, self.is_held, self.holds) = (Past::accepted(), false, self.holds + 1);
         }
     }
@@ -445,11 +485,12 @@ fn first_loss_is_exact_although_the_losses_are_sampled() {
             Some(End {
                 time_ms,
                 is_removal: true,
+                ..End::default()
             }),
         );
     }
     let mut bursts = Vec::new();
-    detector.finish(None).extend(&mut bursts);
+    detector.finish(None, &[]).extend(&mut bursts);
     assert_eq!((bursts[0].time_ms, bursts[0].files), (DAY_MS - 1, 40_000));
 }
 
@@ -476,7 +517,10 @@ fn nightly_dumps_and_pruning_to_one_snapshot_raise_at_most_one_alarm() {
         },
     ];
     for (number, night) in nights.iter().enumerate() {
-        let mut bucket = Bucket::default();
+        let mut bucket = Bucket {
+            calls_normal: true,
+            ..Bucket::default()
+        };
         for day in 0..30 {
             bucket.now_ms = START_MS + day * DAY_MS;
             night(&mut bucket, day);
@@ -487,30 +531,6 @@ fn nightly_dumps_and_pruning_to_one_snapshot_raise_at_most_one_alarm() {
         bucket.remove_all("");
         bucket.pass(false);
         assert!(bucket.is_held, "{number}");
-    }
-}
-
-#[test]
-fn hold_ends_when_the_originals_are_back_and_the_new_files_gone() {
-    let mut bucket = Bucket {
-        now_ms: START_MS,
-        ..Bucket::default()
-    };
-    (0..20).for_each(|it| bucket.put(&format!("{it}.jpg"), 9_000));
-    let good = bucket.files.clone();
-    for method in [1, 2] {
-        bucket.pass(false);
-        Attack {
-            method,
-            renaming: 0,
-            pause_hours: 0,
-            is_tidied: false,
-        }
-        .run(&mut bucket);
-        assert!(bucket.is_held);
-        bucket.files = good.clone();
-        bucket.pass(false);
-        assert_eq!(bucket.copy, good, "{method}");
     }
 }
 
