@@ -6,7 +6,7 @@ usage() {
     cat <<'TEXT'
 usage: image/build.sh BOARD [--key new|FILE|none] [--hostname H] [--wifi SSID:PSK-FILE]
                       [--country CC] [--sign new|FILE] [--kernel VERSION] [--binary FILE]
-                      [--out DIR] [--lagging-archive]
+                      [--publisher PUBLIC.pem] [--out DIR] [--lagging-archive]
 
 Builds the SD card image DIR/roundel-BOARD-VERSION.img.zst, with its block map (.bmap), software bill
 of materials (.sbom.json) and SHA256SUMS. With --sign, also builds the .update for `roundel update`.
@@ -21,6 +21,7 @@ of materials (.sbom.json) and SHA256SUMS. With --sign, also builds the .update f
   --sign      the private key that signs updates: an existing FILE, or 'new' to create one next to the
               image. Its public key is built into the image. Without --sign, a board accepts updates
               only after it has adopted update.pub from its boot partition
+  --publisher the public P-256 key of the release's publisher, installed as /etc/roundel/publisher.pub
   --kernel    use this kernel, such as 6.1.0-58-arm64, instead of Debian's newest. An update must be
               built for the kernel on the SD card. If Debian no longer has that kernel, it is taken
               from target/image/packages, where earlier builds cached it
@@ -59,6 +60,7 @@ hostname=
 wifi=
 country=
 sign=
+publisher=
 pinned=
 binary=
 out=target/image
@@ -74,6 +76,7 @@ while [ $# -gt 0 ]; do
     --wifi) value "$@" && wifi=$2 && shift ;;
     --country) value "$@" && country=$2 && shift ;;
     --sign) value "$@" && sign=$2 && shift ;;
+    --publisher) value "$@" && publisher=$2 && shift ;;
     --kernel) value "$@" && pinned=$2 && shift ;;
     --binary) value "$@" && binary=$2 && shift ;;
     --out) value "$@" && out=$2 && shift ;;
@@ -171,6 +174,12 @@ dtc device-tree-compiler
 LIST
 [ -z "$missing" ] || fail "required programs are missing; install their packages:$missing"
 export PATH="$PATH:/usr/sbin:/sbin"
+
+if [ -n "$publisher" ]; then
+    openssl pkey -pubin -in "$publisher" -noout -text 2>/dev/null | grep -q 'OID: prime256v1' &&
+        [ "$(openssl pkey -pubin -in "$publisher" -outform DER | wc -c)" = 91 ] ||
+        fail "--publisher takes a public P-256 key in PEM format, which $publisher is not" 2
+fi
 
 # What depends on nothing but the commit.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)

@@ -59,7 +59,7 @@ ENUMERATED = re.compile("usb424,(2514|9514|7800|ec00)|pci1de4,1|brcm,bcm4329-fma
 # The Wi-Fi chip of each model, which the tree does not name.
 RADIOS = {
     "3-model-b|model-zero-2-w": "43430",
-    "3-model-[ab]-plus|[45]-model-b|4-compute-module": "43455",
+    "3-model-[ab]-plus|[45]-model-b(-d0)?|4-compute-module": "43455",
     "400": "43456",
 }
 

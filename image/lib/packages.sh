@@ -5,12 +5,15 @@
 base_packages="busybox-static udev libc6 libudev1 libkmod2 libcap2 libacl1 libblkid1 libselinux1
 libpcre2-8-0 liblzma5 libzstd1 libssl3 e2fsprogs libext2fs2 libcom-err2 libuuid1
 rdate libbsd0 libmd0 fdisk libfdisk1 libsmartcols1 libreadline8 libtinfo6 rsync libpopt0 libxxhash0
-liblz4-1 zlib1g util-linux"
+liblz4-1 zlib1g util-linux smartmontools libstdc++6 libgcc-s1 gcc-12-base"
 
 # What joins a wireless network, on a model with a radio; the firmware is the board's.
 wifi_packages="wpasupplicant iw wireless-regdb libdbus-1-3 libnl-3-200 libnl-genl-3-200
 libnl-route-3-200 libpcsclite1 libsystemd0 libgcrypt20 libgpg-error0
 iwd libell0 dbus-daemon libapparmor1 libaudit1 libcap-ng0 libexpat1"
+
+# Unpacked packages by their SHA-256. Builds link to these files, so none may be changed in place.
+unpacked=target/image/work/unpacked
 
 write_apt() {
     mkdir -p "$packages/lists/partial" "$packages/cache/archives/partial" "$packages/apt.conf.d"
@@ -45,7 +48,7 @@ CONF
     {
         echo "deb [signed-by=$keys] $archive $suite main non-free-firmware"
         case $suite in
-        sid | unstable) ;;
+        sid | *-backports) ;;
         *)
             echo "deb [signed-by=$keys] $archive $suite-updates main non-free-firmware"
             echo "deb [signed-by=$keys] $archive-security $suite-security main non-free-firmware"
@@ -102,10 +105,25 @@ fetch() {
                 fail "$file is not what the archive's index says; try again"
             echo "$sum  $file" >>"$packages/kept"
         fi
-        mkdir -p "$work/packages/$name"
-        dpkg-deb -x "$path" "$work/packages/$name"
+        mkdir -p "$work/packages" $unpacked
+        if [ ! -d "$unpacked/$sum" ]; then
+            dpkg-deb -x "$path" "$work/unpacking"
+            mv -T "$work/unpacking" "$unpacked/$sum"
+        fi
+        cp -alT "$unpacked/$sum" "$work/packages/$name"
         echo "$name $(dpkg-deb -f "$path" Version) $file $sum" >>"$work/packages.list"
     done
+}
+
+# Prints the suite that has the kernel. That of an earlier release is recognised by its version.
+kernel_suite() {
+    case $pinned in
+    '') echo "$KERNEL_SUITE" ;;
+    6.1.*) echo bookworm ;;
+    6.12.*+deb13*) echo trixie ;;
+    *+deb13*) echo trixie-backports ;;
+    *) echo sid ;;
+    esac
 }
 
 # Sets `kernel` to the version of the kernel, and unpacks every package; what they are stands in
@@ -114,8 +132,13 @@ fetch_packages() {
     : >"$work/packages.list"
     open_archive "$SUITE"
     # shellcheck disable=SC2086
-    fetch $base_packages ${PACKAGES:-} ${WIFI_MODULES:+$wifi_packages $WIFI_PACKAGES}
-    open_archive "${KERNEL_SUITE:-$SUITE}"
+    fetch $base_packages ${PACKAGES:-} ${WIFI_MODULES:+$wifi_packages}
+    if [ -n "$FIRMWARE${WIFI_PACKAGES:-}" ]; then
+        open_archive "${KERNEL_SUITE%-backports}"
+        # shellcheck disable=SC2086
+        fetch $FIRMWARE ${WIFI_PACKAGES:-}
+    fi
+    open_archive "$(kernel_suite)"
     if [ -n "$pinned" ]; then
         package=linux-image-$pinned
     else
@@ -124,8 +147,7 @@ fetch_packages() {
         [ -n "$package" ] || fail "the archive has no package $KERNEL for $ARCH in $suite"
     fi
     kernel=${package#linux-image-}
-    # shellcheck disable=SC2086
-    fetch "$package" ${FIRMWARE:-}
+    fetch "$package"
     # Newer ones are split: the image, its modules, its device trees, and a package that needs
     # them all.
     parts=$(dpkg-deb -f "$packages/debs/$(sed -n "s/^$package [^ ]* \([^ ]*\) .*/\1/p" "$work/packages.list")" \

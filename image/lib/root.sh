@@ -2,7 +2,8 @@
 
 # Programs of packages that the root has; their libraries are found by what they name.
 root_programs="udev:bin/udevadm e2fsprogs:sbin/e2fsck e2fsprogs:sbin/mke2fs e2fsprogs:sbin/resize2fs
-rdate:usr/sbin/rdate fdisk:sbin/sfdisk rsync:usr/bin/rsync util-linux:usr/bin/addpart"
+rdate:usr/sbin/rdate fdisk:sbin/sfdisk rsync:usr/bin/rsync util-linux:usr/bin/addpart
+smartmontools:usr/sbin/smartctl"
 
 # Copies a package's file, following what it links to.
 take() {
@@ -29,10 +30,14 @@ take_libraries() {
 
 # Unpacks every module of the kernel, and adds those that the device trees need to the meta's lists.
 prepare_modules() {
-    from=$top/$work/modules
-    mkdir -p "$from/lib"
-    cp -al "$kernel_tree/lib/modules" "$from/lib/"
-    depmod -b "$from" "$kernel"
+    # depmod decompresses thousands of modules, so the models of one kernel share its result.
+    from=$top/$unpacked/modules-$(grep '^linux-' "$work/packages.list" | sha256sum | cut -c1-64)
+    if [ ! -d "$from" ]; then
+        mkdir -p "$work/modules/lib"
+        cp -al "$kernel_tree/lib/modules" "$work/modules/lib/"
+        depmod -b "$work/modules" "$kernel"
+        mv -T "$work/modules" "$from"
+    fi
     MODULES_DISK="xhci-pci usb-storage uas sd_mod nvme"
     [ -n "$DTBS" ] || return 0
     trees=
@@ -59,6 +64,7 @@ drivers() {
 # Describes the activity LED in the device tree $1, unless the kernel's tree has LEDs.
 add_led() {
     ! fdtget "$1" /leds compatible >/dev/null 2>&1 || return 0
+    cp "$1" "$1.own" && mv "$1.own" "$1"
     chip=$(fdtget "$1" "${ACT_LED%% *}" phandle)
     fdtput -p -t s "$1" /leds/led-act label ACT
     fdtput -t s "$1" /leds compatible gpio-leds
@@ -135,6 +141,10 @@ make_root() {
         [ -d "$overlay" ] && cp -R "$overlay/." "$root/"
     done
     [ -z "$sign" ] || signing_key
+    if [ -n "$publisher" ]; then
+        mkdir -p "$root/etc/roundel"
+        openssl pkey -pubin -in "$publisher" -pubout -out "$root/etc/roundel/publisher.pub"
+    fi
     cat >"$root/etc/roundel-release" <<RELEASE
 BOARD=$board
 VERSION=$version
@@ -163,7 +173,7 @@ take_wifi() {
         install -D -m 644 "$found" "$root/lib/firmware/$file"
     done
     for pattern in $WIFI_FIRMWARE; do
-        files=$(cd "$work/packages" && find . -path "*/lib/firmware/$pattern" ! -type d)
+        files=$(cd "$work/packages" && find . -path "*/lib/firmware/$pattern" ! -type d ! -name '* *')
         [ -n "$files" ] || fail "no package has the firmware $pattern"
         for file in $files; do
             mkdir -p "$root/lib/firmware/$(dirname "${file#*/lib/firmware/}")"

@@ -40,6 +40,7 @@ fn wrong_options_are_refused_before_anything_is_built() {
             "--sign takes new or a file",
         ),
         (&["rpi4", "--kernel", "newest"], "like 6.1.0-58-arm64"),
+        (&["rpi4", "--publisher", "Cargo.toml"], "a public P-256 key"),
         (&["rpi4", "--colour", "red"], "unknown option --colour"),
         (&["rpi4", "rpi3"], "one board at a time"),
     ] {
