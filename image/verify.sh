@@ -80,7 +80,8 @@ done
 [ $((end * 512)) -le "$(stat -c %s "$work/card")" ] || fail "the image is shorter than its partition table requires"
 part() {
     range=$(echo "$starts" | tr ' ' '\n' | grep . | sed -n "${1}p")
-    dd if="$work/card" of="$work/$2" bs=512 skip="${range%%:*}" count="${range#*:}" status=none
+    dd if="$work/card" of="$work/$2" bs=1M iflag=skip_bytes,count_bytes conv=sparse \
+        skip=$((${range%%:*} * 512)) count=$((${range#*:} * 512)) status=none
 }
 part 1 boot && part 2 root && part 4 data
 files=$(mdir -b -i "$work/boot" ::/ | tr -d '\r')

@@ -88,8 +88,12 @@ open_archive() {
 
 # Unpacks these packages below $work/packages.
 fetch() {
+    [ $# -gt 0 ] || return 0
+    # Starting apt takes longer than all else here. If it lacks one package, it may print none.
+    uris=$(cd "$packages/empty.d" && apt apt-get -q download --print-uris "$@") || true
     for name; do
-        line=$(cd "$packages/empty.d" && apt apt-get -q download --print-uris "$name" | tail -1)
+        line=$(echo "$uris" | grep -F " ${name}_") ||
+            line=$(cd "$packages/empty.d" && apt apt-get -q download --print-uris "$name" | tail -1)
         file=$(echo "$line" | cut -d' ' -f2)
         sum=$(echo "$line" | cut -d' ' -f4 | sed 's/^SHA256://')
         if [ -z "$file" ] && kept=$(grep "  ${name}_" "$packages/kept" 2>/dev/null | tail -n 1); then
@@ -108,7 +112,7 @@ fetch() {
         mkdir -p "$work/packages" $unpacked
         if [ ! -d "$unpacked/$sum" ]; then
             dpkg-deb -x "$path" "$work/unpacking"
-            mv -T "$work/unpacking" "$unpacked/$sum"
+            mv -T "$work/unpacking" "$unpacked/$sum" || rm -r "$work/unpacking"
         fi
         cp -alT "$unpacked/$sum" "$work/packages/$name"
         echo "$name $(dpkg-deb -f "$path" Version) $file $sum" >>"$work/packages.list"

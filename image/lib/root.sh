@@ -36,7 +36,7 @@ prepare_modules() {
         mkdir -p "$work/modules/lib"
         cp -al "$kernel_tree/lib/modules" "$work/modules/lib/"
         depmod -b "$work/modules" "$kernel"
-        mv -T "$work/modules" "$from"
+        mv -T "$work/modules" "$from" || [ -d "$from" ]
     fi
     MODULES_DISK="xhci-pci usb-storage uas sd_mod nvme"
     [ -n "$DTBS" ] || return 0
@@ -44,15 +44,21 @@ prepare_modules() {
     for tree in $DTBS; do
         file=$kernel_tree/usr/lib/linux-image-$kernel/$tree
         [ -e "$file" ] || fail "the kernel $kernel has no device tree $tree"
+        for symbol in ${DTB_SYMBOLS:-}; do
+            # An earlier kernel is for updates, which contain no tree.
+            [ -n "$pinned" ] || fdtget "$file" /__symbols__ "$symbol" >/dev/null ||
+                fail "the device tree $tree lacks the symbol $symbol, which the boot firmware needs"
+        done
         [ -z "${ACT_LED:-}" ] || add_led "$file"
         trees="$trees $file"
     done
     MODULES_BOOT="$(drivers BOOT) ${MODULES_BOOT:-}"
     MODULES_DISK=$(drivers DISK)
     MODULES="$(drivers ROOT) ${MODULES:-}"
-    # No device tree describes what owners plug in, so these groups are taken whole.
+    # No device tree describes what owners plug in, so these groups are taken whole. Nor does one
+    # describe the undervoltage sensor, which not every kernel has.
     groups=$(cd "$from/lib/modules/$kernel/kernel/drivers" &&
-        find net/usb net/phy usb/storage ata/ahci.ko* -name '*.ko*')
+        find net/usb net/phy usb/storage ata/ahci.ko* -name '*.ko*' && find hwmon -name 'raspberrypi-hwmon.ko*')
     MODULES="$MODULES $(echo "$groups" | sed 's,.*/,,; s/\.ko.*//')"
 }
 
