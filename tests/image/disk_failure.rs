@@ -1,4 +1,4 @@
-//! A disk that stops responding while it stays plugged in, and USB adapters that fail with UAS.
+//! A disk that stops responding while it stays plugged in, and a USB adapter that has only UAS.
 
 use crate::disk_setup::wait_task;
 use crate::guest::Guest;
@@ -46,7 +46,7 @@ fn failed_disk_is_reported_and_used_again() {
 }
 
 #[test]
-fn adapter_that_keeps_failing_loses_uas_and_the_owners_quirks_stay() {
+fn adapter_with_only_uas_is_used_and_the_owners_quirks_stay() {
     let lone = Lone::new("uas");
     lone.add_kernel_option("usb-storage.quirks=152d:0578:u");
     let file = disk(&lone.lab, "usb", 600 << 20);
@@ -58,10 +58,6 @@ fn adapter_that_keeps_failing_loses_uas_and_the_owners_quirks_stay() {
     take_offline(&mut guest);
     wait_output(&mut guest, "dmesg", "the store is on");
     wait_output(&mut guest, QUIRKS, "\n152d:0578:u");
-    take_offline(&mut guest);
-    wait_output(&mut guest, QUIRKS, "46f4:0003:u,152d:0578:u");
-    wait_output(&mut guest, "dmesg", "UAS is ignored for this device");
-    // QEMU's adapter has no other protocol, so the board must return to UAS.
     wait_problems(&guest, "[]");
     put_file(&guest, "after");
 }

@@ -92,6 +92,7 @@ failing_disk_is_read_and_moved() {
     put_in 1 disk1
     eventually says 1 'is failing'
     eventually has 1 $safe
+    [ "$(blockdev --getro "$(inside 1 cat /run/medium.device)")" = 1 ]
     # A sync program must not take a file for removed.
     for path in album/other 'album?list-type=2'; do
         curl -s -o /dev/null -w '%{http_code}' --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD \
@@ -103,6 +104,22 @@ failing_disk_is_read_and_moved() {
     eventually names_a_as_lost
     has 1 $safe
     upload 1 d
+}
+
+worn_disk_is_reported_and_moved() {
+    install /dev/stdin root/sbin/smartctl <<<$'#!/bin/sh\ncat /boot/smart'
+    flash 1
+    echo 'SMART overall-health self-assessment test result: FAILED!' >1/boot/smart
+    set_up 1
+    eventually says 1 'disk is wearing out'
+    rm 1/boot/smart
+    power_off 1 && power_on 1
+    eventually says 1 'disk is wearing out'
+    plug 1 new
+    press 1 erase new 'is now on'
+    pull 1 disk1
+    eventually has 1 a b c
+    eventually says 1 'Problems +none'
 }
 
 read_only_disk_is_read_and_moved() {

@@ -1,5 +1,5 @@
 //! The card's own scripts with real boards. `cases.sh` has the steps for disks, and `network.sh`
-//! those for routers, cables and clocks.
+//! those for routers, cables and clocks. `hardware.sh` simulates what no emulator has.
 
 use roundel_test_support::lab::node;
 use roundel_test_support::namespace;
@@ -40,6 +40,7 @@ macro_rules! cases {
 cases! {
     "cases.sh":
     failing_disk_is_read_and_moved,
+    worn_disk_is_reported_and_moved,
     new_card_repairs_the_old_disk_with_consent,
     new_card_takes_over_the_store_on_its_disk,
     #[ignore = "./tests/run --long"]
@@ -84,6 +85,14 @@ fn each_structure_of_ext4_is_zeroed_and_unreadable_in_turn() {
             );
         });
     }
+}
+
+cases! {
+    "hardware.sh":
+    smart_reports_wear_only,
+    smart_is_read_daily_and_wakes_no_disk,
+    undervoltage_is_a_problem,
+    uas_is_used_only_on_request_or_without_alternative,
 }
 
 cases! {

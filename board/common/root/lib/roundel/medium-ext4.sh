@@ -3,6 +3,8 @@
 
 # The first copy of ext4's superblock, in KiB, for blocks of 4 KiB and of 1 KiB.
 backups='131072 8193'
+# Has a file for each device that `mount_unchanged` has made read-only.
+protected=/run/medium-protected
 
 # hex_at DEVICE SECTOR: prints a sector, or nothing if it is unreadable.
 hex_at() {
@@ -70,6 +72,7 @@ mount_writable() {
 # kernel cannot give its name to another disk.
 attach() {
     local log=/run/log/fsck.medium
+    release_devices
     probe "$1" && is_ours "$1" && [ "$(blockdev --getro "/dev/$1")" = 0 ] && : >$log || return 1
     if [ -z "$fs_is_damaged" ]; then
         preen "/dev/$1" >$log 2>&1
@@ -93,15 +96,25 @@ attach() {
     [ "$(tail -n 1 $log)" -lt 4 ] && mount_writable "$1" "$2"
 } 5<"/dev/$1"
 
-# mount_unchanged DEVICE MOUNT: mounts it read-only. Unless the device is, ext4 would clean up orphans.
+# mount_unchanged DEVICE MOUNT: mounts it read-only. The device stays read-only for as long as it is mounted,
+# or ext4 would clean up orphans and record errors in the superblock.
 mount_unchanged() {
-    local kib was
-    was=$(blockdev --getro "/dev/$1") && blockdev --setro "/dev/$1" || return 1
+    local kib
+    [ "$(blockdev --getro "/dev/$1")" = 1 ] || { true >"$protected/$1" && blockdev --setro "/dev/$1"; } || return 1
     for kib in 1 $backups; do
         ! mount -t ext4 -o "ro,noload,sb=$kib,errors=continue,nosuid,nodev,noexec" "/dev/$1" "$2" || break
     done
-    [ "$was" = 1 ] || blockdev --setrw "/dev/$1"
     mounted "$2"
+}
+
+# Makes those devices writable that ext4 no longer uses. /proc/mounts would omit a lazily unmounted one.
+release_devices() {
+    local path
+    for path in "$protected"/*; do
+        if [ ! -e "$path" ] || [ -e "/sys/fs/ext4/${path##*/}" ]; then continue; fi
+        blockdev --setrw "/dev/${path##*/}"
+        rm "$path"
+    done
 }
 
 # is_listable DIRECTORY: ext4 skips a damaged block of a directory in silence, and `..` with it.

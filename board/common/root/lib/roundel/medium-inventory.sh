@@ -111,6 +111,7 @@ publish() {
     local entry list='' stores device name kib time kind board boot in_use
     {
         [ -z "$store_problem" ] || echo "$store_problem"
+        health_problems
         for entry in "$disks"/*; do
             [ -e "$entry/about" ] || continue
             stores='' boot=false in_use=false

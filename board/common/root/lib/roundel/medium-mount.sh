@@ -7,7 +7,7 @@ uuid='' folder=''
 [ ! -e "$marker" ] || read -r uuid folder <"$marker"
 # While the store's disk is mounted: its device, its directory below $disks, and ext4's error counters.
 store_device='' store_entry='' store_errors=''
-store_problem='' failures=0 failed_at=0 retry_at=0 retry_pause=5 adapter='' uas_id=''
+store_problem='' failed_at=0 retry_at=0 retry_pause=5 adapter=''
 # `failing` while the disk is read-only, and `repair` if its next check must be a full one.
 failing='' next_check=''
 on_computer='A computer may still save the files: see Recovery in the manual'
@@ -93,10 +93,7 @@ mount_store() {
     local name disk
     read -r name <"$1/name"
     read -r disk _ <"$1/layout"
-    adapter=$(usb_device "$disk") uas_id=''
-    if readlink "$adapter"/*:1.0/driver | grep -q '/uas$'; then
-        uas_id=$(cat "$adapter/idVendor"):$(cat "$adapter/idProduct")
-    fi
+    adapter=$(usb_device "$disk")
     set_problem "the disk $name with this board's data is being checked; wait until that is done"
     if ! open_disk "$2" || ! is_listable "$at/$folder/store"; then
         detach
@@ -128,33 +125,20 @@ $new_disk. All readable data then moves there. A computer may still save the res
     [ -n "$store_device" ]
 }
 
-# Has the same effect as plugging the USB adapter in again. One that keeps failing with UAS gets the
-# slower bulk-only protocol until the board restarts, unless it turns out not to have that.
+# Has the same effect as plugging the USB adapter in again.
 reset_adapter() {
-    local quirks file=/sys/module/usb_storage/parameters/quirks
-    read -r quirks <$file
-    if [ -n "$uas_id" ] && [ $failures -ge 2 ]; then
-        if ! grep -q "$uas_id:u" $file; then
-            printf %s "$uas_id:u,$quirks" >$file
-            say "the USB adapter $uas_id keeps failing, so UAS is now off for it"
-        elif grep -qx 62 "$adapter"/*:1.0/bInterfaceProtocol; then
-            printf %s "${quirks#"$uas_id":u}" >$file
-            uas_id=''
-        fi
-    fi
     # The port may have been given to a network adapter since.
     grep -qx 08 "$adapter"/*:1.0/bInterfaceClass || return 0
     echo 0 >"$adapter/authorized"
     echo 1 >"$adapter/authorized"
 }
 
-# Schedules the next attempt. Failures count as a series unless a day lies between them.
+# Schedules the next attempt.
 back_off() {
     read -r now _ </proc/uptime
     now=${now%.*}
-    [ $((now - failed_at)) -lt 86400 ] || failures=0
     [ $((now - failed_at)) -lt 600 ] || retry_pause=5
-    failures=$((failures + 1)) failed_at=$now retry_at=$((now + retry_pause))
+    failed_at=$now retry_at=$((now + retry_pause))
     [ $retry_pause -ge 160 ] || retry_pause=$((retry_pause * 2))
     reset_adapter
 }

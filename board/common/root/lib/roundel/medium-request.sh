@@ -19,6 +19,7 @@ erase() {
     kib=$(($(cat "/sys/block/$2/size") / 2))
     has_room "$3" $kib $((kib > 32768 ? kib * 97 / 100 - 24576 : 0)) || return 1
     set_task running "erasing $3"
+    release_devices
     why="the disk $3 could not be formatted; check its cable, power supply and write protection"
     # With a partition table, other computers do not take the disk for a blank one. BusyBox has an mke2fs too.
     {
