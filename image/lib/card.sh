@@ -27,9 +27,12 @@ make_boot() {
         install -m 644 "$kernel_tree/usr/lib/linux-image-$kernel/${copy%:*}" "$boot/${copy#*:}"
     done
     # For huge pages, which nothing here needs, the kernel would keep memory free.
-    command_line="console=$CONSOLE roundel.disk=$signature panic=10 quiet transparent_hugepage=never"
+    # The last console is /dev/console, where the shell runs.
+    command_line="console=tty1 console=$CONSOLE roundel.disk=$signature panic=10 quiet transparent_hugepage=never"
     echo "$command_line${KERNEL_OPTIONS:+ $KERNEL_OPTIONS}" >"$boot/cmdline.txt"
     sed "s/@VERSION@/$version/; s/@BOARD@/$board/" board/common/boot/README.txt >"$boot/README.txt"
+    # At its final size, so that the board overwrites it in place.
+    printf %-32768s "$(cat board/common/boot/boot-report.txt)" >"$boot/boot-report.txt"
     {
         [ -z "$hostname" ] || echo "name = \"$hostname\""
         cat board/common/boot/roundel.toml
@@ -163,7 +166,7 @@ make_card() {
     *) fail "BINARY in the board's meta file must be aarch64 or armv7, not '$BINARY'" ;;
     esac
     python3 image/lib/sbom.py ${lagging:+--lagging-archive} "$work/packages.list" "$work/packages" \
-        $target "$board" "$version" "$SOURCE_DATE_EPOCH" >"$out/$name.sbom.json"
+        $target "$board" "$version" "$SOURCE_DATE_EPOCH" "$binary" >"$out/$name.sbom.json"
     (cd "$out" && sha256sum "$name.img.zst" "$name.bmap" "$name.sbom.json" ${sign:+"$name.update"}) \
         >"$work/sums"
     sums=$out/SHA256SUMS

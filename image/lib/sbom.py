@@ -63,6 +63,16 @@ def component(name: str, version: str, purl: str, digest: str | None, licences: 
     return entry
 
 
+def compilers(binary: Path) -> list[dict[str, str]]:
+    """The compilers and the linker that the program's `.comment` section names."""
+    command = ["readelf", "--string-dump=.comment", str(binary)]
+    comment = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    found = re.findall(r"(rustc|clang|LLD|GCC)(?: version|: \(.*\))? (\d\S*)", comment)
+    if "rustc" not in dict(found):
+        print(f"sbom.py: warning: {binary} does not name its Rust compiler", file=sys.stderr)
+    return [{"type": "application", "name": name, "version": at} for name, at in sorted(set(found))]
+
+
 def main() -> None:
     """Prints the document."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -72,6 +82,7 @@ def main() -> None:
     parser.add_argument("board")
     parser.add_argument("version")
     parser.add_argument("epoch", type=int, help="time of the commit")
+    parser.add_argument("binary", type=Path, help="the program")
     parser.add_argument("--lagging-archive", action="store_true")
     given = parser.parse_args()
     components = []
@@ -102,6 +113,7 @@ def main() -> None:
     made = datetime.fromtimestamp(given.epoch, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
     board = {"type": "firmware", "name": f"roundel-{given.board}", "version": given.version}
     metadata: dict = {"timestamp": made, "component": board}
+    metadata["tools"] = {"components": compilers(given.binary)}
     if given.lagging_archive:
         metadata["properties"] = [{"name": "roundel:archive", "value": "lagging"}]
     document = {

@@ -7,6 +7,7 @@ mod ask;
 mod boards;
 mod boot;
 mod boot_partition;
+mod boot_report;
 mod cable;
 mod chroot;
 mod clock;

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::{self, Guest, Machine};
+use crate::lone::wait_output;
 
 #[test]
 fn guest_with_malformed_boot_files_starts_and_reports_them() {
@@ -72,6 +73,6 @@ fn guest_with_malformed_boot_files_starts_and_reports_them() {
     assert!(status.contains("'clutser'"), "{status}");
     let mistake = "wifi.conf, line 2: the password is too short";
     assert!(state["problems"].to_string().contains(mistake), "{state}");
-    let note = guest.shell("cat /boot/wifi-problem.txt; grep /boot /proc/mounts");
-    assert!(note.contains(mistake) && note.contains(" ro,"), "{note}");
+    wait_output(&mut guest, "cat /boot/wifi-problem.txt", mistake);
+    wait_output(&mut guest, "grep /boot /proc/mounts", " ro,");
 }
