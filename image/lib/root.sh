@@ -59,6 +59,9 @@ prepare_modules() {
     # describe the undervoltage sensor, which not every kernel has.
     groups=$(cd "$from/lib/modules/$kernel/kernel/drivers" &&
         find net/usb net/phy usb/storage ata/ahci.ko* -name '*.ko*' && find hwmon -name 'raspberrypi-hwmon.ko*')
+    # After Linux 6.1, the Wi-Fi driver requests a module for the chip's vendor at run time.
+    [ -z "${WIFI_MODULES:-}" ] || groups="$groups
+$(find "$from" -name 'brcmfmac-*.ko*' | sort)"
     MODULES="$MODULES $(echo "$groups" | sed 's,.*/,,; s/\.ko.*//')"
 }
 
