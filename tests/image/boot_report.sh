@@ -22,10 +22,10 @@ eventually() {
     done
 }
 
-# power_on [QEMU_OPTION...]
+# power_on [QEMU_OPTION...]: the guest's clock counts instructions, so a busy host causes no timeouts in it.
 power_on() {
     : >console
-    qemu-system-aarch64 -M virt -cpu cortex-a53 -m 512 -nographic -no-reboot \
+    qemu-system-aarch64 -M virt -cpu cortex-a53 -m 512 -nographic -no-reboot -icount shift=0 \
         -kernel vmlinuz -initrd initrd -append "$(cat cmdline.txt)" \
         -drive if=none,id=card,format=raw,file=card -device virtio-blk-device,drive=card \
         -netdev user,id=lan,restrict=on -device virtio-net-device,netdev=lan "$@" <&3 >console 2>&1 &
@@ -41,7 +41,7 @@ power_off() {
 # prints COMMAND PATTERN: types on the serial console, and searches all of its output.
 prints() {
     printf '\n%s\n' "$1" >&3
-    sleep 1
+    sleep 5
     grep -aE -m 1 "$2" console
 }
 
