@@ -9,13 +9,12 @@ cd root
 mkdir -p proc/self sys/block/sda
 ln -s /bin/busybox proc/self/exe
 touch dev/null kernel.log
-echo 0 >status
 install /dev/stdin sbin/smartctl <<'SMARTCTL'
 #!/bin/sh
 [ "$2" = sat ] || exit 1
 echo "$*" >>/calls
 cat /smart
-exit "$(cat /status)"
+grep -q ^Serial /smart || exit 2
 SMARTCTL
 
 # boot [COMMANDS]: prints the problems of a board that boots from sda. `at SECONDS SECTORS` lets time pass.
@@ -68,11 +67,13 @@ smart_reports_wear_only() {
 }
 
 smart_is_read_daily_and_wakes_no_disk() {
+    echo 'Device is in SLEEP mode, exit(2)' >smart
     boot 'at 0 1; at 86000 2; at 87000 2'
     [ "$(grep -c -- '-n standby' calls)" = 1 ]
     rm calls
-    boot 'at 0 1; echo 3 >/status; at 87000 2; echo 0 >/status; at 88000 3; at 89000 4'
-    [ "$(grep -c -- '-n standby' calls)" = 3 ]
+    echo 'Device is in STANDBY mode, exit(2)' >smart
+    boot 'at 0 1; at 100 2; at 4000 3'
+    [ "$(grep -c -- '-n standby' calls)" = 2 ]
 }
 
 undervoltage_is_a_problem() {

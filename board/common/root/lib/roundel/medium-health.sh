@@ -39,14 +39,16 @@ record_smart() {
     changed=yes
 }
 
-# read_smart DISK: fails if the disk is asleep.
+# read_smart DISK: fails if the disk is in standby.
 read_smart() {
     local type output reading
     # smartctl exits with 1 for a USB adapter that it does not know. Most of those implement SAT.
     for type in auto sat; do
-        output=$(timeout -s KILL 20 smartctl -d $type -n standby,3 -i -H -A "/dev/$1")
-        case $? in 1) ;; 3) return 1 ;; *) break ;; esac
+        output=$(timeout -s KILL 20 smartctl -d $type -n standby -i -H -A "/dev/$1")
+        [ $? -eq 1 ] || break
     done
+    # It reports SLEEP for an adapter that rejects the query, so that counts as no answer.
+    case $output in *'is in STANDBY'*) return 1 ;; esac
     reading=$(echo "$output" | parse_smart | tr -cd 'A-Za-z0-9 -')
     # shellcheck disable=SC2086
     [ -z "$reading" ] || record_smart $reading
@@ -68,7 +70,8 @@ watch_health() {
     case $disk in mmcblk* | vd*) return 0 ;; esac
     read -r _ _ sectors_read _ _ _ sectors_written _ <"/sys/block/$disk/stat"
     transfers="$sectors_read $sectors_written"
-    [ "$now" -ge $smart_at ] && [ "$transfers" != "$before" ] && read_smart "$disk" && smart_at=$((now + 86400))
+    [ "$now" -ge $smart_at ] && [ "$transfers" != "$before" ] || return 0
+    if read_smart "$disk"; then smart_at=$((now + 86400)); else smart_at=$((now + 3600)); fi
 }
 
 health_problems() {
