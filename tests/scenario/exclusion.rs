@@ -87,7 +87,7 @@ fn removed_board_is_revoked_and_stays_out_although_it_has_removed_its_ring() {
 }
 
 #[test]
-fn revoked_board_that_asks_again_is_accepted_and_brings_no_removed_key_back() {
+fn revoked_board_that_asks_again_is_accepted_and_reports_what_it_brings_back() {
     for wait in [Duration::ZERO, SECOND * 700] {
         let mut world = ring(3);
         rotate(&mut world, 0, Some(2));
@@ -100,7 +100,13 @@ fn revoked_board_that_asks_again_is_accepted_and_brings_no_removed_key_back() {
         discover(&mut world);
         accept(&mut world, 2);
         assert_eq!(world.board(2).activity(), Activity::Serves);
-        assert_eq!(world.scan_keys(2), [""; 0]);
+        // After the grace time it has served alone, so nothing proves the removal.
+        let overview = format!("{:?}", world.request(2, Call::Overview));
+        let is_back = world.scan_keys(2) == ["k"];
+        assert_eq!(
+            [is_back, overview.contains("Restored")],
+            [!wait.is_zero(); 2]
+        );
     }
 }
 
@@ -233,7 +239,7 @@ fn strong_keys_work_in_the_ring_and_on_the_reset_board_whichever_is_revoked() {
         world.request(revoked, reset).unwrap();
         discover(&mut world);
         for at in [other, revoked] {
-            assert_eq!(world.get(at, "strong/x").unwrap(), "v", "{count} {at}");
+            assert_eq!(world.get(at, "strong/x").unwrap(), r#""v""#, "{count} {at}");
             world.put(at, "strong/y", "v").unwrap();
         }
     }

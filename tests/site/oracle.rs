@@ -61,6 +61,7 @@ impl Oracle {
         if [
             key::copy_state(&bucket),
             Key::own(&format!("rs{bucket}/past")).unwrap(),
+            Key::own(&format!("rs{bucket}/hold")).unwrap(),
         ]
         .contains(key)
             && rules.is_some()

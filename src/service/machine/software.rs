@@ -42,7 +42,8 @@ impl Software {
                           at a time, and keep the old card until the ring is healthy";
             sentences.push(advice.into());
         }
-        json!({"age": sentences.join(". "), "is_old": is_old, "has_update_key": self.has_update_key})
+        json!({"age": sentences.join(". "), "is_old": is_old,
+            "has_update_key": self.has_update_key})
     }
 }
 

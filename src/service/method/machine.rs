@@ -56,7 +56,7 @@ pub(super) const METHODS: &[Method] = &[
     Method {
         name: "get_boot_report",
         aliases: &[],
-        reads: true,
+        reads: false,
         scope: Scope::Admin,
         takes: Takes::Params(&[]),
         result: "{text}",

@@ -15,7 +15,6 @@
 
 mod alert;
 mod alias;
-mod author;
 mod bucket;
 mod budget;
 mod call;

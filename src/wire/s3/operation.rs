@@ -218,6 +218,7 @@ fn allow(head: &Head, parameters: &str, fields: &[&str]) -> Result<(), Error> {
         // A parameter without a value names another operation.
         let is_extra = matches!(head.method(), "GET" | "HEAD")
             && !value.is_empty()
+            && overridden.is_none()
             && !SELECTORS.split_whitespace().any(|it| it == name);
         if !(is_listed || is_extra || is_amz(name) || name == "x-id") {
             let what = format!("{} with the parameter {}", head.method, quoted(name));
@@ -467,6 +468,8 @@ mod tests {
             "POST /abc",
             "GET /abc/k?attributes",
             "GET /abc/k?response-set-cookie=a",
+            "GET /abc?events=all",
+            "GET /abc/k\nx-amz-server-side-encryption-customer-key: a",
             "PUT /abc/k?tagging",
             "PUT /abc/k?partNumber=1",
             "PUT /abc/k\nx-amz-acl: public-read",
@@ -484,6 +487,19 @@ mod tests {
             "POST /abc/k?restore",
         ] {
             assert_eq!(parse(request), Err(Code::NotImplemented), "{request}");
+        }
+    }
+
+    #[test]
+    fn reads_ignore_the_extras_of_mc() {
+        for (plain, extra) in [
+            ("GET /abc?list-type=2", "&metadata=true"),
+            ("GET /abc/k", "\nx-amz-tagging-directive: ACCESS"),
+        ] {
+            assert_eq!(
+                parse(&[plain, extra].concat()).unwrap(),
+                parse(plain).unwrap()
+            );
         }
     }
 

@@ -6,6 +6,7 @@ use std::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use super::burst::FILES_MIN;
 use super::life::Life;
 use super::{HOUR_MS, Losses, WINDOW_MS, has_shrunk};
 use crate::object::author::AuthorTag;
@@ -107,8 +108,8 @@ fn change_span(life: &Life) -> Range<u64> {
 }
 
 impl Losses {
-    /// Returns the pattern of each author who has caused a fifth of the losses in a span, by files
-    /// or by bytes.
+    /// Returns the pattern of the author of the most losses in a span, and of each other who has
+    /// caused at least [`FILES_MIN`] and a fifth of them, by files or by bytes.
     pub(crate) fn patterns(&self, span: RangeInclusive<u64>) -> Vec<Pattern> {
         let lives = self.0.ended.lives.iter();
         let mut lost = Vec::from_iter(lives.filter(|it| it.is_lost()));
@@ -123,9 +124,12 @@ impl Losses {
         };
         let ((all_files, all_bytes), left_bytes) = (totals(&lost), self.sizes().at(*span.end()));
         let mut patterns = Vec::new();
-        for lives in lost.chunk_by(|a, b| a.ended_by == b.ended_by) {
+        let each = || lost.chunk_by(|a, b| a.ended_by == b.ended_by);
+        let most = each().map(totals).max();
+        for lives in each() {
             let (files, bytes) = totals(lives);
-            if 5 * files >= all_files || 5 * bytes >= all_bytes {
+            let is_much = 5 * files >= all_files || 5 * bytes >= all_bytes;
+            if most == Some((files, bytes)) || (is_much && files >= FILES_MIN) {
                 let peak = Curve::of_changes(lives.iter().copied())
                     .0
                     .into_values()

@@ -229,7 +229,7 @@ pub async fn run<R: Ring>(
     pass.status.running = false;
     let outcome = match result {
         Ok(outcome) => {
-            pass.status.problem = None;
+            pass.status.problem.take_if(|_| pass.hold.is_none());
             outcome
         }
         Err(Stop::Closed) => Outcome::Failed,
