@@ -94,7 +94,7 @@ fn owner_restores_a_photo_a_version_and_a_whole_bucket() {
         let browser = Browser::start();
         browser.open(&board.view("files/photos/"));
         click(&browser, "Keep history…");
-        browser.wait_for_text("#form", "Older releases of roundel cannot open it");
+        browser.wait_for_text("#form", "cannot go back to a release");
         browser.capture_viewport("history-switch");
         browser.save_form();
         restore_photo_from_trash(&browser);

@@ -51,5 +51,17 @@ fn normal_change_is_quiet_and_no_warning_ends_unanswered() {
         obey 'is normal'; warnings 1; grep 'warning:.*phone' said
         obey 'to undo' --yes; has dump1 18
         for night in a b; do put $laptop dump 8 $night; warnings 0; done
+        roundel history ring:box --forget-normal; warnings 0
+        put $laptop dump 8 c; warnings 1; obey 'is normal'
         put $laptop dump 60 many; put $laptop dump 60 junk; warnings 1"#);
+}
+
+#[test]
+fn undo_ends_the_warning_about_a_cleanup_and_reports_junk_that_another_key_has_sent_again() {
+    run(r#"
+        put $other doc 12 good; put $laptop doc 12 junk; warnings 1
+        for i in $(seq 3 12); do roundel rm ring:box/doc$i; done
+        warnings 2; put $phone doc 2 junk
+        obey 'to undo' --yes; grep 'left out: 2 files that another key' done
+        has doc12 good; warnings 0"#);
 }

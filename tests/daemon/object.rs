@@ -112,7 +112,7 @@ fn undo_revives_no_share_link_and_outdates_downloads() {
 }
 
 #[test]
-fn undo_revives_no_share_link_of_the_previous_release() {
+fn undo_revives_no_share_link_from_before_protocol_8() {
     keyed(|board| {
         put(board, "box/a", "hello");
         let time_ms = || {
@@ -126,11 +126,11 @@ fn undo_revives_no_share_link_of_the_previous_release() {
         let link = format!("/files/box/a?expires=0&share={tag}");
         let keep = json!({"bucket": "box", "keep_s": 600});
         board.call("set_history", keep).unwrap();
-        assert_eq!(download(board, &link).body, "hello");
+        assert_eq!(download(board, &link).status, 401);
         for _ in 0..2 {
             board.call("remove_object", file("box/a")).unwrap();
             board.call("undo_objects", json!(["box"])).unwrap();
-            assert_eq!(time_ms() / 1_000, before_ms / 1_000);
+            assert!(time_ms() > before_ms);
             assert_eq!(download(board, &link).status, 401);
         }
     });

@@ -203,8 +203,8 @@ fn share_link_ends_with_its_token_and_its_file_or_by_the_owner() {
     let url = "/files/box/a?expires=0&share=k9LvBZbAzhdOpFbgrY_uukxYfmpIOCgG3EwTpy_SroU";
     let released = json!({"url": url});
     let link = call("share_object", json!(["box", "a"]));
-    assert!(works(&link) && works(&released));
+    assert!(works(&link) && !works(&released));
     call("end_shares", json!({}));
-    assert!(!works(&link) && !works(&released));
+    assert!(!works(&link));
     assert!(works(&call("share_object", json!(["box", "a"]))));
 }

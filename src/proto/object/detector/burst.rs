@@ -16,7 +16,7 @@ use super::name::Restic;
 use super::{HOUR_MS, Losses, MINUTE_MS};
 
 /// A warning is about at least this many files.
-pub(super) const FILES_MIN: u64 = 3;
+const FILES_MIN: u64 = 3;
 /// A program's own steps follow each other within this time.
 const PAUSE_MS: u64 = 10 * MINUTE_MS;
 /// Changes of under a twentieth of the files belong to a burst only within this time of it.

@@ -6,7 +6,6 @@ use std::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
-use super::burst::FILES_MIN;
 use super::life::Life;
 use super::{HOUR_MS, Losses, WINDOW_MS, has_shrunk};
 use crate::object::author::AuthorTag;
@@ -35,6 +34,11 @@ impl Pattern {
     /// Returns the most files of a change that resembles this one.
     pub fn files_max(&self) -> u64 {
         self.files.saturating_mul(3).saturating_add(4)
+    }
+
+    /// Returns whether the change has only removed files of others, all younger than this.
+    pub(crate) fn is_cleanup(&self, age_ms: u64) -> bool {
+        !self.replaces && self.has_foreign && self.age_ms < age_ms
     }
 
     pub(crate) fn covers(&self, other: &Pattern) -> bool {
@@ -108,8 +112,8 @@ fn change_span(life: &Life) -> Range<u64> {
 }
 
 impl Losses {
-    /// Returns the pattern of the author of the most losses in a span, and of each other who has
-    /// caused at least [`FILES_MIN`] and a fifth of them, by files or by bytes.
+    /// Returns the patterns of the fewest authors who have caused two thirds of the losses in a
+    /// span. Files and bytes count alike.
     pub(crate) fn patterns(&self, span: RangeInclusive<u64>) -> Vec<Pattern> {
         let lives = self.0.ended.lives.iter();
         let mut lost = Vec::from_iter(lives.filter(|it| it.is_lost()));
@@ -123,21 +127,26 @@ impl Losses {
             })
         };
         let ((all_files, all_bytes), left_bytes) = (totals(&lost), self.sizes().at(*span.end()));
-        let mut patterns = Vec::new();
-        let each = || lost.chunk_by(|a, b| a.ended_by == b.ended_by);
-        let most = each().map(totals).max();
-        for lives in each() {
+        let share = |lives: &[&Life]| {
             let (files, bytes) = totals(lives);
-            let is_much = 5 * files >= all_files || 5 * bytes >= all_bytes;
-            if most == Some((files, bytes)) || (is_much && files >= FILES_MIN) {
-                let peak = Curve::of_changes(lives.iter().copied())
-                    .0
-                    .into_values()
-                    .max();
-                for life in lives {
-                    Pattern::of(life, peak.unwrap_or(0) as u64, left_bytes)
-                        .merge_into(&mut patterns);
-                }
+            (files as f64 / all_files.max(1) as f64)
+                .midpoint(bytes as f64 / all_bytes.max(1) as f64)
+        };
+        let each = lost.chunk_by(|a, b| a.ended_by == b.ended_by);
+        let mut each = Vec::from_iter(each.map(|lives| (share(lives), lives)));
+        each.sort_by(|(a, _), (b, _)| b.total_cmp(a));
+        let (mut patterns, mut named) = (Vec::new(), 0.0);
+        for (share, lives) in each {
+            let peak = Curve::of_changes(lives.iter().copied())
+                .0
+                .into_values()
+                .max();
+            for life in lives {
+                Pattern::of(life, peak.unwrap_or(0) as u64, left_bytes).merge_into(&mut patterns);
+            }
+            named += share;
+            if named >= 2.0 / 3.0 {
+                break;
             }
         }
         patterns

@@ -46,6 +46,7 @@ impl Survey {
         let times = [
             history.oldest_ms(),
             history.dismissed_ms,
+            history.answers.by.forgotten_ms,
             history.answers.undo.map_or(0, |it| it.1),
             // The rest of a burst that the owner has accepted is a new one.
             history

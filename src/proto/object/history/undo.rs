@@ -173,9 +173,7 @@ impl Undo<'_> {
             {
                 let object = row.entry.object.clone();
                 let is_change = row.id.stamp > time && !row.entry.is_undo && !is_temporary(key);
-                left.others += u64::from(
-                    is_change && (object.is_none() || has_other(walk, object.as_ref()).await?),
-                );
+                left.others += u64::from(is_change && is_loss(walk, object.as_ref(), time).await?);
                 left.thinned += u64::from(state.is_thinned);
                 return Ok((!(may_guess && is_lock(key))).then_some(object));
             }
@@ -284,6 +282,23 @@ fn is_same(earlier: &Object, current: &Object) -> bool {
     (earlier.md5, earlier.size()) == (current.md5, current.size())
         && (earlier.metadata == current.metadata
             || (earlier.modified_ms(), fields(earlier)) == (current.modified_ms(), fields(current)))
+}
+
+/// Returns whether a removal or this object has taken the place of other content since a time.
+async fn is_loss<R: Ring>(
+    walk: &mut Walk<'_, R>,
+    object: Option<&Object>,
+    time: Stamp,
+) -> Result<bool, ObjectError> {
+    let Some(object) = object else {
+        return Ok(true);
+    };
+    let then = walk
+        .state_at(time)
+        .await?
+        .row
+        .and_then(|it| it.entry.object);
+    Ok(then.is_some_and(|it| it.md5 != object.md5))
 }
 
 /// Returns whether the next older content that is not empty differs from this one.

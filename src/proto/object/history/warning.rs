@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Author, AuthorTag, History, extended};
-use crate::object::detector::{Burst, HOUR_MS, Pattern};
+use crate::object::detector::{Burst, HOUR_MS, MINUTE_MS, Pattern};
 use crate::object::{ObjectError, Objects, Ring};
 use roundel_base::call::Consistency;
 use roundel_base::item::Value;
@@ -67,16 +67,18 @@ pub(super) struct Answers {
     /// The versions that this undo has displaced were dropped.
     is_purged: bool,
     #[serde(skip)]
-    by: AuthorAnswers,
+    pub(super) by: AuthorAnswers,
 }
 
 /// The answers about authors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct AuthorAnswers {
+pub(super) struct AuthorAnswers {
     /// The changes that cause no warning.
     normal: Vec<Pattern>,
     /// The authors to which the last undo was limited.
     undone: Vec<AuthorTag>,
+    /// When the owner last emptied `normal`. The changes until then are not judged again.
+    pub(super) forgotten_ms: u64,
 }
 
 impl Stored for Findings {
@@ -217,6 +219,22 @@ impl History {
             .filter(|it| Some(*it) >= self.needed_until_ms())
     }
 
+    /// Returns the times of the warnings that only report the removal of what the burst of this
+    /// time has written. To undo one would bring that back.
+    fn cleanups_after(&self, time_ms: u64) -> Vec<u64> {
+        let mut later = self
+            .warnings()
+            .into_iter()
+            .skip_while(|it| it.time_ms != time_ms);
+        let written_ms = later.next().map_or(0, |it| it.end_ms + MINUTE_MS);
+        let is_cleanup = |it: &Burst| {
+            let age_ms = it.end_ms.saturating_sub(time_ms) + MINUTE_MS;
+            (time_ms + 1..=written_ms).contains(&it.newest_ms)
+                && matches!(self.patterns(it.time_ms), [one] if one.is_cleanup(age_ms))
+        };
+        later.filter(is_cleanup).map(|it| it.time_ms).collect()
+    }
+
     pub(super) fn undone(&self) -> Vec<Burst> {
         let is_undone = |it: &Burst| {
             self.undo_ms(it)
@@ -317,7 +335,11 @@ impl<R: Ring> Objects<R> {
     /// # Errors
     /// As [`Objects::history`].
     pub async fn forget_normal(&self, bucket: &BucketName) -> Result<(), ObjectError> {
-        self.answer(bucket, |it| it.by.normal.clear()).await
+        let now_ms = self.next_version().await?.stamp.wall_ms();
+        self.answer(bucket, |it| {
+            (it.by.normal, it.by.forgotten_ms) = (Vec::new(), now_ms)
+        })
+        .await
     }
 
     /// Ends the warnings that an undo of the whole bucket has covered. The undo causes no other.
@@ -331,7 +353,9 @@ impl<R: Ring> Objects<R> {
         by: &[AuthorTag],
     ) -> Result<(), ObjectError> {
         let undo = Some((time_ms, self.next_version().await?.stamp.wall_ms()));
+        let cleanups = self.history(bucket).await?.cleanups_after(time_ms);
         self.answer(bucket, |it| {
+            it.ended.extend(cleanups);
             (it.undo, it.is_purged, it.by.undone) = (undo, false, by.to_vec())
         })
         .await

@@ -112,3 +112,17 @@ fn one_answer_keeps_a_program_quiet_but_not_another_key_or_a_larger_change() {
         }
     }
 }
+
+#[test]
+fn removal_warns_where_only_replacement_is_normal() {
+    let good = ninety_days(PROGRAMS[1], 0);
+    for method in [1, 2] {
+        let attack = Attack {
+            method,
+            renaming: 0,
+            pause_hours: 0,
+            is_tidied: false,
+        };
+        assert_eq!(attack.fault(&good), None, "{attack:?}");
+    }
+}
