@@ -163,7 +163,7 @@ function BackUp {
         $force = @('--force')
     }
     if ($mode -eq 'repair') { Save check-options }
-    $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp --exclude "$here/pack*" @force 2>&1 | ForEach-Object { "$_" })
+    $lines = @(& $restic backup --json --quiet --files-from-verbatim found --exclude-caches --exclude AppData/Local/Temp "--exclude=$here/pack*" @force 2>&1 | ForEach-Object { "$_" })
     $summary = $lines -match '"snapshot_id"' | ConvertFrom-Json
     # Running programs always lock their own files.
     Save locked @($lines -match '"during":"archival"' -notmatch '\\AppData\\|\\ntuser\.').Count
@@ -197,7 +197,7 @@ if ($mode -eq 'restore') {
         exit 1
     }
     "Your files are in $target"
-    if ($retry) { 'This is the backup that had failed, without the files that you gave up. Restore again to get the last good one.' }
+    if ($retry) { 'This is the backup that had failed. Files that you gave up are EMPTY OR INCOMPLETE in it, so overwrite none of yours.' }
     Save retry
     'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     if ((Load report) -match '^state=(incomplete|shrunk|damaged)$') {

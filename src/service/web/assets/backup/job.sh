@@ -217,7 +217,7 @@ if [ "$mode" = restore ]; then
         exit 1
     fi
     echo "Your files are in $target"
-    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed, without the files that you gave up. Restore again to get the last good one.'; fi
+    if grep -qsxF "$wanted" retry; then echo 'This is the backup that had failed. Files that you gave up are EMPTY OR INCOMPLETE in it, so overwrite none of yours.'; fi
     rm -f retry
     echo 'That folder is NOT backed up. Move what you need out of it, but not CACHEDIR.TAG. Then delete it.'
     grep -qsxE 'state=(incomplete|shrunk|damaged)' report || exit 0
