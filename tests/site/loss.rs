@@ -65,6 +65,18 @@ fn held_copy_follows_each_night_and_keeps_the_originals_until_its_days_are_over(
         world.check_equal();
     }
     let old = world.ring.store().objects(&bucket("home.copy.old"));
+    let state = world
+        .ring
+        .store()
+        .value(&key::copy_state(&bucket("home.copy")))
+        .cloned();
+    assert_eq!(
+        CopyState::from_value(&state.unwrap())
+            .unwrap()
+            .status
+            .problem,
+        Some(CopyProblem::Held(8))
+    );
     let pinned = old
         .iter()
         .filter_map(|(key, it)| Some((key.split_once(".before/")?.1, it)));

@@ -179,12 +179,23 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
     let mut copies = sites
         .filter(|it| it.name == args.site)
         .flat_map(|it| it.remote_copies);
-    match copies.find(|it| it.share == share) {
-        Some(kept) if kept.held => note(
-            "the copy is held: removed files come back, but overwritten ones have their new \
-             content. For their originals, repeat this with --as-of TIME if the copy has history, \
-             or else with --old, and see the folder that ends in .before",
-        ),
+    let kept = copies.find(|it| it.share == share);
+    // Another problem, such as that this is a new ring, can hide a hold.
+    let has_old = kept
+        .as_ref()
+        .is_some_and(|it| it.problem.is_some() && it.old_bytes > 0);
+    if has_old && !args.old && args.as_of.is_none() {
+        note(
+            "check the files: overwritten ones have their latest content, also after an attack. \
+             For the originals, restore into another bucket with --as-of TIME if the copy has \
+             history. Otherwise use --old, and see the folders that end in .before, or the day of \
+             the attack",
+        );
+    }
+    match kept {
+        Some(kept) if kept.held && kept.lacking == 0 => {
+            note("the copy is held, so it still has removed files")
+        }
         Some(kept) if kept.lacking > 0 => note(&escaped(&format!(
             "the copy is incomplete, and may have been then. {}",
             kept.problem.unwrap_or_default()

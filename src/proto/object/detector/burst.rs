@@ -155,10 +155,13 @@ impl Losses {
             it.is_removal && last_ms.is_some_and(|last| *last > it.ended_ms + PAUSE_MS)
         };
         let changes = self.0.ended.lives.iter().chain(omitted);
-        let changes = changes.filter(|it| !it.is_normal).map(|it| Step {
+        // An attack may begin with losses that look normal.
+        let written_ms = lost.iter().map(|it| it.born_ms).max().unwrap_or(0);
+        let changes = changes.filter(|it| !it.is_normal || it.ended_ms > written_ms + PAUSE_MS);
+        let changes = changes.map(|it| Step {
             time_ms: it.ended_ms,
             gain: it.weight() as i64 * if is_sorted(it) { -3 } else { 1 },
-            reach_ms: reach_ms(it),
+            reach_ms: if it.is_normal { PAUSE_MS } else { reach_ms(it) },
         });
         let writes = lost.iter().map(|it| Step {
             time_ms: it.born_ms,

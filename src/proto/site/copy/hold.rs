@@ -112,12 +112,14 @@ impl<R: Ring> Pass<'_, R> {
             true => self.normal().await?,
             false => Vec::new(),
         };
-        let (mut held, mut begun) = (None, None);
+        let (mut held, mut found) = (None, None);
         if let Some(past) = &mut self.past {
             let before = past.clone();
-            let census = difference.census.take().filter(|_| !self.was_held);
-            begun = census.and_then(|it| past.judge(it, &normal));
-            held = (self.was_held || begun.is_some()).then_some(count.max(past.held_files));
+            found = difference
+                .census
+                .take()
+                .and_then(|it| past.judge(it, &normal));
+            held = (self.was_held || found.is_some()).then_some(count.max(past.held_files));
             past.reported = held.map_or(0, |_| count.max(1));
             self.unstored += usize::from(*past != before);
         }
@@ -126,25 +128,25 @@ impl<R: Ring> Pass<'_, R> {
         let state =
             self.update_state(|it| it.held_cost = held.map(|_| it.held_cost.unwrap_or(cost)));
         if let Some(cost) = state.await?.held_cost {
-            self.continue_hold(cost, begun).await?;
+            self.continue_hold(cost, found.unwrap_or_default()).await?;
         }
         Ok(held)
     }
 
-    /// Counts the time of the hold. `begun` is set in the pass that begins it.
+    /// Counts the time of the hold. `patterns` are those that this pass has found.
     async fn continue_hold(
         &mut self,
         cost: u64,
-        begun: Option<Vec<Pattern>>,
+        patterns: Vec<Pattern>,
     ) -> Result<(), ObjectError> {
         let key = key_beside_state(&self.plan.target, "hold");
         let stored: Hold = read(self.objects, key.clone()).await?;
         let mut hold = stored.clone();
-        if begun.is_some() || hold.cost != cost || hold.folder.is_empty() {
+        if !self.was_held || hold.cost != cost || hold.folder.is_empty() {
             hold = Hold {
                 cost,
                 running_ms: 0,
-                patterns: begun.unwrap_or_default(),
+                patterns,
                 folder: self.new_folder().await? + ".before/",
             };
         }

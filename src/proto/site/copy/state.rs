@@ -140,10 +140,21 @@ impl<R: Ring> Pass<'_, R> {
             let is_outdated = status.whole_at.is_some_and(|at| {
                 stored_at.is_none_or(|stored| at.abs_diff(stored) > WHOLE_AT_LAG_MS_MAX)
             });
-            let is_stopped = |it: &CopyStatus| it.problem == Some(CopyProblem::OtherRing);
-            if self.has_written || is_outdated || is_stopped(status) != is_stopped(&state.status) {
+            let is_held =
+                |it: &&CopyProblem| state.held_cost.is_some() && matches!(it, CopyProblem::Held(_));
+            let lasting = match &status.problem {
+                stopped @ Some(CopyProblem::OtherRing) => stopped.clone(),
+                problem => problem
+                    .iter()
+                    .chain(&state.status.problem)
+                    .find(is_held)
+                    .cloned(),
+            };
+            let kinds =
+                [&lasting, &state.status.problem].map(|it| it.as_ref().map(std::mem::discriminant));
+            if self.has_written || is_outdated || kinds[0] != kinds[1] {
                 state.status = CopyStatus {
-                    problem: status.problem.clone().filter(|_| is_stopped(status)),
+                    problem: lasting,
                     // The stored time may come from a clock that was ahead.
                     whole_at: status.whole_at.or(stored_at),
                     ..*status
