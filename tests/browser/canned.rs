@@ -117,6 +117,7 @@ impl CannedState {
             "_get_notifications" => json!({"targets": [], "buckets": []}),
             "_get_history" => json!({"raised": false, "default_keep_s": null, "buckets": []}),
             "_get_failover" => json!({"on": true, "address": null, "source": "manual"}),
+            "_get_former_nodes" => json!({"nodes": []}),
             "_get_sites" => json!({"sites": []}),
             "_list_s3_keys" => json!({"keys": []}),
             "_get_machine" => self.machine.clone(),

@@ -198,6 +198,13 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         paste(&browser, root, "y");
         assert_restores(&browser, root);
         as_user(root, CORRUPT_AND_REPAIR);
+        // This test has overwritten every pack with the job's key, as malware would.
+        browser.run("location.hash = '#/files/computer/'");
+        click(&browser, "History");
+        click(&browser, "How long to keep…");
+        browser.wait_for_text("#form[open]", "Warn me");
+        browser.click("#form input[type=checkbox]");
+        browser.save_form();
         assert_restores(&browser, root);
     });
 }

@@ -261,7 +261,7 @@ fn read_only_data_directory_runs_diskless() {
         ] {
             assert!(text.contains(hint), "{hint:?} is not in {text}");
         }
-        assert!(status(&holder).contains("without a data partition"));
+        assert!(status(&holder).contains("has no working disk"));
         let metrics = diskless.client().get("/metrics").unwrap().body;
         assert!(metrics.contains("roundel_diskless 1\n") && metrics.contains("roundel_items 0\n"));
 

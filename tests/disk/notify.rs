@@ -64,7 +64,8 @@ fn killed_sender_is_reported_although_the_receiver_is_down_at_first() {
             notify(home, boards[1], &["list"]).contains("answers 503")
         });
         let text = inbox.expect("problem", "Küche (board) ");
-        assert!(text.contains(&format!("instead of {}. Check its power", boards.len())));
+        assert!(text.contains(&format!("instead of {}.", boards.len())));
+        assert!(text.contains("is offline. Check its power"));
         home.start(boards[0]);
         inbox.expect("resolved", "Küche (board) is back online.");
     });
@@ -83,7 +84,7 @@ fn dead_disk_is_reported() {
         home.stop(0, SIGKILL);
         card.remount();
         home.start(0);
-        inbox.expect("resolved", "back online");
+        inbox.expect("resolved", "The disk of board has failed");
     });
 }
 
@@ -93,7 +94,7 @@ fn only_board_reports_its_own_dead_disk() {
     in_rings(&[1], |home, card, inbox| {
         card.cut_power();
         home.cli(0, &["put", "k", "v"]);
-        inbox.expect("problem", "no data partition");
+        inbox.expect("problem", "no working disk");
     });
 }
 

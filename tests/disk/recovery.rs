@@ -120,7 +120,7 @@ fn dead_disk_is_named_everywhere_and_its_peer_keeps_the_data() {
         let status = home.wait_for_status(1, "The disk of board");
         println!("the peer named the disk after {:?}", since.elapsed());
         assert!(!status.contains(" yes"), "{status}");
-        home.wait_for_status(0, "no data partition");
+        home.wait_for_status(0, "no working disk");
         home.wait_for_status(0, "Replicated      no: this board has no storage");
         until_true("the peer takes puts", DEADLINE, || {
             home.cli(1, &["put", "k", "v"]).0 == Some(0)
@@ -149,7 +149,7 @@ fn idle_board_notices_that_its_disk_is_unmounted() {
             problems().contains("has failed")
         });
         println!("without a request, the peer named the disk after {took:?}");
-        home.wait_for_status(0, "no data partition");
+        home.wait_for_status(0, "no working disk");
         assert!(
             !card.data().exists(),
             "no new board appears on the mount point"
@@ -454,7 +454,7 @@ fn revoked_board_is_no_survivor() {
         let home = fill(Home::formed(3));
         let id = home.board(1).ready_field("id").unwrap();
         assert_eq!(home.cli(0, &["key", "revoke", &id]).0, Some(0));
-        home.wait_for_status(1, "may have been revoked");
+        home.wait_for_status(1, "was revoked");
         for path in ["/files/album/a", "/dav/album/a"] {
             assert_eq!(
                 home.board(1).client().get(path).unwrap().status,

@@ -26,7 +26,7 @@ fn failed_disk_is_reported_and_used_again() {
         "mkdir -p /run/udev/rules.d; echo '{rule}' >/run/udev/rules.d/0.rules; udevadm control -R"
     ));
     take_offline(&mut guest);
-    wait_problems(&guest, "no data partition");
+    wait_problems(&guest, "no working disk");
     let problems = wait_problems(&guest, "check its cable and power");
     assert!(!problems.contains("SD card"), "{problems}");
     wait_output(&mut guest, "cat /run/led", "fault");

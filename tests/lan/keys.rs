@@ -350,10 +350,13 @@ fn revoke_while_a_board_is_off() {
     let lab = Lab::in_memory(ROUNDEL, "missed", 3);
     (0..3).for_each(|board| give_key(&lab, board, 1));
     let mut nodes = ring::form(&lab, 0..3);
-    let thief = nodes.remove(2);
+    let mut thief = nodes.remove(2);
+    // A board that hears of its revocation rotates no key.
+    thief.kill();
     nodes[1].kill();
     let key = nodes[0].call("revoke_node", json!([thief.id])).unwrap()["kid"].take();
     nodes[0].kill();
+    let thief = Node::start(&lab, 2);
     for _ in 0..5 {
         thief.call("rotate_key", json!({})).unwrap();
     }

@@ -178,7 +178,7 @@ fn hold_mass_removal(home: &Home, aunt: &Home) {
 
     expect("problem", "has removed or replaced 3 files");
     start_pass("accept_removals");
-    expect("resolved", "has removed or replaced 3 files");
+    expect("resolved", "is held");
     aunt.wait_for_equal_copy(home, "photos");
     aunt.wait_for_copy("home", "photos", |copy| copy["held"] == false);
     assert_eq!(old_files(aunt, "home.photos.old"), photos[..3]);

@@ -79,7 +79,7 @@ impl Past {
         let losses = census.detector.finish(self.first_ms, normal);
         let files = Some(losses.at(census.now_ms)).filter(|it| *it > 0)?;
         let alarm_ms = losses.alarm(0, 1)?;
-        self.held_files = files;
+        self.held_files = self.held_files.max(files);
         Some(losses.patterns(alarm_ms + 1..=census.now_ms))
     }
 
