@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Health, HealthProblem, Risk};
+use roundel_base::call::{Health, HealthProblem, MemberView, Risk};
 use roundel_base::integrity::Finding;
 use roundel_base::text::counted;
 
@@ -170,7 +170,7 @@ pub(super) fn replaced(old: &str, new: &str) -> String {
 /// Returns "yes", "no" or "unknown": whether the other replicas have all of this board's data. The
 /// reason for any other answer than "yes" is that of the risk or, without one, a full or
 /// missing disk.
-pub(crate) fn replicated(health: &Health) -> &'static str {
+pub(crate) fn replicated(health: &Health, members: &[MemberView]) -> &'static str {
     let is_full = |problem: &HealthProblem| {
         matches!(
             problem,
@@ -180,10 +180,10 @@ pub(crate) fn replicated(health: &Health) -> &'static str {
             }
         )
     };
-    let has_outage = |it: &HealthProblem| matches!(it, HealthProblem::Absent { .. });
+    let has_outage = |it: &MemberView| !it.alive && it.standing.belongs();
     match health.risk {
         // A diskless board is safe to unplug, but knows nothing of the replicas.
-        None if health.store == "diskless" => match health.troubles.iter().any(has_outage) {
+        None if health.store == "diskless" => match members.iter().any(has_outage) {
             true => "no",
             false => "unknown",
         },

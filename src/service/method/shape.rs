@@ -445,7 +445,7 @@ impl<'a> StatsRow<'a> {
             handover_pending: health.handover_pending,
             under_replicated: health.under_replicated,
             filling: &health.filling,
-            replicated: health::replicated(health),
+            replicated: health::replicated(health, &overview.members),
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: health::unplug_reason(health.risk.as_ref()),
             unplug_caveat: health::unplug_caveat(overview),
