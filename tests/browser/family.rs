@@ -100,6 +100,17 @@ fn assert_restores(browser: &Browser, root: &Path) {
     );
 }
 
+/// The damage and its repair are large changes, whose warning comes at no fixed time.
+fn open_bucket_without_warnings(browser: &Browser) {
+    browser.run("location.hash = '#/files/computer/'");
+    click(browser, "History");
+    click(browser, "How long to keep…");
+    browser.wait_for_text("#form[open]", "Warn me");
+    browser.click("#form input[type=checkbox]");
+    browser.save_form();
+    click(browser, "Back to the current files");
+}
+
 fn set_up(browser: &Browser, root: &Path) {
     claim_at(browser, "10.77.0.1");
     for board in ["pi1", "pi2"] {
@@ -189,7 +200,7 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         assert_alarm(&browser, root, "shrunk");
         paste(&browser, root, "y");
 
-        browser.run("location.hash = '#/files/computer/'");
+        open_bucket_without_warnings(&browser);
         press(&browser, "Remove data/");
         answer(&browser, "belongs to a backup", "#sure-other");
         answer(&browser, "This removes", "#sure-go");
@@ -198,13 +209,6 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         paste(&browser, root, "y");
         assert_restores(&browser, root);
         as_user(root, CORRUPT_AND_REPAIR);
-        // This test has overwritten every pack with the job's key, as malware would.
-        browser.run("location.hash = '#/files/computer/'");
-        click(&browser, "History");
-        click(&browser, "How long to keep…");
-        browser.wait_for_text("#form[open]", "Warn me");
-        browser.click("#form input[type=checkbox]");
-        browser.save_form();
         assert_restores(&browser, root);
     });
 }
