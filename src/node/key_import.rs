@@ -1,7 +1,7 @@
 //! Installs an imported cluster key, which takes three files.
 //!
 //! A power cut can come between them, and a running board writes its own keyring again. So the key
-//! is first stored as [`PENDING`], and the board's next start repeats the installation.
+//! is first stored as `PENDING`, and the board's next start repeats the installation.
 
 use std::path::Path;
 use std::{fs, io};
