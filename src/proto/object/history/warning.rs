@@ -33,7 +33,7 @@ pub struct Changes {
 pub(super) struct Findings {
     /// The oldest write that the first pass with any file has found.
     pub(super) first_ms: Option<u64>,
-    /// From the oldest. One that the owner has answered stays for [`WINDOW_MS`].
+    /// From the oldest. One that the owner has answered stays for two weeks.
     pub(super) bursts: Vec<Burst>,
     /// By the hour's beginning, in milliseconds since 1970.
     pub(super) hours: BTreeMap<u64, Changes>,
