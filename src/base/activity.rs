@@ -1,4 +1,4 @@
-//! What a board does now, and the boards that its ring has excluded.
+//! The service state of a board, and the boards that its ring has excluded.
 //!
 //! The layers share these values, but they are not part of the stable interface.
 //! `proto/board/activity` computes them.
@@ -11,18 +11,18 @@ const COUNTER: &str = "activity";
 /// The counter of the known boards that are running, but are refused or have another cluster key.
 pub const COUNTER_BOARDS_EXCLUDED: &str = "boards_excluded";
 
-/// What a board does now.
+/// The service state of a board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
-    /// It serves keys and files.
+    /// The board serves keys and files.
     Serves,
-    /// It cannot serve all of them, or not as a part of the ring that it has found.
+    /// The board cannot serve all keys and files, or is not admitted to its ring.
     Waits(Wait),
     /// A member has proved that the ring has revoked it.
     Out,
 }
 
-/// What a board waits for.
+/// The condition for which a board waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
     /// Its store, or a ring to be in.
@@ -81,7 +81,7 @@ impl Activity {
 /// The reason why a board of this ring takes no part in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusion {
-    /// It has left or was removed.
+    /// The board has left or was removed.
     Removed,
     /// It is never admitted again.
     Revoked,
