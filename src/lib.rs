@@ -186,64 +186,6 @@
 //! - An idle ring whose membership does not change writes to disk only for its daily scrub, and
 //!   to count the hours while a trash ages.
 
-/// Exports the listed names of each layer. Its other public names serve only the layers above it.
-macro_rules! export {
-    ($($module:ident = $layer:ident { $($name:ident)* })*) => {$(
-        #[doc = concat!("The exported names of [`", stringify!($layer), "`].")]
-        pub mod $module {
-            pub use $layer::{$($name),*};
-        }
-    )*};
-}
+mod export;
 
-export! {
-    base = roundel_base {
-        access call cell code endpoint hint id item keys limit member merge mount object owner pace
-        pointer problem program rng site store strong sync table text time tree version
-    }
-    cli = roundel_cli {
-        Cli args bench call client command completions credential demo doctor export failure fleet
-        get import join key leave list lock log main man nodes out output pages picture progress put
-        relay remove ring rpc run script search shape shell span status target terminal tls top
-        update value watch zre
-    }
-    config = roundel_config {
-        Config ConfigError File LogConfig LogFormat OnTerminate Overrides Salvage SsdpConfig
-        Structure check default_name file salvage spoken valid
-    }
-    council = roundel_council {
-        Config Council Decision Ledger Member Motion Outcome Problem Progress ProofError RECORD Rows
-        Submission Transmit Verify Write quorum verify_proof
-    }
-    node = roundel_node { RunError key_file run warning }
-    proto = roundel_proto {
-        admission board clock consensus detector duty fingerprint gena keyring mdns object owner
-        placement program relay replication ring roster schedule session site ssdp zmtp zre
-    }
-    runtime = roundel_runtime {
-        alarm allocator certificate client counters datadir device discovery door driver executable
-        gena http httpmu identity interface keyring mdns memorydir opening owner privilege probe
-        program reception relay site store stream tls udp update worker zre
-    }
-    script = roundel_script {
-        Answered Asked BoxFuture Engine Fault Host HostCall HostReply Job JobResult Later Off Ran
-        Realm RunId frame line_bytes queue
-    }
-    security = roundel_security {
-        certificate cipher hex hkdf hmac identity key password rnd1 seal sigv4 spake2 token window
-    }
-    service = roundel_service {
-        Backend DescriptionSource DiscoverySource Environment Facts Failure Granting MemorySource
-        Publisher Service SubscribeFuture WrittenSource address call caller control delta device
-        duplex exchange http journal method owner program quota relay site stream update upnp web
-        zre
-    }
-    telemetry = roundel_telemetry {
-        count_http count_refused_connection count_request count_zmq count_zre_skipped head operation
-        render
-    }
-    wire = roundel_wire {
-        conditional control council decube description device etcd form frame gena httpu jsonrpc
-        mdns peer relay s3 scpd site soap ssdp update xml zmtp zre
-    }
-}
+pub use export::*;

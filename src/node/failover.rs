@@ -29,7 +29,7 @@ pub(super) struct Host {
 
 impl Host {
     /// Starts the upkeep. It holds the service, so it must be stopped before the store can close.
-    pub(super) fn start(&self, service: Service<Handle>, handle: &Handle) -> AbortHandle {
+    pub(super) fn start(&self, service: Service, handle: &Handle) -> AbortHandle {
         tokio::spawn(run(service, Box::new(self.clone()), handle.front())).abort_handle()
     }
 

@@ -47,7 +47,7 @@ impl Members {
     }
 
     /// Refreshes the addresses after [`REFRESH_DELAY`].
-    pub fn refresh(&self, handle: Handle, service: Service<Handle>) {
+    pub fn refresh(&self, handle: Handle, service: Service) {
         if self.refreshing.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -71,7 +71,7 @@ pub struct MdnsElection(Arc<AtomicBool>);
 impl MdnsElection {
     /// Applies the ring's election after [`REFRESH_DELAY`], unless this board waits to join another
     /// ring.
-    pub fn refresh(&self, handle: Handle, mdns: Mdns, service: Service<Handle>) {
+    pub fn refresh(&self, handle: Handle, mdns: Mdns, service: Service) {
         if self.0.swap(true, Ordering::Relaxed) {
             return;
         }

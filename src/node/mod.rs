@@ -71,10 +71,11 @@ use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
 use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
-use roundel_service::Service;
+use roundel_service::method::Table;
 use roundel_service::update::Installer;
 use roundel_service::upnp::device;
 use roundel_service::web::PRESENTATION_PATH;
+use roundel_service::{BoardHandle, Service};
 use roundel_wire::description::Description;
 
 pub use failure::RunError;
@@ -168,7 +169,7 @@ fn create_board(
 /// Serves every listener until the returned sender is dropped.
 fn serve_http(
     listeners: Vec<TcpListener>,
-    service: &Service<Handle>,
+    service: &Service,
     options: reception::Options,
     frames: &mpsc::Sender<FrameConnection>,
     udp: &Arc<Udp>,
@@ -201,7 +202,7 @@ struct Node {
     info: NodeInfo,
     clock: Clock,
     udp: Arc<Udp>,
-    service: Service<Handle>,
+    service: Service,
     discovery: DiscoverySlot,
     owner: Arc<Keeper>,
     reports: mpsc::UnboundedReceiver<Report>,
@@ -319,7 +320,11 @@ impl Node {
         let mut environment = environment::build(&config, &info, sources);
         let channels = part::Channels::new(&config);
         channels.connect(&mut environment);
-        let service = Service::new(handle.clone(), environment);
+        let service = Service::new(
+            BoardHandle::new(handle.clone()),
+            environment,
+            Table::standard(),
+        );
         let signer = Identity::from_pkcs8(&start.document);
         service.sign_deltas_with(Box::new(signer.expect("the same document was read before")));
         if !config.etcd {

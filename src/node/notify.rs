@@ -9,7 +9,6 @@ use tokio::task::spawn_blocking;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::sync::lock;
 use roundel_runtime::datadir::write_atomically;
-use roundel_runtime::driver::Handle;
 use roundel_script::BoxFuture;
 use roundel_service::notify::{self, LedgerStore};
 use roundel_service::{Backend, Service};
@@ -36,11 +35,11 @@ impl LedgerStore for LedgerFile {
 
 /// The source of UPnP's evented values: an overview with the problems that only the service knows.
 #[derive(Clone, Default)]
-pub(super) struct HealthSource(Arc<Mutex<Option<Service<Handle>>>>);
+pub(super) struct HealthSource(Arc<Mutex<Option<Service>>>);
 
 impl HealthSource {
     /// The service owns the publisher, so it must be unset before it can end.
-    pub(super) fn set(&self, service: Option<Service<Handle>>) {
+    pub(super) fn set(&self, service: Option<Service>) {
         *lock(&self.0) = service;
     }
 }

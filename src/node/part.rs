@@ -13,7 +13,7 @@ use roundel_proto::zre::Settings as Peer;
 use roundel_proto::zre::once::Roles;
 use roundel_runtime::driver::Handle;
 use roundel_runtime::{relay, site, zre};
-use roundel_service::{Environment, Service};
+use roundel_service::{BoardHandle, Environment, Service};
 use roundel_wire::zre::Uuid;
 
 /// The ZRE group that all boards join.
@@ -58,7 +58,7 @@ impl Channels {
 pub(super) struct Dependencies<'a> {
     pub(super) config: &'a Config,
     pub(super) info: &'a NodeInfo,
-    pub(super) service: &'a Service<Handle>,
+    pub(super) service: &'a Service,
     pub(super) handle: &'a Handle,
     /// The data directory.
     pub(super) directory: &'a Path,
@@ -78,7 +78,7 @@ impl Parts {
                 entrance: node.service.env().entrance.clone(),
             };
             let started = relay::start(
-                node.handle.clone(),
+                BoardHandle::new(node.handle.clone()),
                 node.handle.changes(),
                 settings,
                 channels,

@@ -25,7 +25,7 @@ use roundel_proto::detector::strategy::Strategy;
 use roundel_proto::detector::swim::Swim;
 use roundel_proto::ring::Pointers;
 use roundel_proto::ring::structure::{Chord, Row, Structure};
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 
 /// The method that returns the neighbour table.
 const STRUCTURE: &str = "structure";
@@ -76,7 +76,7 @@ pub(super) fn advisors() -> (Advisors, Inbox) {
 
 impl Inbox {
     /// Runs the scripts for incoming queries, until all senders are dropped.
-    pub(super) async fn serve<B: Backend>(mut self, service: Service<B>) {
+    pub(super) async fn serve(mut self, service: Service) {
         while let Some(query) = self.0.recv().await {
             match query {
                 Query::Structure(me, boards) => {

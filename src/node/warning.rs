@@ -12,7 +12,6 @@ use tokio::sync::Notify;
 
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
-use roundel_runtime::driver::Handle;
 use roundel_service::Service;
 
 /// The capacity of the queue. When it is full, the oldest line is dropped.
@@ -34,7 +33,7 @@ pub fn note(line: String) {
 }
 
 /// Raises an event for each queued warning, for as long as the board runs.
-pub(super) async fn raise_events(service: Service<Handle>, me: Id) {
+pub(super) async fn raise_events(service: Service, me: Id) {
     loop {
         let next = lock(&WAITING).pop_front();
         match next {

@@ -14,10 +14,10 @@ use tokio::time::{Instant, timeout_at};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
+use roundel_service::Failure;
 use roundel_service::delta::{FrameRequest, error_frame};
 use roundel_service::http::charge::Arrival;
 use roundel_service::quota::RequestMemory;
-use roundel_service::{Backend, Failure};
 use roundel_wire::decube::frame::{Frame, Header, Version};
 use roundel_wire::frame::HEADER_BYTES;
 use roundel_wire::jsonrpc::Code;
@@ -31,11 +31,11 @@ const TOO_SLOW: &str = "the frame is incomplete or arrived too slowly; connect a
 const READ_BYTES_MAX: usize = 16 * 1_024;
 
 /// Serves a peer until it disconnects or the board shuts down.
-pub(crate) async fn serve<B: Backend>(
+pub(crate) async fn serve(
     mut channel: Channel,
     (from, local): (SocketAddr, SocketAddr),
     slot: Arc<Slot>,
-    connections: Arc<Connections<B>>,
+    connections: Arc<Connections>,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let options = &connections.options;

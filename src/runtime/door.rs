@@ -32,8 +32,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use roundel_base::endpoint::SocketAddr;
+use roundel_service::Service;
 use roundel_service::exchange::Post;
-use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
 use roundel_wire::decube::frame::{is_foreign, is_version};
 use roundel_wire::zmtp;
@@ -75,9 +75,9 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpList
 /// Connections from other boards go to `frames`, and are closed if that channel does not take them.
 /// UDP replies to a third party ([`Post`]) go to `posts`, if given, because the driver owns the
 /// datagram socket. TCP replies are sent from here.
-pub async fn serve<B: Backend>(
+pub async fn serve(
     listener: TcpListener,
-    service: Service<B>,
+    service: Service,
     frames: mpsc::Sender<FrameConnection>,
     posts: Option<mpsc::Sender<Post>>,
     options: Options,
@@ -131,11 +131,11 @@ enum Admitted {
 }
 
 /// Serves one connection by the protocol that its first byte names.
-async fn serve_connection<B: Backend>(
+async fn serve_connection(
     stream: TcpStream,
     from: SocketAddr,
     admitted: Admitted,
-    connections: Arc<Connections<B>>,
+    connections: Arc<Connections>,
     frames: mpsc::Sender<FrameConnection>,
     posts: Option<mpsc::Sender<Post>>,
     shutdown: watch::Receiver<bool>,

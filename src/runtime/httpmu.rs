@@ -26,7 +26,7 @@ use super::interface::InterfaceAddress;
 use super::mdns::receive;
 use super::udp::Udp;
 use roundel_base::endpoint::{Name, SocketAddr};
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 
 /// The port of the group. It is fixed, because the client does not know the board's own port.
 const PORT: u16 = 38_400;
@@ -46,7 +46,7 @@ pub struct Httpmu(mpsc::UnboundedSender<Vec<InterfaceAddress>>);
 
 impl Httpmu {
     /// Starts serving multicast requests with `service`. `port` is the board's own port.
-    pub fn start<B: Backend>(service: Service<B>, udp: Arc<Udp>, port: u16) -> Httpmu {
+    pub fn start(service: Service, udp: Arc<Udp>, port: u16) -> Httpmu {
         let (addresses, inbox) = mpsc::unbounded_channel();
         let group = group(&service.env().cluster_name);
         tracing::info!(%group, port = PORT, "listening for multicast requests");
@@ -69,8 +69,8 @@ impl Httpmu {
     }
 }
 
-struct Worker<B> {
-    service: Service<B>,
+struct Worker {
+    service: Service,
     udp: Arc<Udp>,
     group: Ipv4Addr,
     port: u16,
@@ -82,7 +82,7 @@ struct Worker<B> {
     window: (Instant, u32),
 }
 
-impl<B: Backend> Worker<B> {
+impl Worker {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Vec<InterfaceAddress>>) {
         loop {
             tokio::select! {

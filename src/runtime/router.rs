@@ -17,7 +17,6 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use roundel_proto::zmtp::{Arrival, Connection};
-use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Request};
 use roundel_service::quota::{Overload, RequestMemory};
 use roundel_telemetry as telemetry;
@@ -33,7 +32,7 @@ use super::zre::{self, PeerMessage};
 const OTHER_SOCKET: &str = "this board accepts only REQ, DEALER and ROUTER sockets";
 
 /// Serves a client until it disconnects or the board shuts down.
-pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Arc<Connections<B>>) {
+pub(crate) async fn serve_connection(client: Client, connections: Arc<Connections>) {
     let Client {
         stream,
         deadline,

@@ -19,7 +19,7 @@ use crate::health::Health;
 use crate::method::Outcome;
 use crate::quota::Source;
 use crate::setting::Settings;
-use crate::{Backend, Environment, Failure, Service};
+use crate::{Environment, Failure, Service};
 
 /// Defines methods that each call the method of the same name on `self.$part()`.
 macro_rules! delegate {
@@ -45,14 +45,14 @@ pub(crate) use delegate;
 
 /// A handle on the board, its clock, its program and its events. It hides the state of the other
 /// features.
-pub(crate) struct Host<'a, B>(&'a Service<B>);
+pub(crate) struct Host<'a>(&'a Service);
 
-impl<'a, B: Backend> Host<'a, B> {
-    pub(crate) fn new(service: &'a Service<B>) -> Self {
+impl<'a> Host<'a> {
+    pub(crate) fn new(service: &'a Service) -> Self {
         Host(service)
     }
 
-    fn service(&self) -> &Service<B> {
+    fn service(&self) -> &Service {
         self.0
     }
 
@@ -63,10 +63,10 @@ impl<'a, B: Backend> Host<'a, B> {
     delegate! { pub(crate), service:
         fn env() -> &Environment;
         async fn overview() -> Result<Box<Overview>, CallError>;
-        fn objects() -> Objects<ServiceRing<B>>;
-        fn health() -> Health<'_, B>;
-        fn settings() -> Settings<'_, B>;
-        fn histories() -> Histories<'_, B>;
+        fn objects() -> Objects<ServiceRing>;
+        fn health() -> Health<'_>;
+        fn settings() -> Settings<'_>;
+        fn histories() -> Histories<'_>;
         fn is_bucket_marked(bucket: &BucketName) -> bool;
         async fn mark_bucket(bucket: &BucketName, is_public: bool, context: &CallContext)
             -> Result<(), Failure>;

@@ -51,6 +51,7 @@
 //! | [`zre`] | the interface to the ZRE peers |
 
 pub mod address;
+mod backend;
 pub mod call;
 mod cause;
 #[doc(hidden)]
@@ -101,6 +102,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 
+pub use backend::{Backend, BoardHandle};
 pub use failure::Failure;
 #[doc(hidden)]
 pub use file::keep_histories;
@@ -126,15 +128,6 @@ use method::Table;
 use program::device::DeviceClient;
 use roundel_proto::admission::Admission;
 use web::feed::Feed;
-
-/// The board behind a service. Implemented by the driver's handle and by tests.
-pub trait Backend: Clone + Send + Sync + 'static {
-    /// Executes a call on the board. Every call completes within the limits of `base/limit.rs`.
-    fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send;
-
-    /// Sleeps for `duration`. Used to time out waits for other boards.
-    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send;
-}
 
 /// Returns the board's UPnP description for the local address at which it was requested.
 pub type DescriptionSource = Arc<dyn Fn(SocketAddr) -> Bytes + Send + Sync>;
@@ -216,9 +209,8 @@ pub struct Environment {
 
 /// Handles client requests for one board.
 #[derive(Clone)]
-pub struct Service<B> {
-    /// Shared, because each request clones the service and a backend may hold many channels.
-    board: Arc<B>,
+pub struct Service {
+    board: BoardHandle,
     shared: Arc<Shared>,
     /// The ticket of the request that this clone serves; `None` for the board's own work.
     ticket: Option<Arc<quota::Ticket>>,
@@ -256,18 +248,13 @@ struct Shared {
     network_problem: std::sync::OnceLock<ProblemSource>,
 }
 
-impl<B: Backend> Service<B> {
-    /// Creates a service with the standard method table.
-    pub fn new(board: B, env: Environment) -> Self {
-        Service::with_table(board, env, Table::standard())
-    }
-
+impl Service {
     /// Creates a service with the given method table.
-    pub fn with_table(board: B, env: Environment, table: Table) -> Self {
+    pub fn new(board: BoardHandle, env: Environment, table: Table) -> Self {
         let vector = Vector::new(env.id, env.boot, BOARDS_MAX);
         let vector = env.has_vector_clock.then(|| Mutex::new(vector));
         Service {
-            board: Arc::new(board),
+            board,
             shared: Arc::new(Shared {
                 rng: Mutex::new(seeded(env.seed, 0)),
                 admission: Mutex::new(http::caller::admission(&env)),
@@ -356,19 +343,19 @@ impl<B: Backend> Service<B> {
         self.vector().map(|mut vector| vector.tick().clone())
     }
 
-    fn health(&self) -> health::Health<'_, B> {
+    fn health(&self) -> health::Health<'_> {
         health::Health::new(self, &self.shared.health)
     }
 
-    fn failover(&self) -> failover::Failover<'_, B> {
+    fn failover(&self) -> failover::Failover<'_> {
         failover::Failover::new(self)
     }
 
-    fn settings(&self) -> setting::Settings<'_, B> {
+    fn settings(&self) -> setting::Settings<'_> {
         setting::Settings(self)
     }
 
-    fn notifier(&self) -> notify::Notifier<'_, B> {
+    fn notifier(&self) -> notify::Notifier<'_> {
         notify::Notifier::new(host::Host::new(self), &self.shared.notify)
     }
 
@@ -391,16 +378,3 @@ async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()
     })
     .await
 }
-
-#[doc(hidden)]
-pub use {http::caller, upnp::control, upnp::device};
-
-impl<B: Backend> Service<B> {
-    roundel_base::renamed! {
-        facts => env(&Self) -> &Environment;
-        moment => jitter(&Self, max: Duration) -> Duration;
-    }
-}
-
-#[doc(hidden)]
-pub use self::{Environment as Facts, SubscribeFuture as Granting};

@@ -24,11 +24,11 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
+use super::Service;
 use super::exchange::{Answer, Fields, Request, Transport};
 use super::http::guard::check_json;
 use super::principal::{Refusal, is_confidential, is_local, refuse};
 use super::web::PRESENTATION_PATH;
-use super::{Backend, Service};
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
@@ -176,7 +176,7 @@ struct Change {
     new_password: String,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns whether the request belongs to a session of the owner.
     pub(super) fn is_owner(&self, request: &Request, fields: &Fields) -> bool {
         let is_live =

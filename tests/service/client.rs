@@ -59,7 +59,7 @@ pub fn request(line: &str, body: Bytes) -> Request {
 }
 
 /// Sends a request for a file or to etcd's gateway.
-pub async fn open(service: &Service<Board>, line: &str, body: Bytes) -> StreamAnswer {
+pub async fn open(service: &Service, line: &str, body: Bytes) -> StreamAnswer {
     let (head, length) = (request(line, Bytes::new()), Some(body.len() as u64));
     let body = Box::new(Body(Some(body).filter(|it| !it.is_empty())));
     let request = StreamRequest::new(head, Headers::default(), length, body, Arc::new(Loopback));

@@ -63,7 +63,7 @@ async fn greet(from: Board, to: &Destination, greeting: Greeting) -> Option<(Boa
 }
 
 /// Starts a board's tasks as its program gains sites and a council.
-pub async fn supervise(board: Board, service: Service<Board>) {
+pub async fn supervise(board: Board, service: Service) {
     service.reach_sites_with(Arc::new(board));
     let (mut program, mut tasks) = (service.env().program.clone(), BTreeMap::new());
     while program.changed().await.is_ok() {
@@ -82,7 +82,7 @@ pub async fn supervise(board: Board, service: Service<Board>) {
     }
 }
 
-async fn dial(board: Board, service: Service<Board>, pairing: Id) {
+async fn dial(board: Board, service: Service, pairing: Id) {
     loop {
         if let Some(to) = service.turn_to_dial(pairing).await
             && let Some((peer, Verdict::Accepted)) =
@@ -97,7 +97,7 @@ async fn dial(board: Board, service: Service<Board>, pairing: Id) {
     }
 }
 
-async fn run(service: &Service<Board>, peer: Board, pairing: Id, connection: Connection) {
+async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection) {
     let from = (peer.id(), [192, 0, 2, 1].into());
     let Ok(link) = service.open_site_link(pairing, from).await else {
         return;
@@ -120,7 +120,7 @@ async fn run(service: &Service<Board>, peer: Board, pairing: Id, connection: Con
 }
 
 /// Carries out the outputs and timeouts of a link until it ends.
-async fn drive(service: &Service<Board>, link: &Arc<SiteLink>, writer: UnboundedSender<Segment>) {
+async fn drive(service: &Service, link: &Arc<SiteLink>, writer: UnboundedSender<Segment>) {
     let (mut updates, mut tasks) = (link.updates(), Vec::new());
     while !link.is_closed() && link.with_machine(|it| it.handle_timeout(now())).is_ok() {
         while let Some(frame) = link.with_machine(|it| it.poll_transmit(now())) {

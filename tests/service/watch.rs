@@ -97,7 +97,7 @@ async fn watch(first: u64, seen: SharedProgress, pause_ms: usize) {
 }
 
 /// Reads one stream, until it reports an error.
-async fn read(service: &Service<Board>, mut next: u64, seen: &SharedProgress, pause_ms: usize) {
+async fn read(service: &Service, mut next: u64, seen: &SharedProgress, pause_ms: usize) {
     let body = json!({"create_request": {"key": KEY, "start_revision": next.to_string()}});
     let answer = open(service, "POST /v3/watch", body.to_string().into()).await;
     let AnswerBody::Pieces(mut lines) = answer.body else {

@@ -18,7 +18,8 @@ use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::time::Time;
 use roundel_security::hex;
 use roundel_service::http::caller::Keys;
-use roundel_service::{Backend, Service, notify};
+use roundel_service::method::Table;
+use roundel_service::{Backend, BoardHandle, Service, notify};
 use tokio::sync::{oneshot, watch};
 
 use crate::executor::{self, TaskHandle, now, sleep};
@@ -37,7 +38,7 @@ pub struct Board {
 
 /// The part of a running board that is outside its state machine.
 struct Process {
-    service: Service<Board>,
+    service: Service,
     program: watch::Sender<Arc<Program>>,
     calls: BTreeMap<CallId, oneshot::Sender<Result<Reply, CallError>>>,
     tasks: Vec<TaskHandle>,
@@ -217,7 +218,7 @@ impl Board {
     /// Starts a task in the board's process. The result is an error if the board stops first.
     pub fn spawn<T: 'static>(
         self,
-        task: impl AsyncFnOnce(Service<Board>) -> T + 'static,
+        task: impl AsyncFnOnce(Service) -> T + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, result) = oneshot::channel();
         with(|it| {
@@ -250,7 +251,7 @@ impl Board {
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
         (env.devices, env.installer) = (Arc::new(self), Arc::new(self));
         let process = Process {
-            service: Service::new(self, env),
+            service: Service::new(BoardHandle::new(self), env, Table::standard()),
             program,
             calls: BTreeMap::new(),
             tasks: Vec::new(),

@@ -18,7 +18,7 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 12] = [
+const LAYERS: [(&str, u32); 13] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
@@ -31,6 +31,7 @@ const LAYERS: [(&str, u32); 12] = [
     ("runtime", 40),
     ("node", 50),
     ("cli", 60),
+    ("export", 70),
 ];
 
 /// The prefix of the crate names of layers.

@@ -25,7 +25,7 @@ pub fn layout(sources: &[Source]) -> Vec<String> {
             findings.push(format!("{folder}: {count} loose files; at most {max}"));
         }
     }
-    let is_impl = |line: &str| line.starts_with("impl") && line.contains("> Service<");
+    let is_impl = |line: &str| line == "impl Service {";
     let count = sources
         .iter()
         .filter(|it| it.code.lines().any(is_impl))
@@ -40,7 +40,7 @@ pub fn layout(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn one_more_file_with_methods_of_the_service_is_found() {
-    let source = |_| Source::new("src/service/a/b.rs", "impl<B: Backend> Service<B> {}");
+    let source = |_| Source::new("src/service/a/b.rs", "impl Service {\n}");
     let sources = Vec::from_iter((0..=SERVICE_FILES_MAX).map(source));
     assert_eq!(
         (layout(&sources).len(), layout(&sources[1..]).len()),

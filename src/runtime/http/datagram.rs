@@ -15,12 +15,12 @@ use bytes::Bytes;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
+use roundel_service::Service;
 use roundel_service::exchange::{Answer, Fields, Post, Request, Transport, Work};
 use roundel_service::http::caller::Entry;
 use roundel_service::http::charge::Arrival;
 use roundel_service::quota::{RequestMemory, Source};
 use roundel_service::web::PRESENTATION_PATH;
-use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
 use roundel_wire::httpu::{self, Headers, HttpuError};
 
@@ -69,8 +69,8 @@ pub fn names_a_key(datagram: &[u8]) -> bool {
 ///
 /// `local` is the HTTP address of the receiving interface. A response that is too large for a
 /// datagram is replaced by a 413 with the URL to use over TCP.
-pub async fn handle_datagram<B: Backend>(
-    service: &Service<B>,
+pub async fn handle_datagram(
+    service: &Service,
     datagram: &Bytes,
     from: SocketAddr,
     local: SocketAddr,
@@ -86,8 +86,8 @@ pub async fn handle_datagram<B: Backend>(
 ///
 /// # Errors
 /// The output to send if the request is not executed.
-pub fn read_datagram<B: Backend>(
-    service: &Service<B>,
+pub fn read_datagram(
+    service: &Service,
     datagram: &Bytes,
     (from, local): (SocketAddr, SocketAddr),
     admitted: bool,
@@ -111,8 +111,8 @@ pub fn read_datagram<B: Backend>(
     admit_request(service, message, datagram.len(), (from, local), admitted)
 }
 
-fn admit_request<B: Backend>(
-    service: &Service<B>,
+fn admit_request(
+    service: &Service,
     message: httpu::Request,
     length: usize,
     (from, local): (SocketAddr, SocketAddr),
@@ -156,8 +156,8 @@ const MX: (u64, u64) = (5, 1);
 
 /// Parses a multicast datagram. Returns `None` unless it is a request that any reader may make.
 /// Also returns the delay for the response, which keeps the boards from all responding at once.
-pub fn read_question<B: Backend>(
-    service: &Service<B>,
+pub fn read_question(
+    service: &Service,
     datagram: &Bytes,
     (from, local): (SocketAddr, SocketAddr),
 ) -> Option<(DatagramRequest, Duration)> {
@@ -181,10 +181,7 @@ pub fn read_question<B: Backend>(
 }
 
 /// The second step of [`handle_datagram`]: executes the request.
-pub async fn answer_datagram<B: Backend>(
-    service: &Service<B>,
-    parsed: DatagramRequest,
-) -> Outgoing {
+pub async fn answer_datagram(service: &Service, parsed: DatagramRequest) -> Outgoing {
     let DatagramRequest {
         request,
         entry,
@@ -213,7 +210,7 @@ pub async fn answer_datagram<B: Backend>(
 
 /// Encodes a response within the size limit. Falls back to a 413, then to a status with a few words
 /// of advice, then to a bare status, then to nothing.
-fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseLimits) -> Outgoing {
+fn outgoing(service: &Service, answer: Answer, limits: &ResponseLimits) -> Outgoing {
     telemetry::count_http(true, answer.status);
     let (post, later) = (answer.post.clone().map(Box::new), answer.later.clone());
     if answer.silent_over_udp {

@@ -42,7 +42,6 @@ use crate::stream::prepare;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
-use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Post, Request};
 use roundel_service::http::proxy;
 use roundel_service::http::streamed::is_streamed;
@@ -74,8 +73,8 @@ static KEEP_ALIVE_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
 });
 
 /// Subscribes a web page to the feed, and starts the feed for the first subscriber.
-async fn open_feed<B: Backend>(
-    connections: &Connections<B>,
+async fn open_feed(
+    connections: &Connections,
     source: IpAddr,
     shutdown: &watch::Receiver<bool>,
 ) -> Option<Outbound> {
@@ -93,7 +92,7 @@ async fn open_feed<B: Backend>(
 }
 
 /// Serves one client. Its first byte shows whether it uses TLS.
-pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Arc<Connections<B>>) {
+pub(crate) async fn serve_connection(client: Client, connections: Arc<Connections>) {
     let Client {
         stream,
         first,
@@ -150,12 +149,12 @@ pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Ar
 }
 
 /// Performs the TLS handshake and waits for the head of the first request.
-async fn open_tls<B: Backend>(
+async fn open_tls(
     stream: TcpStream,
     deadline: Instant,
     from: SocketAddr,
     slot: &Slot,
-    connections: &Connections<B>,
+    connections: &Connections,
 ) -> Option<Channel> {
     let tls = connections.options.tls.as_ref()?;
     let too_slow = |_| tracing::debug!(%from, "TLS handshake timed out");
@@ -180,11 +179,11 @@ async fn open_tls<B: Backend>(
     Some(Channel::Tls(Box::new(opened.ok()?.ok()?)))
 }
 
-async fn serve_http<B: Backend>(
+async fn serve_http(
     channel: Channel,
     info: ConnectionInfo,
     slot: Arc<Slot>,
-    connections: Arc<Connections<B>>,
+    connections: Arc<Connections>,
     posts: Option<mpsc::Sender<Post>>,
     mut shutdown: watch::Receiver<bool>,
 ) {
@@ -264,11 +263,11 @@ fn http1_server(channel: &Channel, options: &Options) -> http1::Builder {
 }
 
 /// Handles one request for a file, a chunk, S3 or etcd's gateway.
-async fn exchange_streamed<B: Backend>(
+async fn exchange_streamed(
     request: hyper::Request<Incoming>,
     info: ConnectionInfo,
     (slot, mode): (&Arc<Slot>, &Arc<Mode>),
-    connections: &Connections<B>,
+    connections: &Connections,
     shutdown: &watch::Receiver<bool>,
 ) -> hyper::Response<Outbound> {
     let (head, body) = request.into_parts();
@@ -305,11 +304,11 @@ async fn exchange_streamed<B: Backend>(
 }
 
 /// Handles one request. Returns the response, and whether the request was read completely.
-async fn exchange<B: Backend>(
+async fn exchange(
     request: hyper::Request<Incoming>,
     info: ConnectionInfo,
     (slot, mode): (&Arc<Slot>, &Arc<Mode>),
-    connections: &Connections<B>,
+    connections: &Connections,
     posts: Option<&mpsc::Sender<Post>>,
 ) -> (Answer, bool) {
     let (head, incoming) = request.into_parts();
@@ -371,11 +370,7 @@ async fn exchange<B: Backend>(
 }
 
 /// Handles a request from a proxy. One without credentials ends with the trust in proxies.
-fn note_forwarded<B: Backend>(
-    connections: &Connections<B>,
-    mode: &Arc<Mode>,
-    request: &mut Request,
-) {
+fn note_forwarded(connections: &Connections, mode: &Arc<Mode>, request: &mut Request) {
     proxy::note_forwarded(&connections.service, request);
     if !proxy::is_forwarded(request.from.ip())
         && request

@@ -21,7 +21,6 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use roundel_base::limit;
-use roundel_service::Backend;
 use roundel_service::exchange::Request;
 use roundel_service::http::streamed::{is_s3, outlives_client};
 use roundel_service::stream::{
@@ -59,12 +58,12 @@ pub(super) struct ConnectionCarrier {
 }
 
 /// Handles one request. Returns the response, and whether the connection can take another request.
-pub(super) async fn exchange<B: Backend>(
+pub(super) async fn exchange(
     head: Request,
     fields: HeaderMap,
     body: Incoming,
     (slot, mode): (&Arc<Slot>, &Arc<Mode>),
-    connections: &Connections<B>,
+    connections: &Connections,
 ) -> (StreamAnswer, bool) {
     let options = &connections.options;
     let expects_continue = fields.contains_key(EXPECT);

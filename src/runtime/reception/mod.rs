@@ -23,10 +23,10 @@ pub use limiter::{ConnectionCounts, MemberSource, Slot};
 use limiter::ConnectionLimiter;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
+use roundel_service::Service;
 use roundel_service::exchange::{Answer, Post, Request};
 use roundel_service::http::charge::Arrival;
 use roundel_service::quota::{Class, RequestMemory, Source};
-use roundel_service::{Backend, Service};
 
 use super::offload::Offload;
 use super::tls::Terminator;
@@ -113,15 +113,15 @@ impl Pace {
 }
 
 /// State shared by all connections of a listener.
-pub(crate) struct Connections<B> {
-    pub(crate) service: Service<B>,
+pub(crate) struct Connections {
+    pub(crate) service: Service,
     pub(crate) options: Options,
     pub(crate) limiter: ConnectionLimiter,
     pub(crate) offload: Offload,
 }
 
-impl<B: Backend> Connections<B> {
-    pub(crate) fn new(service: Service<B>, options: Options) -> Self {
+impl Connections {
+    pub(crate) fn new(service: Service, options: Options) -> Self {
         Connections {
             service,
             limiter: ConnectionLimiter::new(&options),

@@ -30,7 +30,7 @@ use roundel_base::sync::lock;
 use roundel_proto::relay::{Message, Output, Relay};
 use roundel_service::http::caller::AccessPolicy;
 use roundel_service::relay::{Audit, Entry, EntryKind, Log, LogFuture, LogRequest, request};
-use roundel_service::{Backend, Failure};
+use roundel_service::{BoardHandle, Failure};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::relay::{plain, to_daemon};
 
@@ -155,8 +155,8 @@ impl Running {
     }
 }
 
-struct Task<B> {
-    board: B,
+struct Task {
+    board: BoardHandle,
     settings: Settings,
     relay: Relay,
     access: LogFile,
@@ -178,8 +178,8 @@ struct Task<B> {
 ///
 /// # Errors
 /// Fails if a port is in use.
-pub fn start<B: Backend>(
-    board: B,
+pub fn start(
+    board: BoardHandle,
     changes: watch::Receiver<()>,
     settings: Settings,
     channels: Channels,
@@ -225,7 +225,7 @@ pub fn start<B: Backend>(
     })
 }
 
-impl<B: Backend> Task<B> {
+impl Task {
     async fn run(
         mut self,
         mut channels: Channels,

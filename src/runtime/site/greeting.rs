@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use super::tls::{Secured, SiteTls};
 use crate::tls::EstablishedTls;
 use roundel_base::id::Id;
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 use roundel_wire::frame::{self, HEADER_BYTES};
 use roundel_wire::site::{GREETING_BYTES_MAX, Greeting, Message, Verdict};
 
@@ -39,8 +39,8 @@ pub(super) async fn greet(stream: &mut EstablishedTls, greeting: Greeting) -> io
 
 /// Performs the handshake and answers the greeting. Returns the connection and its pairing if a
 /// link follows.
-pub(super) async fn admit<B: Backend>(
-    service: &Service<B>,
+pub(super) async fn admit(
+    service: &Service,
     tls: &SiteTls,
     stream: TcpStream,
 ) -> io::Result<Option<(Secured, Id)>> {

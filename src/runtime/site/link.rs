@@ -18,8 +18,8 @@ use roundel_base::rate::Backoff;
 use roundel_base::time::Time;
 use roundel_proto::site::link::Event;
 use roundel_script::BoxFuture;
+use roundel_service::Service;
 use roundel_service::site::SiteLink;
-use roundel_service::{Backend, Service};
 use roundel_wire::site::{ANSWER, Greeting, PIECE_BYTES_MAX, Verdict};
 
 /// The pauses between attempts to link.
@@ -34,7 +34,7 @@ const HANDSHAKE_TIME_MIN: Duration = Duration::from_millis(250);
 const TASKS_MAX: usize = 128;
 
 /// Keeps a link to a site that has invited this ring, while it is this board's turn.
-pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connector>, pairing: Id) {
+pub(super) async fn keep(service: Service, connector: Arc<Connector>, pairing: Id) {
     let mut pauses = PAUSES;
     loop {
         let Some(to) = service.turn_to_dial(pairing).await else {
@@ -65,17 +65,17 @@ pub(super) async fn keep<B: Backend>(service: Service<B>, connector: Arc<Connect
 }
 
 /// Closes a link when its task ends or is aborted.
-struct Registration<'a, B: Backend>(&'a Service<B>, Arc<SiteLink>);
+struct Registration<'a>(&'a Service, Arc<SiteLink>);
 
-impl<B: Backend> Drop for Registration<'_, B> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.0.close_site_link(&self.1);
     }
 }
 
 /// Runs a link until it ends. Boxed, because a link to a server runs the links of visitors.
-pub(super) fn run<B: Backend>(
-    service: Service<B>,
+pub(super) fn run(
+    service: Service,
     connector: Arc<Connector>,
     secured: Secured,
     pairing: Id,
@@ -109,13 +109,13 @@ pub(super) fn run<B: Backend>(
     })
 }
 
-fn now<B: Backend>(service: &Service<B>) -> Time {
+fn now(service: &Service) -> Time {
     (service.env().entrance.now)().time
 }
 
 /// Writes one frame at a time, so that the machine chooses the most urgent one each time.
-async fn send<B: Backend>(
-    service: &Service<B>,
+async fn send(
+    service: &Service,
     link: &SiteLink,
     mut writer: WriteHalf<EstablishedTls>,
 ) -> io::Result<()> {
@@ -137,15 +137,15 @@ async fn send<B: Backend>(
 }
 
 /// The receiving side of a link, and the tasks that its events start.
-struct Driver<'a, B> {
-    service: &'a Service<B>,
+struct Driver<'a> {
+    service: &'a Service,
     connector: Arc<Connector>,
     link: &'a Arc<SiteLink>,
     tasks: JoinSet<()>,
     handshakes: Arc<Semaphore>,
 }
 
-impl<B: Backend> Driver<'_, B> {
+impl Driver<'_> {
     async fn receive(&mut self, mut reader: ReadHalf<EstablishedTls>) -> io::Result<()> {
         let (link, mut buffer) = (self.link, vec![0; PIECE_BYTES_MAX]);
         let mut updates = link.updates();

@@ -24,7 +24,7 @@ use crate::door;
 use crate::reception::HandshakeLimiter;
 use crate::tls::HANDSHAKE_BYTE;
 use roundel_base::id::Id;
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 use roundel_wire::site::{ANSWER, VISIT};
 
 /// Connections that have proved nothing yet.
@@ -47,7 +47,7 @@ enum Arrival {
 }
 
 /// Serves the site port until the task is aborted.
-pub(super) async fn run<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
+pub(super) async fn run(service: Service, connector: Arc<Connector>) {
     let (first, second) = bind(&service, connector.settings.listen).await;
     let (handshakes, server) = (
         Arc::new(HandshakeLimiter::default()),
@@ -93,10 +93,7 @@ pub(super) async fn run<B: Backend>(service: Service<B>, connector: Arc<Connecto
 }
 
 /// Opens the port, also for IPv6 if the address is unspecified. Retries until that works.
-async fn bind<B: Backend>(
-    service: &Service<B>,
-    at: SocketAddr,
-) -> (TcpListener, Option<TcpListener>) {
+async fn bind(service: &Service, at: SocketAddr) -> (TcpListener, Option<TcpListener>) {
     let listen = |at| TcpListener::from_std(door::listen(at, BACKLOG).inspect(limit_segments)?);
     loop {
         let bound = listen(at);
@@ -140,8 +137,8 @@ fn make_room(unproved: &mut VecDeque<(IpAddr, AbortHandle)>, source: IpAddr) {
     }
 }
 
-async fn identify<B: Backend>(
-    service: &Service<B>,
+async fn identify(
+    service: &Service,
     connector: &Connector,
     handshakes: &HandshakeLimiter,
     mut stream: TcpStream,

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::device::Router;
 use roundel_base::id::Id;
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 
 /// Short, because many routers let only its own board remove a mapping.
 const LEASE_S: u64 = 120;
@@ -30,7 +30,7 @@ struct Mapper {
 }
 
 /// Maps `port` to the site port `own_port`, until the task is aborted.
-pub(super) async fn run<B: Backend>(service: Service<B>, port: u16, own_port: u16) {
+pub(super) async fn run(service: Service, port: u16, own_port: u16) {
     let mut mapper = Mapper {
         port,
         own_port,
@@ -54,9 +54,9 @@ pub(super) async fn run<B: Backend>(service: Service<B>, port: u16, own_port: u1
 }
 
 impl Mapper {
-    async fn renew<B: Backend>(
+    async fn renew(
         &mut self,
-        service: &Service<B>,
+        service: &Service,
         ring: &str,
         online: &BTreeSet<Id>,
     ) -> Result<(), String> {

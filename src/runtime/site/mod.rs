@@ -30,7 +30,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use zeroize::Zeroizing;
 
 use dial::Connector;
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 
 /// The configuration of sites on this board.
 pub struct Settings {
@@ -52,14 +52,14 @@ enum Duty {
 }
 
 /// Starts the supervisor. Aborting it closes the port and all links.
-pub fn start<B: Backend>(service: Service<B>, settings: Settings) -> JoinHandle<()> {
+pub fn start(service: Service, settings: Settings) -> JoinHandle<()> {
     let connector = Arc::new(Connector::new(settings));
     service.reach_sites_with(connector.clone());
     tokio::spawn(supervise(service, connector))
 }
 
 /// Starts and stops tasks whenever the program changes.
-async fn supervise<B: Backend>(service: Service<B>, connector: Arc<Connector>) {
+async fn supervise(service: Service, connector: Arc<Connector>) {
     let mut program = service.env().program.clone();
     // Dropping a set aborts its task.
     let mut running: BTreeMap<Duty, JoinSet<()>> = BTreeMap::new();

@@ -17,7 +17,7 @@ use super::greeting::within;
 use roundel_base::id::Id;
 use roundel_base::pace::Pace;
 use roundel_base::sync::lock;
-use roundel_service::{Backend, Service};
+use roundel_service::Service;
 use roundel_wire::site::{PIECE_BYTES_MAX, VISIT_JOINED, VISIT_REFUSED};
 
 /// Streams of one served site, including those that wait for it to dial back.
@@ -44,9 +44,9 @@ struct Limits {
 
 impl Server {
     /// Serves a visitor until its stream ends.
-    pub(super) async fn visit<B: Backend>(
+    pub(super) async fn visit(
         self: Arc<Self>,
-        service: Service<B>,
+        service: Service,
         mut visitor: TcpStream,
         ticket: Id,
     ) {
@@ -100,8 +100,8 @@ impl Server {
 }
 
 /// Copies one direction at the served site's rate, for as long as the site is served.
-async fn carry<B: Backend>(
-    service: &Service<B>,
+async fn carry(
+    service: &Service,
     pairing: Id,
     limits: &Limits,
     mut from: ReadHalf<'_>,

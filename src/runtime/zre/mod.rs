@@ -33,7 +33,7 @@ use roundel_base::time::Time;
 use roundel_proto::zre::once::{Once, Roles};
 use roundel_proto::zre::{Event, Network, View};
 use roundel_service::zre::{Peer, Peers, ZreFuture, ZreReply, ZreRequest};
-use roundel_service::{Backend, Failure, Service};
+use roundel_service::{Failure, Service};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::zre::{SIGNATURE, Uuid};
 
@@ -144,8 +144,8 @@ enum NetworkKind {
 /// Identifies a connection: its network, its peer, and a number, because a peer may reconnect.
 type LinkKey = (NetworkKind, Uuid, u64);
 
-struct Task<B> {
-    service: Service<B>,
+struct Task {
+    service: Service,
     settings: Settings,
     networks: BTreeMap<NetworkKind, (Network, UdpSocket)>,
     once: Once,
@@ -183,11 +183,7 @@ impl Running {
 ///
 /// # Errors
 /// Fails if a beacon port cannot be bound.
-pub fn start<B: Backend>(
-    service: Service<B>,
-    settings: Settings,
-    channels: Channels,
-) -> io::Result<Running> {
+pub fn start(service: Service, settings: Settings, channels: Channels) -> io::Result<Running> {
     let mut networks = BTreeMap::new();
     let begin = |settings: &roundel_proto::zre::Settings, port| {
         let network = Network::new(settings.clone(), Time::ZERO);
@@ -229,7 +225,7 @@ pub fn start<B: Backend>(
     })
 }
 
-impl<B: Backend> Task<B> {
+impl Task {
     async fn run(
         mut self,
         mut channels: Channels,

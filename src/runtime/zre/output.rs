@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use tokio::time::Instant;
 
 use roundel_proto::zre::{Network, Output};
-use roundel_service::Backend;
 use roundel_wire::zre::Beacon;
 
 use super::beacon::broadcasts;
@@ -14,7 +13,7 @@ use super::link::Link;
 use super::{INVITE_PERIOD, NetworkKind, PORT_WIDE, Task};
 use crate::interface;
 
-impl<B: Backend> Task<B> {
+impl Task {
     pub(super) async fn drain_outputs(&mut self, kind: NetworkKind) {
         while let Some(output) = self.network(kind).and_then(Network::poll_output) {
             self.execute(kind, output).await;

@@ -3,14 +3,14 @@
 use super::{Channels, NetworkKind, Task, receive_any};
 use roundel_proto::zre::Network;
 use roundel_proto::zre::once::Once;
-use roundel_service::{Backend, Failure};
+use roundel_service::Failure;
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::zre::Uuid;
 
 const SUSPENDED: &str =
     "ZRE is suspended while the ring is private; `roundel key private off` resumes it";
 
-impl<B: Backend> Task<B> {
+impl Task {
     /// Closes all connections and discards all input until the ring is public again. Peers are then
     /// discovered as after a start.
     pub(super) async fn suspend(&mut self, channels: &mut Channels) {

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use roundel_base::limit;
 use roundel_proto::zre::Event;
 use roundel_proto::zre::once::Action;
-use roundel_service::Backend;
 use roundel_service::exchange::Request;
 use roundel_service::relay::Log;
 use roundel_wire::zre::Uuid;
@@ -57,7 +56,7 @@ impl PeerLog {
     }
 }
 
-impl<B: Backend> Task<B> {
+impl Task {
     pub(super) fn handle_event(
         &mut self,
         kind: NetworkKind,

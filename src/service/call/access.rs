@@ -2,9 +2,9 @@
 
 use roundel_base::access::{Caller, Refusal, Scope, granted, may};
 
+use crate::Service;
 use crate::method::Run;
 use crate::program::Callee;
-use crate::{Backend, Service};
 
 /// The reason why a caller may not make a call. Nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ fn replaced_key_hint(refusal: &Refusal) -> &'static str {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Checks that a caller may make a call that needs the given scope, on any key or file.
     pub(crate) fn authorize(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
         match caller {

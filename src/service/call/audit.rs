@@ -9,11 +9,11 @@ use std::net::IpAddr;
 use super::error::ErrorCode;
 use roundel_base::access::{Caller, Scope};
 
+use crate::Service;
 use crate::context::CallContext;
 use crate::method::Method;
 use crate::program::Callee;
 use crate::relay::{Audit, EntryKind, Log, LogFuture, LogRequest, PASS};
-use crate::{Backend, Service};
 
 /// A call in progress. It is also recorded if it is dropped because its client disconnects.
 struct PendingAudit<'a> {
@@ -28,7 +28,7 @@ struct AuditedCall {
     source: Option<IpAddr>,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a permitted call of `method`, and records how it ended if the method is audited.
     pub(crate) async fn run_audited<T, E, F>(
         &self,

@@ -13,12 +13,12 @@ use roundel_base::strong::request::Step;
 use super::etcd;
 
 use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ticket};
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// A service that charges all work to one ticket, and closes the ticket when this is dropped.
-pub(crate) struct Charged<B>(pub(crate) Service<B>);
+pub(crate) struct Charged(pub(crate) Service);
 
-impl<B> Drop for Charged<B> {
+impl Drop for Charged {
     fn drop(&mut self) {
         if let Some(ticket) = &self.0.ticket {
             ticket.close();
@@ -26,7 +26,7 @@ impl<B> Drop for Charged<B> {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the limits of this board.
     pub fn quota(&self) -> &Quota {
         &self.shared.quota
@@ -37,7 +37,7 @@ impl<B: Backend> Service<B> {
         source: Source,
         request: Option<RequestMemory>,
         connection: Option<Arc<dyn Connection>>,
-    ) -> Charged<B> {
+    ) -> Charged {
         let quota = self.shared.quota.clone();
         Charged(Service {
             board: self.board.clone(),
@@ -48,7 +48,7 @@ impl<B: Backend> Service<B> {
 
     /// Returns the service for a request of `bytes` bytes that another board forwarded. That board
     /// has charged its client; here the waits of all forwarded requests count against one source.
-    pub(crate) fn charged_as_forwarded(&self, bytes: usize) -> Charged<B> {
+    pub(crate) fn charged_as_forwarded(&self, bytes: usize) -> Charged {
         let source = Source {
             address: [0, 0, 0, 0].into(),
             class: Class::Unauthenticated,

@@ -40,11 +40,11 @@ pub use error::ExecuteError;
 use self::charge::payload_bytes;
 
 use self::method_name::method_name;
+use crate::Service;
 use crate::context::CallContext;
 use crate::method::Method;
 use crate::program::Callee;
 use crate::quota::{Connection, Source};
-use crate::{Backend, Service};
 
 /// The sender of a call, as its front end has authenticated it.
 #[derive(Clone)]
@@ -98,7 +98,7 @@ pub struct CallOptions {
     pub watches_one_key: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a client's call on this board, under the rules that apply to every front end.
     ///
     /// The call is authorised, counted and audited as the built-in method that makes it: a
@@ -203,7 +203,7 @@ impl<B: Backend> Service<B> {
         context: &CallContext,
     ) -> Result<Reply, ExecuteError> {
         if let Some(reach) = self.reach(context.caller) {
-            Box::pin(reach.check(&*self.board, method, &call)).await?;
+            Box::pin(reach.check(&self.board, method, &call)).await?;
         }
         if matches!(call, Call::Overview | Call::Forget { .. } | Call::Check(_))
             && !matches!(method.name, "get_cluster_state" | "get_network_state")

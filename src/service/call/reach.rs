@@ -10,7 +10,6 @@ use roundel_base::strong::etcd::{EtcdCall, EtcdResult, KeyRange, LeaseId, Op, Tx
 use roundel_base::strong::request::{Condition, Step};
 
 use super::{Denial, ExecuteError};
-use crate::Backend;
 use crate::method::Method;
 use crate::program::Reach;
 
@@ -33,7 +32,7 @@ impl Reach {
     /// Checks a call that `method` makes. A lease is within reach if all its keys are.
     pub(super) async fn check(
         &self,
-        board: &impl Backend,
+        board: &crate::BoardHandle,
         method: &Method,
         call: &Call,
     ) -> Result<(), ExecuteError> {
@@ -116,7 +115,7 @@ impl Reach {
     }
 }
 
-async fn leased_keys(board: &impl Backend, id: LeaseId) -> Result<Vec<Key>, ExecuteError> {
+async fn leased_keys(board: &crate::BoardHandle, id: LeaseId) -> Result<Vec<Key>, ExecuteError> {
     let call = StrongCall::Etcd(EtcdCall::TimeToLive { id, keys: true });
     if let Reply::Strong(StrongReply::Etcd(reply)) = board.call(Call::Strong(call)).await?
         && let Ok(EtcdResult::TimeToLive(status)) = reply.result

@@ -11,9 +11,9 @@ use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 
 use super::error::ExecuteError;
 use super::watches::Watch;
+use crate::Service;
 use crate::quota::{Connection, Overload};
 use crate::race;
-use crate::{Backend, Service};
 
 /// A client that closes its side of the connection within this time may only have finished sending,
 /// as `nc` does, and still reads the answer.
@@ -31,7 +31,7 @@ pub(crate) fn may_wait(call: &Call) -> bool {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(crate) async fn call_waiting(
         &self,
         call: Call,

@@ -23,9 +23,9 @@ use roundel_base::strong::request::Revision;
 use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 
+use crate::Service;
 use crate::quota::Overload;
 use crate::race;
-use crate::{Backend, Service};
 
 /// The timeout of each call of the shared watch. It outlives its last client by at most this.
 const SHARED_WAIT: Duration = Duration::from_secs(10);
@@ -111,7 +111,7 @@ impl Drop for Registration<'_> {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Waits for a change. Returns the board's reply, and the slot that its call has used.
     pub(super) async fn watch(
         &self,

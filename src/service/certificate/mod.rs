@@ -16,9 +16,9 @@ use roundel_base::sync::lock;
 use roundel_base::time::WallTime;
 use roundel_base::version::Version;
 
+use crate::Service;
 use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::setting::{Setting, Table};
-use crate::{Backend, Service};
 
 pub use chain::{Chain, ChainError};
 
@@ -73,7 +73,7 @@ impl Imported {
     }
 
     /// Adds the alert of a certificate that expires soon or has expired.
-    pub(crate) fn add_alerts(&self, service: &Service<impl Backend>, report: &mut Report) {
+    pub(crate) fn add_alerts(&self, service: &Service, report: &mut Report) {
         let Some(chain) = self.current() else { return };
         let key = "certificate".to_owned();
         let lifetime_ms = chain.lifetime_s.saturating_mul(1_000);
@@ -98,7 +98,7 @@ impl Imported {
 }
 
 /// Returns the time until a chain expires, or `None` if the board does not know the time.
-pub(crate) fn remaining_ms(service: &Service<impl Backend>, chain: &Chain) -> Option<u64> {
+pub(crate) fn remaining_ms(service: &Service, chain: &Chain) -> Option<u64> {
     let remaining = chain.expires_ms().saturating_sub(service.now().wall.0);
     (service.env().entrance.is_clock_set)().then_some(remaining)
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::CouncilDriver;
 use super::exchange::{Answer, Query, Request};
-use crate::{Backend, Failure};
+use crate::Failure;
 
 /// The time for which a client waits for its change.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ fn undecided(reason: &str, is_submitted: bool, absent: &[SiteName]) -> Failure {
     Failure::with(Code::Unavailable, &data)
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     async fn ask_driver(&self, query: Query) -> Result<Answer, Failure> {
         let (council, driver) = (self.membership()?.id, self.tables().driver);
         let driver = driver.unwrap_or(self.host.env().id);

@@ -19,7 +19,7 @@ use super::state::Tables;
 use super::store::Loaded;
 use crate::rpc::join_all;
 use crate::site::session::wait;
-use crate::{Backend, Failure, race};
+use crate::{Failure, race};
 
 /// Interval at which a board looks at the ring's state, without sending anything.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,15 +31,15 @@ const STABLE_TIME: Duration = Duration::from_secs(64);
 const RELOAD_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120));
 
 /// Clears this board's state when its task ends or is aborted.
-struct Cleanup<'a, B: Backend>(&'a CouncilDriver<'a, B>, fn(&mut Tables));
+struct Cleanup<'a>(&'a CouncilDriver<'a>, fn(&mut Tables));
 
-impl<B: Backend> Drop for Cleanup<'_, B> {
+impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         (self.1)(&mut self.0.tables());
     }
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Takes this board's part in a council, for as long as the ring is in it.
     pub(super) async fn run_council(&self, council: Id) {
         let _cleanup = Cleanup(self, |tables| *tables = Tables::default());

@@ -15,10 +15,10 @@ use roundel_wire::jsonrpc::Code;
 use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::page::{Page, Selection};
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, put_value, seconds, unexpected_reply};
 use crate::program::to_json;
-use crate::{Backend, Failure};
 
 /// Interval at which a watch reads again, in case a notice of the driving board was lost.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ fn selection(args: &Args<'_>) -> Result<Selection, Failure> {
     })
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Implements `put_entry` and `remove_entry`.
     pub(super) async fn write_entry(&self, args: &Args<'_>, is_put: bool) -> Outcome {
         let key = String::from(args.key_required("key")?);

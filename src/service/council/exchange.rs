@@ -19,7 +19,6 @@ use roundel_wire::council::{Octets, Proof, decode, encode};
 use super::CouncilDriver;
 use super::page::{Page, Selection};
 use super::state::{Driving, Links};
-use crate::Backend;
 use crate::site::SiteLink;
 
 /// The first byte of a request.
@@ -76,7 +75,7 @@ fn unavailable(reason: &str) -> Answer {
     Answer::Unavailable(reason.to_owned())
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Sends a request to a board, which may be this one.
     pub(super) async fn ask_board(&self, dest: Id, council: Id, request: Request) -> Answer {
         if dest == self.host.env().id {

@@ -14,18 +14,18 @@ use roundel_wire::jsonrpc::Code;
 use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::{Args, CouncilMethod, unexpected_reply};
 use crate::program::{flag, slot};
 use crate::site::definition::Membership;
 use crate::site::method::site_name;
-use crate::{Backend, Failure};
 
 /// The times that a site's hello is looked at, because a new council takes a moment to arrive.
 const HELLO_ATTEMPTS: u32 = 10;
 const HELLO_PAUSE: Duration = Duration::from_millis(300);
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     pub(super) async fn change_membership(
         &self,
         op: CouncilMethod,

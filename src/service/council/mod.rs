@@ -42,17 +42,17 @@ use crate::host::{Host, delegate};
 use crate::method::{Args, CouncilMethod, Outcome};
 use crate::program::to_json;
 use crate::site::{SiteLink, Sites};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// This board's part in the ring's council.
-pub(crate) struct CouncilDriver<'a, B> {
-    host: Host<'a, B>,
-    sites: Sites<'a, B>,
+pub(crate) struct CouncilDriver<'a> {
+    host: Host<'a>,
+    sites: Sites<'a>,
     state: &'a CouncilState,
 }
 
-impl<B: Backend> Service<B> {
-    pub(crate) fn council(&self) -> CouncilDriver<'_, B> {
+impl Service {
+    pub(crate) fn council(&self) -> CouncilDriver<'_> {
         let (host, sites, state) = (Host::new(self), self.sites(), &self.shared.council);
         CouncilDriver { host, sites, state }
     }
@@ -67,7 +67,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Runs a method of `method/council`. Boxed, so that the futures of other calls stay small.
     pub(crate) fn run_method<'a>(
         &'a self,

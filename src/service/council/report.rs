@@ -12,7 +12,6 @@ use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
 use super::state::Driving;
-use crate::Backend;
 use crate::method::{Outcome, unexpected_reply};
 use crate::program::to_json;
 use crate::site::definition::Definitions;
@@ -26,7 +25,7 @@ pub(super) struct Warning {
 
 const NEW_BOARDS: &str = "another member must run `roundel council admit SITE --as NAME`";
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Implements `get_council`.
     pub(super) async fn get_council(&self) -> Outcome {
         if self.council_id().is_none() {

@@ -11,10 +11,10 @@ use roundel_wire::council::{Action, Octets, SEAT_KEYS_MAX};
 use super::CouncilDriver;
 use super::driver::CHECK_INTERVAL;
 use super::exchange::{Answer, Request};
+use crate::Failure;
 use crate::context::CallContext;
 use crate::program::slot;
 use crate::site::definition::Membership;
-use crate::{Backend, Failure};
 
 /// The time for which the boards must stay the same before the seat follows them, because it may
 /// do so only a few times.
@@ -24,7 +24,7 @@ pub(super) fn board_ids(keys: &[Octets]) -> Vec<Id> {
     keys.iter().map(|key| Id::of(key)).collect()
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Returns the boards that should sign for the ring, by ascending id: those of `seat` that are
     /// still in the ring, and then online ones.
     async fn wanted_boards(&self, seat: &[Id]) -> Result<Vec<Id>, Failure> {

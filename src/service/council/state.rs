@@ -16,7 +16,7 @@ use roundel_council::{Council, Ledger};
 use super::CouncilDriver;
 use crate::site::definition::Membership;
 use crate::site::session::wait;
-use crate::{Backend, Failure, race};
+use crate::{Failure, race};
 
 /// Bytes of the frames that wait for another board, for one link or one board. Further ones are
 /// dropped; the council repeats them.
@@ -121,7 +121,7 @@ impl Driving {
     }
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Returns the id of the ring's council.
     pub(super) fn council_id(&self) -> Option<Id> {
         self.sites.definitions().councils.first().map(|it| it.id)

@@ -9,8 +9,8 @@ use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, S
 use roundel_council::{RECORD, Rows, Write};
 
 use super::CouncilDriver;
+use crate::Failure;
 use crate::method::unexpected_reply;
-use crate::{Backend, Failure};
 
 const PREFIX: &str = "sg";
 /// Bytes of one transaction. A block must fit into one, even if it removes all keys of a site:
@@ -33,7 +33,7 @@ fn key(text: &str) -> Result<Key, Failure> {
     Key::own(text).map_err(|error| CallError::Internal(error.to_string()).into())
 }
 
-impl<B: Backend> CouncilDriver<'_, B> {
+impl CouncilDriver<'_> {
     /// Reads the rows of a council, or those of all councils with their ids before their names.
     pub(super) async fn load_rows(&self, council: Option<Id>) -> Result<Loaded, Failure> {
         let prefix = council.map_or(PREFIX.to_owned(), |id| format!("{PREFIX}{id}"));

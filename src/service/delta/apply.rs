@@ -16,9 +16,9 @@ use roundel_wire::jsonrpc::{Code, Json};
 use super::error::parse_json;
 use crate::context::CallContext;
 use crate::method::{check_value_size, unexpected_reply};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Applies the body of an HTTP request, one delta or an array, unless any of them is bad.
     /// Returns the number of deltas that changed something.
     pub(crate) async fn apply_all(

@@ -18,7 +18,7 @@ use crate::exchange::{Fields, Request, Transport};
 use crate::http::charge::Arrival;
 use crate::principal::is_confidential;
 use crate::quota::{Class, Source, has_credentials};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// A frame from a foreign peer.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct FrameAnswer {
     pub is_authenticated: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Answers a frame within the limits of its source. No frame makes this panic.
     pub async fn handle_frame(&self, request: FrameRequest, arrival: Arrival) -> FrameAnswer {
         let (source, version) = (arrival.source, request.frame.version);

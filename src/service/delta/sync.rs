@@ -23,7 +23,7 @@ use roundel_wire::jsonrpc::Code;
 use crate::context::CallContext;
 use crate::method::unexpected_reply;
 use crate::quota::{Class, Source};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The time that another host must leave between two syncs, each of which reads a whole prefix.
 const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ pub(crate) struct DeltaPage {
     pub(crate) degraded: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Makes the service sign the deltas that it sends. Only the first call has an effect.
     pub fn sign_deltas_with(&self, signer: Box<dyn Signer + Sync>) {
         let _ = self.shared.syncs.signer.set(signer);

@@ -11,9 +11,8 @@ use roundel_wire::etcd::{
 use super::error::RpcError;
 use super::session::Session;
 use super::{request, response};
-use crate::Backend;
 
-impl<B: Backend> Session<B> {
+impl Session {
     /// Implements Range. A `serializable` read goes to the leader too.
     pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, RpcError> {
         match self.run_step(Request::RequestRange(request)).await? {

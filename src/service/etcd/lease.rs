@@ -11,9 +11,8 @@ use roundel_wire::etcd::{
 use super::error::RpcError;
 use super::response::key_bytes;
 use super::session::Session;
-use crate::Backend;
 
-impl<B: Backend> Session<B> {
+impl Session {
     /// Implements LeaseGrant.
     pub(crate) async fn lease_grant(
         &self,

@@ -14,16 +14,16 @@ use roundel_wire::etcd::{AuthenticateRequest, AuthenticateResponse, Code, Respon
 
 use super::error::RpcError;
 use super::response::{header, member_id, ring_header};
+use crate::Service;
 use crate::call::{CallOptions, Channel, Client, ExecuteError};
 use crate::exchange::Request;
 use crate::principal::is_local;
 use crate::quota::{Source, has_credentials};
-use crate::{Backend, Service};
 
 /// An authenticated client. The other modules add the calls as its methods.
 #[derive(Clone)]
-pub(crate) struct Session<B> {
-    pub(super) service: Service<B>,
+pub(crate) struct Session {
+    pub(super) service: Service,
     pub(super) client: Client,
     /// Kept so that a stream can end when its token does.
     token: Option<Arc<str>>,
@@ -33,14 +33,14 @@ pub(crate) struct Session<B> {
     pub(super) requires_leader: bool,
 }
 
-impl<B: Backend> Session<B> {
+impl Session {
     /// Identifies the sender of `head` by its token, with or without `Bearer`, or else by its
     /// address. The transport checks Host and Origin.
     ///
     /// # Errors
     /// Unauthenticated, if the token is not valid or came in clear text.
     pub(crate) fn open(
-        service: &Service<B>,
+        service: &Service,
         head: &Request,
         token: Option<&str>,
         requires_leader: bool,
@@ -69,11 +69,7 @@ impl<B: Backend> Session<B> {
         })
     }
 
-    fn token_caller(
-        service: &Service<B>,
-        token: &str,
-        channel: Channel,
-    ) -> Result<Caller, RpcError> {
+    fn token_caller(service: &Service, token: &str, channel: Channel) -> Result<Caller, RpcError> {
         let is_confidential = channel != Channel::ClearText;
         let caller = service.token_caller(&service.keys(), token, is_confidential);
         caller.map_err(|refusal| {

@@ -11,13 +11,13 @@ use roundel_wire::etcd::{
 use super::error::{NO_LEADER, RpcError};
 use super::response::{member_id, ring_header};
 use super::session::Session;
-use crate::{Backend, health};
+use crate::health;
 
 /// The release of etcd that a board reports. Clients choose their features by it, and Kubernetes
 /// trusts the progress notifications of watches from this one on.
 pub(crate) const ETCD_VERSION: &str = "3.5.13";
 
-impl<B: Backend> Session<B> {
+impl Session {
     /// Implements MemberList. Clients use the list as their endpoints, so it has every board,
     /// whether it votes or not.
     pub(crate) async fn member_list(

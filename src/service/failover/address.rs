@@ -21,7 +21,6 @@ use roundel_proto::ssdp::link::Prefix;
 
 use super::setting::{Automatic, Chosen, ring_host};
 use super::{BOARDS_MAX, Failover};
-use crate::Backend;
 use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::setting::Setting;
 
@@ -54,7 +53,7 @@ fn candidates(network: Prefix) -> Vec<Ipv4Addr> {
         .collect()
 }
 
-impl<B: Backend> Failover<'_, B> {
+impl Failover<'_> {
     /// Returns the IPv4 subnets that a card has got from a router. `None` if this is no card.
     pub(super) fn networks(&self) -> Option<Vec<Prefix>> {
         self.script_report()?;

@@ -13,13 +13,12 @@ use roundel_base::pair::{FailoverChange, PairState};
 
 use super::setting::{Automatic, Certificate, Chosen, LocalCertificate, NoFailover, ring_host};
 use super::{Failover, LOCAL_NAME};
-use crate::Backend;
 use crate::setting::Setting;
 
 /// The owner waits this often, and this long each time, for the mark to be stored.
 const POLLS: (u32, Duration) = (80, Duration::from_millis(50));
 
-impl<B: Backend> Failover<'_, B> {
+impl Failover<'_> {
     /// Gives the waiting board the mark, and returns once it serves.
     pub(crate) async fn carry_on(&self) -> Result<Reply, CallError> {
         self.service

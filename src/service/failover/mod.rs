@@ -33,8 +33,8 @@ use roundel_proto::ssdp::link::Prefix;
 pub use upkeep::run;
 
 use self::setting::{Certificate, LocalCertificate, ring_host};
+use crate::Service;
 use crate::setting::Setting;
-use crate::{Backend, Service};
 
 /// The ring's name in mDNS.
 const LOCAL_NAME: &str = "roundel.local";
@@ -186,13 +186,13 @@ fn is_same_host(sent: &str, known: &str) -> bool {
 }
 
 /// The failover of a service's ring.
-pub(crate) struct Failover<'a, B> {
-    service: &'a Service<B>,
+pub(crate) struct Failover<'a> {
+    service: &'a Service,
     state: &'a FailoverState,
 }
 
-impl<'a, B: Backend> Failover<'a, B> {
-    pub(crate) fn new(service: &'a Service<B>) -> Self {
+impl<'a> Failover<'a> {
+    pub(crate) fn new(service: &'a Service) -> Self {
         let state = service.failover_state();
         Failover { service, state }
     }

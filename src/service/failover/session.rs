@@ -17,7 +17,6 @@ use roundel_base::time::Time;
 use roundel_proto::owner::Token;
 
 use super::{Failover, LOCAL_NAME, SESSIONS, is_same_host};
-use crate::Backend;
 
 /// The other boards learn of a session's use this often.
 const SHARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -131,7 +130,7 @@ impl Sessions {
     }
 }
 
-impl<B: Backend> Failover<'_, B> {
+impl Failover<'_> {
     fn password(&self) -> Option<Id> {
         Some(Id::of(
             self.state.system.get()?.credential()?.phc.as_bytes(),

@@ -18,7 +18,7 @@ use roundel_security::identity::Identity;
 use super::setting::{Certificate, Holder, LocalCertificate, ring_host};
 use super::{BOARDS_MAX, Failover, LOCAL_NAME, OFF, System};
 use crate::setting::Setting;
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// The interval of the lines while the script has work.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -28,11 +28,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 const TAKEOVER_TIME: Duration = Duration::from_secs(1);
 
 /// Runs the upkeep. It has no timer while this board neither holds nor seeks an address.
-pub async fn run<B: Backend>(
-    service: Service<B>,
-    system: Box<dyn System>,
-    mut fronts: watch::Receiver<Front>,
-) {
+pub async fn run(service: Service, system: Box<dyn System>, mut fronts: watch::Receiver<Front>) {
     let failover = Failover::new(&service);
     let (state, mut keys) = (failover.state, service.env().entrance.keys.clone());
     let (system, mut program) = (
@@ -92,7 +88,7 @@ pub async fn run<B: Backend>(
     }
 }
 
-impl<B: Backend> Failover<'_, B> {
+impl Failover<'_> {
     /// Returns whether this board serves in place of one that would take the name and address back.
     fn has_taken_over(&self, overview: &Overview) -> bool {
         let (program, members) = (self.state.program(), overview.members.iter());

@@ -20,11 +20,11 @@ use roundel_security::hmac::{self, MacKey, Tag};
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::form;
 
+use crate::Service;
 use crate::call::Denial;
 use crate::principal::{TokenLifetime, is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;
 use crate::stream::StreamRequest;
-use crate::{Backend, Service};
 
 /// The expiry of a share link that does not expire.
 const NEVER: u64 = 0;
@@ -32,7 +32,7 @@ const NEVER: u64 = 0;
 /// A file, and the time of its write in milliseconds since 1970.
 type Written = (Object, u64);
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns whether anybody may read and list a bucket. It need not exist.
     pub(crate) fn is_bucket_public(&self, bucket: &BucketName) -> bool {
         self.keys().access == Access::Open || self.is_bucket_marked(bucket)

@@ -18,8 +18,8 @@ use super::FileError;
 use super::download::Download;
 use super::slot::Transfer;
 use super::zip::{self, Member};
+use crate::Service;
 use crate::stream::{BodyError, PieceFuture, Pieces, StreamRequest};
-use crate::{Backend, Service};
 
 /// The memory for the names of an archive. Only one at a time may exceed the first figure.
 const NAMES_BYTES_MAX: (usize, usize) = (1 << 20, 24 << 20);
@@ -29,26 +29,26 @@ const MEMBER_BYTES: usize = 96;
 const ENTRIES_AT_ONCE: usize = 100;
 
 /// The body of a response with an archive.
-pub(crate) struct Archive<B> {
-    service: Service<B>,
+pub(crate) struct Archive {
+    service: Service,
     transfer: Arc<Transfer>,
     large: Option<OwnedMutexGuard<()>>,
     bucket: BucketName,
     prefix: String,
     /// The keys that are left, without the prefix.
     keys: VecDeque<String>,
-    current: Option<(Member, Download<B>, crc32fast::Hasher)>,
+    current: Option<(Member, Download, crc32fast::Hasher)>,
     finished: VecDeque<Member>,
     /// The number of files, and the offset of the directory, once that has begun.
     directory: Option<(u64, u64)>,
     offset: u64,
 }
 
-impl<B: Backend> Archive<B> {
+impl Archive {
     /// Lists the files below `prefix`, or `only` those files and folders in it. Returns `None` if
     /// they are too many.
     pub(crate) async fn open(
-        service: &Service<B>,
+        service: &Service,
         request: &StreamRequest,
         bucket: BucketName,
         prefix: String,
@@ -163,7 +163,7 @@ impl<B: Backend> Archive<B> {
     }
 }
 
-impl<B: Backend> Pieces for Archive<B> {
+impl Pieces for Archive {
     fn next(&mut self) -> PieceFuture<'_> {
         Box::pin(async move {
             let piece = self.read().await?;

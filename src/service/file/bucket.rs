@@ -9,12 +9,12 @@ use roundel_proto::object::{ListRequest, ObjectError};
 use super::{Fallback, Total};
 use crate::context::CallContext;
 use crate::method::{Args, Method};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The pages that one `sum_objects` lists.
 const SUMMED_PAGES_MAX: usize = 5;
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn sum_objects(
         &self,
         args: &Args<'_>,

@@ -12,7 +12,7 @@ use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::sync::lock;
 use roundel_proto::object::ObjectError;
 
-use crate::{Backend, Service};
+use crate::Service;
 
 /// Files that are remembered. The oldest entry makes room for a new one.
 const DAMAGED_FILES_MAX: usize = 16;
@@ -21,7 +21,7 @@ const DAMAGED_FILES_MAX: usize = 16;
 #[derive(Default)]
 pub(super) struct Damaged(Mutex<VecDeque<(ObjectName, u64)>>);
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the buckets with a file that is known to be damaged, sorted by name.
     pub(crate) async fn damaged_buckets(&self) -> Vec<BucketName> {
         let (objects, damaged) = (self.objects(), &self.shared.files.damaged.0);

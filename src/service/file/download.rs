@@ -18,14 +18,14 @@ use super::error::FileError;
 use super::media_type::content_type;
 use super::slot::Transfer;
 use super::transfer::SMALL_BYTES_MAX;
+use crate::Service;
 use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces, StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 /// The content of a response that is being read from the ring.
-pub(super) struct Download<B> {
-    service: Service<B>,
+pub(super) struct Download {
+    service: Service,
     name: ObjectName,
-    reader: Reader<ServiceRing<B>>,
+    reader: Reader<ServiceRing>,
     /// The position in the object of the next byte to read.
     offset: u64,
     /// `None` for small content.
@@ -46,7 +46,7 @@ impl AsRef<[u8]> for HeldBlock {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Answers a GET or HEAD with 200, 206 or 304, the stored header fields and those that keep a
     /// browser from running the content. `part` selects bytes in place of the Range header.
     ///
@@ -136,9 +136,9 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> Download<B> {
+impl Download {
     pub(super) fn new(
-        service: &Service<B>,
+        service: &Service,
         name: &ObjectName,
         object: &Object,
         range: Range<u64>,
@@ -173,7 +173,7 @@ impl<B: Backend> Download<B> {
     }
 }
 
-impl<B: Backend> Pieces for Download<B> {
+impl Pieces for Download {
     fn next(&mut self) -> PieceFuture<'_> {
         Box::pin(async move {
             let bytes = match self.first.take() {

@@ -22,14 +22,14 @@ use super::checksum::Sums;
 use super::history::list_request;
 use crate::context::CallContext;
 use crate::method::{Args, FileMethod, Method, Outcome};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The default lifetime of a share link: a week, in seconds.
 const SHARE_S_DEFAULT: u64 = 7 * 86_400;
 /// The longest lifetime of a share link that expires: ten years, in seconds.
 const SHARE_S_MAX: u64 = 10 * 366 * 86_400;
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a method of `method/file`. Boxed, so that the futures of other calls stay small.
     pub(crate) fn run_file_method<'a>(
         &'a self,

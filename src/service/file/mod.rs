@@ -63,9 +63,9 @@ pub(crate) use survivor::Fallback;
 pub(crate) use total::{JOB_REPORT, Total};
 pub(crate) use upload::{UploadPlan, Uploaded, has_condition, stored_headers, write_condition};
 
+use crate::Service;
 use crate::context::CallContext;
 use crate::program::S3Key;
-use crate::{Backend, Service};
 
 /// The bucket of `/cas/chunks`. Other paths only read it, so that each name stays the hash of its
 /// content.
@@ -91,9 +91,9 @@ pub(crate) struct FileState {
 
 /// The board of a service, as the procedures on files see it.
 #[derive(Clone)]
-pub(crate) struct ServiceRing<B>(Service<B>, Fallback);
+pub(crate) struct ServiceRing(Service, Fallback);
 
-impl<B: Backend> Ring for ServiceRing<B> {
+impl Ring for ServiceRing {
     const HAS_CLAIMS: bool = true;
 
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send {
@@ -109,24 +109,24 @@ impl<B: Backend> Ring for ServiceRing<B> {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the procedures on files. They check no rights.
-    pub(crate) fn objects(&self) -> Objects<ServiceRing<B>> {
+    pub(crate) fn objects(&self) -> Objects<ServiceRing> {
         self.objects_with(Fallback::Nothing)
     }
 
     /// Like [`Service::objects`], for a method that writes.
-    fn objects_for(&self, context: &CallContext) -> Objects<ServiceRing<B>> {
+    fn objects_for(&self, context: &CallContext) -> Objects<ServiceRing> {
         self.objects()
             .by(self.file_author(context.caller, context.token.id))
     }
 
     /// Like [`Service::objects`], for a request that changes nothing.
-    pub(crate) fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing<B>> {
+    pub(crate) fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing> {
         Objects::new(ServiceRing(self.clone(), fallback))
     }
 
-    pub(crate) fn histories(&self) -> Histories<'_, B> {
+    pub(crate) fn histories(&self) -> Histories<'_> {
         Histories::new(self, &self.shared.files.history)
     }
 

@@ -14,7 +14,6 @@ use roundel_base::object::key;
 use roundel_base::pair::PairState;
 
 use super::ServiceRing;
-use crate::Backend;
 
 /// A call waits this often, and this long each time, for one board of two to take over.
 const DECISION_POLLS: (u32, Duration) = (100, Duration::from_millis(200));
@@ -49,7 +48,7 @@ fn is_short_of_boards(result: &Result<Reply, CallError>) -> bool {
     }
 }
 
-impl<B: Backend> ServiceRing<B> {
+impl ServiceRing {
     /// Executes a call of a procedure on files.
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
         let fallback = &self.1;

@@ -14,7 +14,7 @@ use super::error::FileError;
 use super::slot::{Client, Transfer};
 use crate::quota::{Class, Overload, Ticket};
 use crate::stream::StreamRequest;
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// Content of up to this many bytes needs no transfer slot, and is hashed in place.
 pub(super) const SMALL_BYTES_MAX: u64 = 64 * 1_024;
@@ -23,7 +23,7 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(30);
 /// The period in which a waiting request looks for a transfer that must make room.
 const PREEMPT_PERIOD: Duration = Duration::from_secs(3);
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Records whether the client has valid credentials, and waits for a work permit. A front end
     /// calls this once, before it asks the board for anything.
     ///

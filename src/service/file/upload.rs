@@ -12,8 +12,8 @@ use super::checksum::{Hasher, Sums};
 use super::error::FileError;
 use super::slot::Transfer;
 use super::transfer::SMALL_BYTES_MAX;
+use crate::Service;
 use crate::stream::{Headers, StreamRequest};
-use crate::{Backend, Service};
 
 /// What is known about content before it arrives.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +29,8 @@ pub(crate) struct UploadPlan<'a> {
 }
 
 /// Content that is being stored. Dropping it leaves nothing visible.
-pub(crate) struct Upload<B> {
-    writer: Writer<ServiceRing<B>>,
+pub(crate) struct Upload {
+    writer: Writer<ServiceRing>,
     hasher: Hasher,
     /// `None` for small content.
     transfer: Option<Transfer>,
@@ -47,7 +47,7 @@ pub(crate) struct Uploaded {
     pub(crate) sums: Sums,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Waits for a transfer slot if the content needs one, and checks that the ring has room. It
     /// does not read the request's body.
     ///
@@ -58,7 +58,7 @@ impl<B: Backend> Service<B> {
         &self,
         request: &StreamRequest,
         plan: UploadPlan<'_>,
-    ) -> Result<Upload<B>, FileError> {
+    ) -> Result<Upload, FileError> {
         if plan.length > Some(plan.bytes_max) {
             return Err(FileError::TooLarge(plan.bytes_max));
         }
@@ -106,7 +106,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> Upload<B> {
+impl Upload {
     /// Returns the number of blocks that the transfer may have in flight, for a reader that feeds
     /// this upload.
     pub(crate) fn window(&self) -> usize {

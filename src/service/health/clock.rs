@@ -6,7 +6,6 @@ use roundel_base::time::Time;
 
 use super::Health;
 use super::alert::{Alert, AlertKind, Subject};
-use crate::Backend;
 
 /// A router with an internet connection has provided the time this long after a power cut.
 const START_TIME_MAX: Duration = Duration::from_secs(180);
@@ -15,7 +14,7 @@ const TEXT: &str = "The boards do not know the time, because no time server has 
     time of day wait, overdue backups are not noticed, and history dates changes too early. \
     Check the router's internet connection.";
 
-impl<B: Backend> Health<'_, B> {
+impl Health<'_> {
     /// Records that an otherwise valid credential was refused, because its expiry is unknown.
     pub(crate) fn note_missing_time(&self) {
         self.state().has_missed_time = true;

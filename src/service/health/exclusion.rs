@@ -11,9 +11,8 @@ use super::Health;
 use super::alert::{Alert, AlertKind, Severity, Subject};
 use super::board::{own_name, prefix_of};
 use super::report::{Report, counter};
-use crate::Backend;
 
-impl<B: Backend> Health<'_, B> {
+impl Health<'_> {
     /// Fetches the excluded boards that are running.
     pub(super) async fn list_excluded(&self, overview: &Overview) {
         let (mut running, call) = (Vec::new(), Call::Check(CheckCall::Key(KeyCall::Excluded)));

@@ -54,7 +54,7 @@ pub(crate) use outage::reassurance;
 pub(crate) use report::{Report, VERDICTS, problems, room_mib, verdict};
 pub(crate) use text::{describe_problem, unplug_caveat, unplug_reason};
 
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// The reader of whatever is sent to all clients alike.
 pub(crate) const GUEST: Caller = Caller::Stranger { on_link: false };
@@ -86,13 +86,13 @@ pub(crate) struct HealthState {
 }
 
 /// The health of a service's ring.
-pub(crate) struct Health<'a, B> {
-    service: &'a Service<B>,
+pub(crate) struct Health<'a> {
+    service: &'a Service,
     state: &'a Mutex<HealthState>,
 }
 
-impl<'a, B: Backend> Health<'a, B> {
-    pub(crate) fn new(service: &'a Service<B>, state: &'a Mutex<HealthState>) -> Self {
+impl<'a> Health<'a> {
+    pub(crate) fn new(service: &'a Service, state: &'a Mutex<HealthState>) -> Self {
         Health { service, state }
     }
 

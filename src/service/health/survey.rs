@@ -15,7 +15,7 @@ use roundel_base::id::Id;
 use roundel_security::hex;
 
 use super::Health;
-use crate::{Backend, race};
+use crate::race;
 
 /// The first byte of a relayed request of this module. The second is 1 if room is ample.
 const MARK: u8 = 2;
@@ -41,7 +41,7 @@ struct Observations {
     has_unused_disk: bool,
 }
 
-impl<B: Backend> Health<'_, B> {
+impl Health<'_> {
     /// Records that an upload was refused for lack of room. It may just be too large.
     pub(crate) async fn note_refused_upload(&self) {
         if let Ok(overview) = self.service.overview().await {

@@ -9,7 +9,6 @@ use super::Health;
 use super::alert::{Alert, AlertKind, Subject};
 use super::board::{own_name, prefix_of};
 use super::report::{Report, counter};
-use crate::Backend;
 
 /// The number of boards that the alert lists; the rest are only counted.
 const NAMED_MAX: usize = 4;
@@ -23,7 +22,7 @@ const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::StrongKeys,
 ];
 
-impl<B: Backend> Health<'_, B> {
+impl Health<'_> {
     /// Fetches the boards that wait for this ring.
     pub(super) async fn list_waiting(&self, overview: &Overview) {
         let mut boards = Vec::new();

@@ -19,7 +19,7 @@ use super::path::RPC;
 use crate::exchange::{Answer, Post, Request, Transport, Work};
 use crate::principal::Principal;
 use crate::quota::{Class, Overload, Source};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The URL to which a response is posted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Callback {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Accepts a request whose response is to be posted to `location`.
     ///
     /// # Errors

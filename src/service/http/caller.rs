@@ -31,7 +31,7 @@ use super::path::{answer_notation, checks_reach, takes_documents};
 use crate::call::Denial;
 use crate::exchange::{Answer, Fields, Request, Seal, Transport};
 use crate::principal::{Principal, Refusal, TokenLifetime, is_confidential, is_local, refuse};
-use crate::{Backend, Environment, Failure, Service};
+use crate::{Environment, Failure, Service};
 
 /// The reason given for any invalid RND1 credentials, whatever is wrong with them.
 const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid for this board; get a \
@@ -122,7 +122,7 @@ pub(crate) fn admission(env: &Environment) -> Admission {
     Admission::new(*env.id.as_bytes(), env.boot, &secret)
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Authenticates the sender. This is the first step of [`Service::handle`], taken once per
     /// request.
     pub fn enter(&self, request: &Request) -> Entry {
@@ -416,12 +416,6 @@ impl<B: Backend> Service<B> {
             needs_tls: self.is_locked_for(request, Caller::Member),
         };
         to_raw_value(&challenge).expect("a challenge can be written as JSON")
-    }
-}
-
-impl<B: Backend> Service<B> {
-    roundel_base::renamed! {
-        turn_away => precheck_credentials(&Self, fields: &Fields) -> Option<Answer>;
     }
 }
 

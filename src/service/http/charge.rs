@@ -11,8 +11,8 @@ use crate::web::is_asset;
 
 use crate::quota::{Connection, Overload, RequestMemory, Source, has_credentials};
 
+use crate::Service;
 use crate::principal::is_local;
-use crate::{Backend, Service};
 
 /// A document up to this size is not charged, so that the page loads while other clients hold all
 /// memory for responses.
@@ -50,7 +50,7 @@ impl Source {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// As [`Service::attend`], within the limits of the request's source.
     pub async fn attend_charged(
         &self,

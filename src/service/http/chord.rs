@@ -26,7 +26,7 @@ use crate::address::Address;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Post, Request, Transport};
 use crate::method::{Outcome, PARSED_PARAMS_MAX};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The method that requests a challenge, as a GET of `/rnd1` does.
 const CHALLENGE_METHOD: &str = "rnd1";
@@ -60,7 +60,7 @@ struct ErrorData<'a> {
     data: Option<&'a RawValue>,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a ring message.
     pub(super) async fn handle_ring_message(&self, request: &Request, caller: Caller) -> Answer {
         let message = match parse_message(&request.body) {

@@ -9,10 +9,10 @@ use roundel_proto::object::{Attributes, ObjectError};
 use roundel_security::hex;
 
 use super::file::{METHODS, Rejection, written};
+use crate::Service;
 use crate::file::{CHUNK_BUCKET, FileError, UploadPlan, Uploaded};
 use crate::quota::has_credentials;
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 /// Bytes of a chunk.
 const CHUNK_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
@@ -21,7 +21,7 @@ const INDEX_FIELD: &str = "x-chunk-index";
 const SIZE_FIELD: &str = "x-chunk-size";
 const HASH_FIELD: &str = "x-chunk-hash";
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for `hash`, the part of the path after `/cas/chunks/`.
     pub(super) async fn handle_chunk(
         &self,

@@ -7,9 +7,9 @@ use super::kv::{as_data, page_request};
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, Refusal, refuse};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for `/crdt/delta`.
     pub(super) async fn handle_deltas(
         &self,

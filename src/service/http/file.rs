@@ -23,7 +23,7 @@ use crate::file::{Archive, Fallback, FileError, UploadPlan, Uploaded};
 use crate::file::{compared_ms, has_condition, parse_version, stored_headers, write_condition};
 use crate::quota::has_credentials;
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The methods of files and chunks.
 pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
@@ -125,7 +125,7 @@ impl Target {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for `path`, the part of the path after `/files/`.
     pub(super) async fn handle_file(
         &self,

@@ -14,11 +14,11 @@ use roundel_wire::mdns::LABEL_BYTES_MAX;
 use super::notation::Notation;
 use crate::exchange::{Fields, Request};
 use crate::principal::{Refusal, is_forwarded, refuse};
-use crate::{Backend, Environment, Service};
+use crate::{Environment, Service};
 
 /// Checks target, Host and Origin. Returns the header fields.
 pub(crate) fn check_head<'r>(
-    service: &Service<impl Backend>,
+    service: &Service,
     request: &'r Request,
 ) -> Result<&'r Fields, Refusal> {
     check_head_for(request, &|host| {
@@ -27,7 +27,7 @@ pub(crate) fn check_head<'r>(
 }
 
 /// Returns whether `host` is the ring's address, or a name of the imported certificate.
-fn is_certified(service: &Service<impl Backend>, host: &str) -> bool {
+fn is_certified(service: &Service, host: &str) -> bool {
     let (imported, host) = (service.imported_certificate(), without_port(host));
     imported.for_host(host).is_some() || service.failover_state().is_ring_address(host)
 }
@@ -35,7 +35,7 @@ fn is_certified(service: &Service<impl Backend>, host: &str) -> bool {
 /// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket,
 /// and the reason to refuse a foreign Host or Origin, which applies only without a secret key.
 pub(super) fn check_s3_head(
-    service: &Service<impl Backend>,
+    service: &Service,
     request: &Request,
 ) -> Result<(Option<BucketName>, Option<String>), Refusal> {
     let is_own = |host: &str| is_own_host(service.env(), request.local.ip(), host);

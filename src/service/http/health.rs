@@ -8,9 +8,9 @@ use serde::Serialize;
 use roundel_base::activity::Activity;
 use roundel_base::call::NodeState;
 
+use crate::Service;
 use crate::exchange::Answer;
 use crate::health::{GUEST, Report};
-use crate::{Backend, Service};
 
 #[derive(Serialize)]
 struct Health<'a> {
@@ -24,7 +24,7 @@ struct Health<'a> {
     boards: usize,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Responds with 200 when the board is in a ring and its store is usable, and 503 until then.
     pub(super) async fn handle_health(&self) -> Answer {
         let report = self.health().try_report(GUEST).await;

@@ -23,12 +23,12 @@ use crate::method::{
     check_value_size, mutate, page_result, replacement, type_name, unexpected_reply,
 };
 use crate::principal::{Principal, Refusal};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The parameters of a query, each of which the request may use.
 struct Query(Vec<(String, String)>);
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for `encoded_key`, the part of the path after `/kv/`.
     pub(super) async fn handle_kv(
         &self,

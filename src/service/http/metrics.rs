@@ -7,9 +7,9 @@ use std::fmt::Write;
 
 use roundel_telemetry as telemetry;
 
+use crate::Service;
 use crate::exchange::Answer;
 use crate::health::{GUEST, Report};
-use crate::{Backend, Service};
 
 /// Gauges of the board's state, exported as `roundel_NAME`.
 const GAUGES: &[(&str, &str)] = &[
@@ -252,7 +252,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
 ];
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Renders the process's counters, and the board's metrics if it responds in time.
     pub(super) async fn handle_metrics(&self) -> Answer {
         let mut page = telemetry::render();

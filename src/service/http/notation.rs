@@ -13,7 +13,7 @@ use roundel_wire::jsonrpc::{Code, Fault, Json, Response, bson, digest_member};
 
 use crate::exchange::{Answer, Fields};
 use crate::principal::{Refusal, refuse};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The content type of BSON.
 const BSON: &str = "application/bson";
@@ -109,7 +109,7 @@ impl Fields {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Converts a response to `notation`, if it is a JSON document.
     pub(super) fn encode_answer(&self, answer: Answer, notation: Notation) -> Answer {
         if notation == Notation::Json || answer.content_type != JSON[0] {

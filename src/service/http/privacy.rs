@@ -15,7 +15,7 @@ use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
 use crate::upnp::media::MEDIA;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 pub(super) const FEED: &str = "/presentation/events";
 
@@ -23,7 +23,7 @@ pub(super) const FEED: &str = "/presentation/events";
 const UPNP_REFUSED: &str = "this ring is private, so UPnP clients on other machines cannot use it; \
     its owner can change that under Access on the web page";
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Checks a request against the rules of a private ring.
     ///
     /// # Errors

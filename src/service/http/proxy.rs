@@ -5,12 +5,12 @@
 
 use roundel_base::access::Caller;
 
+use crate::Service;
 use crate::exchange::Request;
 pub(super) use crate::principal::NEEDS_CREDENTIALS;
 use crate::principal::behind_proxy;
 pub use crate::principal::{is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;
-use crate::{Backend, Service};
 
 /// Returns whether a request came through a proxy, and has no credentials.
 pub(super) fn is_outsider(request: &Request, caller: Caller) -> bool {
@@ -18,13 +18,13 @@ pub(super) fn is_outsider(request: &Request, caller: Caller) -> bool {
 }
 
 /// Replaces the address of a request that has such a field, unless the owner trusts proxies.
-pub fn note_forwarded<B: Backend>(service: &Service<B>, request: &mut Request) {
+pub fn note_forwarded(service: &Service, request: &mut Request) {
     if !is_trusted(service) {
         request.from.set_ip(behind_proxy(request));
     }
 }
 
 /// Returns whether the owner trusts proxies.
-pub fn is_trusted<B: Backend>(service: &Service<B>) -> bool {
+pub fn is_trusted(service: &Service) -> bool {
     service.settings().has::<ProxyTrust>("")
 }

@@ -8,10 +8,10 @@ use roundel_base::time::WallTime;
 use roundel_security::token::Token;
 
 use super::privacy::FEED;
+use crate::Service;
 use crate::exchange::Request;
 use crate::principal::is_forwarded;
 use crate::stream::{BodyError, GRANT_PERIOD, Grant, PieceFuture, Pieces};
-use crate::{Backend, Service};
 
 pub(super) const REVOKED: &str =
     "the credentials were revoked while this request was running; ask the owner for new ones";
@@ -33,11 +33,7 @@ impl Pieces for Revocable {
 }
 
 /// Returns the check of a caller's token or session.
-pub(super) fn grant_of<B: Backend>(
-    service: &Service<B>,
-    request: &Request,
-    caller: Caller,
-) -> Option<Grant> {
+pub(super) fn grant_of(service: &Service, request: &Request, caller: Caller) -> Option<Grant> {
     let (service, fields) = (service.clone(), request.fields.as_ref().ok()?);
     if caller == Caller::Owner {
         let (request, fields) = (request.clone(), fields.clone());
@@ -65,11 +61,7 @@ pub(super) fn grant_of<B: Backend>(
 }
 
 /// Returns once the credentials of a request that waits are no longer valid.
-pub(super) async fn until_revoked<B: Backend>(
-    service: &Service<B>,
-    request: &Request,
-    caller: Caller,
-) {
+pub(super) async fn until_revoked(service: &Service, request: &Request, caller: Caller) {
     let then = service.keys();
     loop {
         service.sleep(GRANT_PERIOD).await;
@@ -89,7 +81,7 @@ pub(super) async fn until_revoked<B: Backend>(
 }
 
 /// Returns the grant of a request for the page's event stream, if that needs credentials.
-pub fn feed_grant<B: Backend>(service: &Service<B>, request: &Request) -> Option<Grant> {
+pub fn feed_grant(service: &Service, request: &Request) -> Option<Grant> {
     if !request.target.starts_with(FEED)
         || !(service.is_private() || is_forwarded(request.from.ip()))
     {

@@ -18,7 +18,7 @@ use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
 use crate::upnp::media::MEDIA;
-use crate::{Backend, Failure, Service, race};
+use crate::{Failure, Service, race};
 
 /// The port that browsers use when a URL names none.
 const HTTP_PORT_DEFAULT: u16 = 80;
@@ -27,7 +27,7 @@ const UNKNOWN_PATH: &str = "nothing is served at this path; try /presentation, /
 /// The authentication schemes offered to a refused caller (RFC 9110 §11.6.1).
 const CHALLENGE_FIELD: (&str, &str) = ("WWW-Authenticate", "RND1, Bearer");
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles an HTTP request.
     ///
     /// The caller must apply the response's delay and send its post. No request makes this panic.

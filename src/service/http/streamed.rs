@@ -15,7 +15,7 @@ use crate::exchange::Request;
 use crate::file::FileError;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
-use crate::{Backend, Service, s3};
+use crate::{Service, s3};
 
 const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not accepted for \
     files; create a token with `roundel key token` and send it over https://, or use \
@@ -44,7 +44,7 @@ pub fn is_s3(authorization: Option<&str>, target: &str) -> bool {
     s3::is_s3(authorization, target)
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
     pub async fn handle_stream(&self, mut request: StreamRequest) -> StreamAnswer {
         super::login_probe::classify(&mut request);

@@ -20,12 +20,12 @@ use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::method::{count, mutate};
 use crate::principal::{Refusal, is_local, refuse};
 use crate::program::{HookTarget, params_of};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The maximum size of a request's body and target together.
 const REQUEST_BYTES_MAX: usize = 16 * 1_024;
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for `rest`, the part of the path after `/hook/`.
     pub(super) async fn handle_webhook(
         &self,

@@ -11,10 +11,10 @@ use roundel_wire::jsonrpc::Json;
 
 use super::path::{CHORD, RPC};
 use super::route::http_answer;
+use crate::Service;
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Principal, is_confidential};
 use crate::rpc::Dialect;
-use crate::{Backend, Service};
 
 /// Replaces the HTTP method in the signature of a call.
 const METHOD: &str = "ZMQ";
@@ -52,7 +52,7 @@ fn has_version(body: &[u8]) -> bool {
     members.is_some_and(|members| members.iter().any(|(name, _)| name == "jsonrpc"))
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a ZeroMQ message.
     pub(crate) async fn handle_zmq(&self, request: &Request, principal: &Principal) -> Answer {
         match request.target.as_str() {

@@ -12,11 +12,11 @@ use roundel_wire::jsonrpc::Code;
 use super::Notifier;
 use super::definition::{Expectation, TARGETS_MAX, Target};
 use super::format::{Event, Format};
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::{Args, NotifyMethod, Outcome};
 use crate::program::device::{Post, canonical_fingerprint};
 use crate::program::{definition_name, to_json};
-use crate::{Backend, Failure};
 
 const URL_BYTES_MAX: usize = 2_048;
 const AFTER_S_DEFAULT: u64 = 120;
@@ -25,7 +25,7 @@ const DAY_S: u64 = 86_400;
 const TEST_TIME_MAX: Duration = Duration::from_secs(12);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 
-impl<'a, B: Backend> Notifier<'a, B> {
+impl<'a> Notifier<'a> {
     pub(crate) fn run_method(
         self,
         op: NotifyMethod,

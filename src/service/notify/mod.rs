@@ -33,7 +33,7 @@ use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 
 use crate::host::Host;
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 use definition::{Definitions, Target};
 use ledger::Ledger;
 
@@ -63,13 +63,13 @@ pub(crate) struct NotifyState {
 }
 
 /// The notifications of a service.
-pub(crate) struct Notifier<'a, B> {
-    host: Host<'a, B>,
+pub(crate) struct Notifier<'a> {
+    host: Host<'a>,
     state: &'a NotifyState,
 }
 
-impl<'a, B: Backend> Notifier<'a, B> {
-    pub(crate) fn new(host: Host<'a, B>, state: &'a NotifyState) -> Self {
+impl<'a> Notifier<'a> {
+    pub(crate) fn new(host: Host<'a>, state: &'a NotifyState) -> Self {
         Notifier { host, state }
     }
 
@@ -101,11 +101,7 @@ impl<'a, B: Backend> Notifier<'a, B> {
 }
 
 /// Sends the notifications of a board. Sets no timer while the ring has none.
-pub async fn run<B: Backend>(
-    service: Service<B>,
-    store: impl LedgerStore,
-    fallback: FallbackTargets,
-) {
+pub async fn run(service: Service, store: impl LedgerStore, fallback: FallbackTargets) {
     let (notifier, mut program) = (service.notifier(), service.env().program.clone());
     loop {
         while notifier.definitions().is_empty() && lock(&fallback.0).is_empty() {
@@ -126,7 +122,7 @@ pub async fn run<B: Backend>(
 }
 
 /// Returns the overview with every problem of `status`, and with the room for files.
-pub async fn health<B: Backend>(service: &Service<B>) -> Option<Box<Overview>> {
+pub async fn health(service: &Service) -> Option<Box<Overview>> {
     service.health().evented().await
 }
 

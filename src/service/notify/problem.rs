@@ -13,7 +13,6 @@ use roundel_proto::schedule::zone;
 use super::Notifier;
 use super::definition::TARGETS_MAX;
 use super::format::Format;
-use crate::Backend;
 use crate::health::{Alert, AlertKind, OUTAGE, Report, Subject, name_of, outage_remedy};
 use crate::method::labels;
 use crate::program::ring_zone;
@@ -68,7 +67,7 @@ fn one_line(text: &str) -> String {
     kept.replace(|it: char| it.is_control() || it.is_whitespace(), " ")
 }
 
-impl<B: Backend> Notifier<'_, B> {
+impl Notifier<'_> {
     /// Adds the overdue backups and the failing targets.
     pub(crate) fn add_alerts(&self, report: &mut Report) {
         let (definitions, ledger, alerts) = (self.definitions(), self.ledger(), &mut report.alerts);

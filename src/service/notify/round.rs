@@ -24,8 +24,8 @@ use super::problem::{Problems, UNDELIVERED};
 use super::{FallbackTargets, Notifier};
 use crate::health::{OUTAGE, Report, name_of, prefix_of};
 use crate::program::device::Post;
+use crate::race;
 use crate::rpc::join_all;
-use crate::{Backend, race};
 
 /// The first byte of a relayed request of this module. No JSON text begins with it.
 const MARK: u8 = 1;
@@ -46,7 +46,7 @@ struct Answer {
     written: BTreeSet<String>,
 }
 
-impl<B: Backend> Notifier<'_, B> {
+impl Notifier<'_> {
     /// Runs rounds until there is nothing left to watch.
     pub(super) async fn run_rounds(&self, fallback: &FallbackTargets) {
         let mut last = self.host.now().time;

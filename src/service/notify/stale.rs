@@ -14,13 +14,12 @@ use roundel_proto::object::ObjectError;
 
 use super::Notifier;
 use super::definition::Expectation;
-use crate::Backend;
 use crate::file::{JOB_REPORT, Total};
 
 const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-impl<B: Backend> Notifier<'_, B> {
+impl Notifier<'_> {
     /// Has the sender list a bucket again after a change that may start or end a problem.
     pub(crate) fn note_change(&self, name: &ObjectName, removed: bool) {
         let bucket = name.bucket().as_str();

@@ -11,14 +11,14 @@ use roundel_security::key::Kid;
 
 use super::bucket::KEYS_MAX;
 use super::catalog::{LIMITED, ListedToken, read};
+use crate::Service;
 use crate::health::{Alert, AlertKind, Report, Subject};
-use crate::{Backend, Service};
 
 /// The owner is warned in the last quarter of a token's life, and at most this long before its end.
 const WARNING_MS_MAX: u64 = 7 * 86_400_000;
 
 /// The source of the program's alerts.
-pub(crate) struct ProgramAlerts<'a, B>(pub(super) &'a Service<B>);
+pub(crate) struct ProgramAlerts<'a>(pub(super) &'a Service);
 
 /// A named token.
 struct Named {
@@ -28,7 +28,7 @@ struct Named {
     end: Option<String>,
 }
 
-impl<B: Backend> ProgramAlerts<'_, B> {
+impl ProgramAlerts<'_> {
     /// Returns whether the use of some token would be a problem now.
     pub(crate) fn has_expiring_token(&self) -> bool {
         self.tokens().iter().any(|token| token.end.is_some())

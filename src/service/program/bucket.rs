@@ -18,7 +18,7 @@ use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The random bytes of an access key. With its prefix it has 20 characters, as those of AWS.
 const ACCESS_KEY_BYTES: usize = 9;
@@ -27,7 +27,7 @@ const SECRET_BYTES: usize = 20;
 /// The number of S3 keys. They count as definitions, and must leave room for scripts.
 pub(super) const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Records a request with a valid signature.
     pub(crate) fn note_s3_use(&self, access_key: &str) {
         let mut uses = lock(&self.shared.files.key_uses);

@@ -12,11 +12,11 @@ use super::alias::merge;
 use super::catalog::Alias;
 use super::route::params_of;
 use super::{Callee, Target};
+use crate::Service;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, Run, watches_one_key};
-use crate::{Backend, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs the callee and then its routes. The caller must be authorised already.
     pub(crate) async fn call_name(
         &self,

@@ -7,7 +7,7 @@ use roundel_base::strong::etcd::{EtcdCall, EtcdResult, Op, OpResult, Txn};
 use roundel_base::strong::request::{Answer, Outcome, Step};
 use roundel_base::version::Version;
 
-use crate::{Backend, Service};
+use crate::Service;
 
 /// A key that a call has changed.
 struct KeyChange<'a> {
@@ -18,7 +18,7 @@ struct KeyChange<'a> {
     is_removed: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns whether any trigger watches keys.
     pub(crate) fn has_triggers(&self) -> bool {
         self.catalog()

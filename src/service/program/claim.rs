@@ -16,7 +16,7 @@ use roundel_base::strong::request::{
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The prefix of the claim keys, which is followed by the rule's name.
 const CLAIM_PREFIX: &str = "script/";
@@ -28,7 +28,7 @@ const ATTEMPTS_MAX: usize = 64;
 /// The right of this board to run a firing: the claim key, and the revision that it wrote.
 pub(super) struct Claim(Key, Revision);
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Claims a firing against all boards, on both sides of a partition. Returns `None` if another
     /// board has claimed it.
     pub(super) async fn claim(&self, firing: &Firing) -> Result<Option<Claim>, Failure> {

@@ -30,12 +30,12 @@ use crate::certificate::{Chain, PEM_BYTES_MAX, Stored, date, remaining_ms};
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
 use crate::setting::{ProxyTrust, Setting};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The longest lifetime of a token that expires: ten years, in seconds.
 const TTL_S_MAX: u64 = 10 * 366 * 86_400;
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the limits of the revocable token with this id, unless it has been revoked.
     pub(crate) fn listed_token(&self, id: [u8; 8]) -> Option<Option<Arc<Reach>>> {
         self.catalog()?.tokens.get(&id).cloned()

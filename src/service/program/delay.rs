@@ -15,7 +15,7 @@ use super::catalog::Rule;
 use super::{Callee, define};
 use crate::context::CallContext;
 use crate::method::{Args, ProgramMethod, Run};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 impl Callee {
     fn program_method(&self) -> Option<ProgramMethod> {
@@ -46,7 +46,7 @@ pub(super) fn rule_of(name: &str, delay: &Delay) -> Rule {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Refuses to forward jobs and delays for an unauthenticated client. The receiving board learns
     /// only the client's scope, which is `write` on a trusted LAN.
     pub(crate) fn check_forwardable(

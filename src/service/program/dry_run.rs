@@ -16,9 +16,9 @@ use super::device::mask;
 use crate::context::CallContext;
 use crate::dry_run::DryRunState;
 use crate::method::{Args, Method, Outcome, Run};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a method as far as possible without changing anything. Boxed, so that the futures of
     /// other calls stay small.
     pub(super) fn run_dry<'a>(

@@ -30,7 +30,7 @@ use crate::cause::{RunCause, RunEvent};
 use crate::context::{Attempt, CallContext};
 use crate::method::Outcome;
 use crate::race;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The time that scripts get to run when a board leaves.
 const LEAVING_TIME: Duration = Duration::from_millis(500);
@@ -116,7 +116,7 @@ fn was_refused(failure: &Failure) -> bool {
         .contains(&failure.code)
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a firing that is due on this board, and reports its outcome to the board.
     pub async fn run_due(&self, firing: Firing) {
         let number = firing.number;
@@ -124,7 +124,7 @@ impl<B: Backend> Service<B> {
         // A board that is stopping does not need the outcome.
         let _ = self.board.call(Call::Ran { number, ended }).await;
         if matches!(ended, RunOutcome::Done | RunOutcome::Failed) {
-            self.scripts().unsettled.settle(&*self.board, firing).await;
+            self.scripts().unsettled.settle(&self.board, firing).await;
         }
     }
 
@@ -459,21 +459,5 @@ impl<B: Backend> Service<B> {
             race(payload, self.sleep(LEAVING_TIME)).await;
             self.sleep(LEAVING_TIME).await;
         }
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed; use the method that this one calls"]
-impl<B: Backend> Service<B> {
-    pub async fn note_event(&self, event: &str, board: Option<Id>, hops: u8) {
-        self.raise_event(event, board, hops).await
-    }
-
-    pub async fn note_line(&self, line: &str, me: Id) -> bool {
-        self.raise_log_event(line, me).await
-    }
-
-    pub fn note_incident(&self, misfire: &Misfire) {
-        self.log_misfire(misfire)
     }
 }

@@ -15,7 +15,7 @@ use super::catalog::Route;
 use super::run::{JOB, Work};
 use crate::context::CallContext;
 use crate::method::Outcome;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The time limit of an expression.
 const TIME_MAX: Duration = Duration::from_millis(50);
@@ -31,7 +31,7 @@ fn parenthesize(expression: &str) -> String {
     format!("({expression}\n)")
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Evaluates the condition of a request, once, on the board that received it.
     ///
     /// # Errors

@@ -26,7 +26,7 @@ use super::define;
 use super::method::to_json;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The random bytes in a secret. Some devices limit the length of a URL, so there are no more.
 const SECRET_BYTES: usize = 16;
@@ -49,7 +49,7 @@ pub(super) struct Usage {
     refilled_at: Time,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the webhook with this secret.
     pub(crate) fn find_hook(&self, secret: &str) -> Option<Arc<Hook>> {
         let digest = Id::of(secret.as_bytes());

@@ -16,17 +16,17 @@ use super::running::Running;
 use super::turn::Turn;
 use crate::context::CallContext;
 use crate::method::Outcome;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// Serves one run.
-pub(super) struct Host<B> {
-    pub(super) service: Service<B>,
+pub(super) struct Host {
+    pub(super) service: Service,
     pub(super) running: Arc<Running>,
     /// The engine holds the host until the run has ended, even if its caller has disconnected.
     pub(super) _turn: Option<Turn>,
 }
 
-impl<B: Backend> roundel_script::Host for Host<B> {
+impl roundel_script::Host for Host {
     fn ask(&self, run: RunId, call: HostCall) -> BoxFuture<'_, HostReply> {
         Box::pin(async move {
             match self
@@ -81,7 +81,7 @@ fn encode_request(call: &HostCall) -> String {
     text
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Counts a call by a timer, a trigger, an event or one of their routes, if it is a built-in
     /// method that writes. A script's writes are counted as it makes them.
     ///

@@ -11,7 +11,7 @@ use super::method::to_json;
 use crate::context::CallContext;
 use crate::method::{Args, Label, Outcome};
 use crate::setting::{Setting, Table};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The maximum length of a label, in characters.
 const LABEL_CHARS_MAX: usize = 64;
@@ -20,7 +20,7 @@ impl Setting for Label {
     const TABLE: Table = Table::LABELS;
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Implements `set_label`.
     pub(super) async fn set_label(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         let node = args.id("node")?.unwrap_or(self.env().id);

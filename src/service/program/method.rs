@@ -24,7 +24,7 @@ use super::schedule;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, ProgramMethod};
 use crate::registry::{Registry, RegistryEntry};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The time limit for compiling code and defining its functions.
 const CHECK_TIME_MAX: Duration = Duration::from_millis(500);
@@ -76,7 +76,7 @@ struct LogPage {
     next: u64,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a method of `method/program.rs`.
     pub(crate) fn run_program_method<'a>(
         &'a self,

@@ -67,7 +67,7 @@ use self::catalog::{Alias, Catalog, Script};
 use self::replaceable::{ADDED, is_replaceable};
 use super::method::Method;
 use super::registry::Registry;
-use super::{Backend, Failure, Service};
+use super::{Failure, Service};
 
 /// The service's state for running scripts.
 #[derive(Default)]
@@ -155,12 +155,12 @@ impl Callee {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     fn scripts(&self) -> &ScriptState {
         &self.shared.scripts
     }
 
-    pub(crate) fn program_alerts(&self) -> alert::ProgramAlerts<'_, B> {
+    pub(crate) fn program_alerts(&self) -> alert::ProgramAlerts<'_> {
         alert::ProgramAlerts(self)
     }
 

@@ -13,10 +13,10 @@ use roundel_wire::jsonrpc::{Json, Params, Request};
 
 use super::catalog::Route;
 use super::define::RouteTarget;
+use crate::Service;
 use crate::cause::{RunCause, RunEvent};
 use crate::context::CallContext;
 use crate::method::{Outcome, PARSED_PARAMS_MAX, trim_params};
-use crate::{Backend, Service};
 
 /// Parses the parameters of a request from their text.
 pub(crate) fn params_of(text: Json<'_>) -> Params<'_> {
@@ -27,7 +27,7 @@ pub(crate) fn params_of(text: Json<'_>) -> Params<'_> {
     params
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs the routes of a source that has succeeded.
     pub(crate) async fn follow_routes(
         &self,

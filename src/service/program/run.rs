@@ -25,7 +25,7 @@ use crate::cause::RunCause;
 use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::race;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The name that all posted code shares.
 pub(super) const JOB: &str = "job";
@@ -97,9 +97,9 @@ pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
 
 /// A drop guard for a run, with its start time and time limit. If the run's future is dropped
 /// early, the run is still logged and charged.
-struct RunGuard<'a, B: Backend>(&'a Service<B>, &'a Running, Time, Duration);
+struct RunGuard<'a>(&'a Service, &'a Running, Time, Duration);
 
-impl<B: Backend> Drop for RunGuard<'_, B> {
+impl Drop for RunGuard<'_> {
     fn drop(&mut self) {
         let RunGuard(service, running, began, time_max) = *self;
         let time = service.now().time.since(began);
@@ -111,7 +111,7 @@ impl<B: Backend> Drop for RunGuard<'_, B> {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the scope of a caller's run: the caller's own, but never admin.
     pub(super) fn rights(&self, caller: Caller) -> Scope {
         self.granted_scope(caller).min(Scope::Write)

@@ -13,8 +13,6 @@ use roundel_base::program::firing::{Cause, Change, Firing};
 use roundel_base::sync::lock;
 use roundel_base::version::Version;
 
-use crate::Backend;
-
 /// The time without a run for a key after which its value is compared.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
@@ -25,7 +23,7 @@ pub(super) struct Unsettled(Mutex<BTreeMap<(String, Key), (u64, Version)>>);
 
 impl Unsettled {
     /// Queues one more change if `firing` turns out to be its key's last, and had another value.
-    pub(super) async fn settle(&self, board: &impl Backend, firing: Firing) {
+    pub(super) async fn settle(&self, board: &crate::BoardHandle, firing: Firing) {
         let Firing {
             name,
             number,

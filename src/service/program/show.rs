@@ -12,9 +12,9 @@ use super::catalog::ring_zone;
 use super::method::LISTS;
 use super::reconcile::{displayed, exported, route_of};
 use crate::method::Outcome;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns all definitions with their authors and states. Secrets of devices are masked.
     pub(super) async fn get_program(&self) -> Outcome {
         let program = self.env().program.borrow().clone();

@@ -11,10 +11,10 @@ use roundel_proto::program::new_feature;
 
 use super::catalog::{Alias, Route, Rule, read};
 use super::define::{Draft, RouteTarget};
+use crate::Service;
 use crate::journal::EVENTS;
-use crate::{Backend, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns a problem that lists the active definitions with undefined names, if there are any.
     pub(crate) fn names_unknown(&self) -> Option<HealthProblem> {
         let catalog = self.catalog()?;

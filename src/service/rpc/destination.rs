@@ -38,7 +38,7 @@ use crate::call::watches::Watch;
 use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::program::params_of;
-use crate::{Backend, Failure, Service, race};
+use crate::{Failure, Service, race};
 
 /// The largest forwarded request. It leaves room for the envelope in a frame.
 const FORWARD_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;
@@ -95,7 +95,7 @@ impl BoardOutcome {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs a request on the boards that its destination names.
     pub(crate) async fn dispatch(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
         let is_forwarded = request.granted.is_some() || request.origin.is_some();

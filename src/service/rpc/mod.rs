@@ -42,9 +42,9 @@ use super::method::{
     ADD_COUNT, Args, Method, Outcome, ProgramMethod, Run, parse_message, watches_one_key,
 };
 use super::principal::Principal;
-use super::{Backend, Failure, Service};
+use super::{Failure, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
     /// connection.
     pub(super) async fn handle_rpc(

@@ -19,8 +19,8 @@ use roundel_wire::s3::{
 use super::call::S3Call;
 use super::error::wrong_signature;
 
+use crate::Service;
 use crate::stream::StreamRequest;
-use crate::{Backend, Service};
 
 /// The access key and the secret of a client without credentials.
 const DEFAULT_KEY: &str = "roundel";
@@ -35,8 +35,8 @@ pub(super) fn is_fixed(access_key: &str) -> bool {
 }
 
 /// Verifies the signature of a request's head.
-pub(super) fn verify_signature<B: Backend>(
-    service: &Service<B>,
+pub(super) fn verify_signature(
+    service: &Service,
     head: &Head,
     authorization: &Authorization,
 ) -> Result<Chain, Error> {
@@ -58,8 +58,8 @@ pub(super) fn verify_signature<B: Backend>(
 
 /// Returns whether a client with a valid signature is exempt from the limits on
 /// unauthenticated clients.
-pub(super) fn is_authenticated<B: Backend>(
-    service: &Service<B>,
+pub(super) fn is_authenticated(
+    service: &Service,
     request: &StreamRequest,
     access_key: &str,
 ) -> bool {
@@ -67,7 +67,7 @@ pub(super) fn is_authenticated<B: Backend>(
     !is_fixed(access_key) || !matches!(caller(), Caller::Stranger { .. })
 }
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     /// Checks the client's rights. The result does not depend on which buckets and objects exist.
     pub(super) fn authorize(&self, operation: &Operation) -> Result<(), Error> {
         if let Some(source) = operation.source() {
@@ -172,7 +172,7 @@ fn lists_uploads(operation: &Operation) -> bool {
     }
 }
 
-fn unknown_key<B: Backend>(service: &Service<B>, access_key: &str) -> Error {
+fn unknown_key(service: &Service, access_key: &str) -> Error {
     if let Some(reason) = service.failover_state().why_keys_are_unknown() {
         return Error::new(Code::ServiceUnavailable, reason);
     }

@@ -16,7 +16,6 @@ use roundel_wire::s3::{Code, Error, Framing, checksum, xml};
 
 use super::call::S3Call;
 use super::error::{failed, wrong_signature};
-use crate::Backend;
 use crate::file::checksum::Sums;
 use crate::file::{FileError, UploadPlan, Uploaded};
 use crate::stream::{Carrier, StreamRequest};
@@ -141,7 +140,7 @@ impl Content {
     }
 }
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     /// Reads a body that is not content. `checksum` is the one in the head, if it is the body's.
     pub(super) async fn read_document(
         &mut self,

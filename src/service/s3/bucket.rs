@@ -13,7 +13,6 @@ use super::call::{Outcome, S3Call};
 use super::error::failed;
 use super::response::{self, REGION, add_user};
 use super::version::Deleted;
-use crate::Backend;
 use crate::stream::StreamAnswer;
 
 /// The objects of a DeleteObjects request that are deleted at the same time, and share commits.
@@ -21,7 +20,7 @@ const CONCURRENT_DELETIONS_MAX: usize = 16;
 
 type DeletionFuture<'a> = Pin<Box<dyn Future<Output = Result<Deleted, Error>> + Send + 'a>>;
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     /// Lists the buckets that the client may read.
     pub(super) async fn list_buckets(&self, prefix: &str, after: &str, limit: usize) -> Outcome {
         let mut buckets = self.objects().buckets().await.map_err(failed)?;

@@ -4,16 +4,16 @@ use roundel_proto::object::{Condition, Objects};
 use roundel_security::sigv4::Chain;
 use roundel_wire::s3::{Error, Head, Payload, WriteCondition};
 
+use crate::Service;
 use crate::file::{Fallback, ServiceRing};
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 /// The result of an operation.
 pub(super) type Outcome = Result<StreamAnswer, Error>;
 
 /// A request whose signature is valid.
-pub(super) struct S3Call<B> {
-    pub(super) service: Service<B>,
+pub(super) struct S3Call {
+    pub(super) service: Service,
     pub(super) request: StreamRequest,
     pub(super) head: Head,
     pub(super) payload: Payload,
@@ -25,8 +25,8 @@ pub(super) struct S3Call<B> {
     pub(super) time_ms: u64,
 }
 
-impl<B: Backend> S3Call<B> {
-    pub(super) fn objects(&self) -> Objects<ServiceRing<B>> {
+impl S3Call {
+    pub(super) fn objects(&self) -> Objects<ServiceRing> {
         self.service.objects_with(match self.is_read() {
             true if self.is_restore() => Fallback::Degraded(Default::default()),
             true => Fallback::Found,

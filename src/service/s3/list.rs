@@ -8,9 +8,8 @@ use roundel_wire::s3::{ListKind, ListQuery, checksum, date};
 use super::call::{Outcome, S3Call};
 use super::error::failed;
 use super::response::{self, add_user, quoted_etag};
-use crate::Backend;
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     pub(super) async fn list(&self, bucket: &BucketName, query: &ListQuery) -> Outcome {
         let objects = self.objects();
         let mut request = ListRequest {

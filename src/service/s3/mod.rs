@@ -40,8 +40,8 @@ use roundel_wire::s3::{
     self, Authorization, BucketOperation, Code, Error, Head, ObjectOperation, Operation, Payload,
 };
 
+use crate::Service;
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 use call::{Outcome, S3Call};
 
 /// Returns whether a request has an AWS signature. `authorization` is that header field's value.
@@ -49,7 +49,7 @@ pub(crate) fn is_s3(authorization: Option<&str>, target: &str) -> bool {
     s3::is_signed(authorization, target)
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles an S3 request. `foreign` says what is wrong with its Host or Origin.
     pub(crate) async fn handle_s3(
         &self,
@@ -89,7 +89,7 @@ impl<B: Backend> Service<B> {
         foreign: Option<String>,
         time_ms: &mut Option<u64>,
         is_presigned: &mut bool,
-    ) -> Result<(Box<S3Call<B>>, Operation), Error> {
+    ) -> Result<(Box<S3Call>, Operation), Error> {
         let (method, target) = (&request.head.method, &request.head.target);
         let head = Head::parse(method, target, &request.headers.0)?;
         let authorization = Authorization::parse(&head)?;
@@ -125,7 +125,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     async fn answer(mut self: Box<Self>, operation: Operation, id: &str) -> StreamAnswer {
         use ObjectOperation::{Complete, Copy, CopyPart};
         let label = label(&operation);

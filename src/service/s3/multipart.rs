@@ -15,12 +15,11 @@ use super::call::{Outcome, S3Call, condition};
 use super::error::failed;
 use super::list::add_upload;
 use super::response::{self, COPIES, add_checksum, quoted_etag, set_checksum};
-use crate::Backend;
 use crate::file::Uploaded;
 use crate::file::checksum::Sums;
 use crate::stream::StreamAnswer;
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     pub(super) async fn create_upload(
         &self,
         name: &ObjectName,

@@ -12,11 +12,10 @@ use super::call::{Outcome, S3Call, condition};
 use super::error::failed;
 use super::response::{self, add_checksum, quoted_etag, set_checksum};
 use super::version::{DELETE_MARKER, VERSION_ID};
-use crate::Backend;
 use crate::file::Uploaded;
 use crate::stream::StreamAnswer;
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     pub(super) async fn get(
         &self,
         name: &ObjectName,

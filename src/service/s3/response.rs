@@ -11,7 +11,7 @@ use roundel_wire::s3::checksum;
 use roundel_wire::s3::xml::{DECLARATION, Writer};
 
 use crate::stream::{AnswerBody, PieceFuture, Pieces, StreamAnswer};
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// The content type of documents.
 pub(super) const XML: &str = "application/xml";
@@ -28,14 +28,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 pub(super) type Work = Pin<Box<dyn Future<Output = StreamAnswer> + Send>>;
 
 /// The body of a response that has begun before its operation has ended.
-struct KeepAlive<B> {
-    service: Service<B>,
+struct KeepAlive {
+    service: Service,
     has_begun: bool,
     /// `None` once the document is sent.
     work: Option<Work>,
 }
 
-impl<B: Backend> Pieces for KeepAlive<B> {
+impl Pieces for KeepAlive {
     fn next(&mut self) -> PieceFuture<'_> {
         Box::pin(async move {
             if !std::mem::replace(&mut self.has_begun, true) {
@@ -59,7 +59,7 @@ impl<B: Backend> Pieces for KeepAlive<B> {
 
 /// Returns the response of `work`. If that takes long, the status is 200 and white space is sent
 /// until the result or the error is known, as S3 does.
-pub(super) async fn keep_alive<B: Backend>(service: Service<B>, mut work: Work) -> StreamAnswer {
+pub(super) async fn keep_alive(service: Service, mut work: Work) -> StreamAnswer {
     if let Some(answer) = race(&mut work, service.sleep(SILENCE_MAX)).await {
         return answer;
     }

@@ -13,7 +13,6 @@ use super::call::{Outcome, S3Call, condition};
 use super::error::failed;
 use super::list::{add_file, add_folders, add_query};
 use super::response::{self, COPIES, add_user};
-use crate::Backend;
 use crate::stream::StreamAnswer;
 
 /// The header field with the id of a version.
@@ -36,7 +35,7 @@ fn shown_id(id: VersionId, is_numbered: bool) -> String {
     }
 }
 
-impl<B: Backend> S3Call<B> {
+impl S3Call {
     async fn versioning(&self, bucket: &BucketName) -> Result<Versioning, Error> {
         self.objects().versioning(bucket).await.map_err(failed)
     }

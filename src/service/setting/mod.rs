@@ -11,7 +11,7 @@ use roundel_base::program::{self, Author, Definition, Kind, Namespace, Program, 
 use roundel_base::version::Version;
 
 use crate::context::CallContext;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The stored kind of a setting, and the prefix of its slots. A setting that a ring has only once
 /// has the empty name.
@@ -81,9 +81,9 @@ fn definition_of<T: Setting>(value: &T, author: Author) -> Result<Definition, Ca
 }
 
 /// The settings of a service's ring.
-pub(crate) struct Settings<'a, B>(pub(crate) &'a Service<B>);
+pub(crate) struct Settings<'a>(pub(crate) &'a Service);
 
-impl<B: Backend> Settings<'_, B> {
+impl Settings<'_> {
     pub(crate) fn has<T: Setting>(&self, name: &str) -> bool {
         T::version(&self.0.env().program.borrow(), name).is_some()
     }

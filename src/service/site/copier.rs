@@ -24,7 +24,7 @@ use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
 use super::session::wait;
-use crate::{Backend, Failure, race};
+use crate::{Failure, race};
 
 /// The interval between the passes of a copy.
 const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -79,15 +79,15 @@ struct LastPass {
 }
 
 /// The surroundings of one pass. Dropping it marks the copy as not running.
-struct PassHost<'a, B: Backend> {
-    sites: &'a Sites<'a, B>,
+struct PassHost<'a> {
+    sites: &'a Sites<'a>,
     link: &'a SiteLink,
     copy: u64,
     /// The last list was that of a public bucket.
     is_public: Arc<AtomicBool>,
 }
 
-impl<B: Backend> Host for PassHost<'_, B> {
+impl Host for PassHost<'_> {
     fn request(&self, request: Request) -> Response {
         let Request::Compare { origin, .. } = &request else {
             return self.link.request(request);
@@ -120,7 +120,7 @@ impl<B: Backend> Host for PassHost<'_, B> {
     }
 }
 
-impl<B: Backend> Drop for PassHost<'_, B> {
+impl Drop for PassHost<'_> {
     fn drop(&mut self) {
         if let Some(status) = self.sites.tables().statuses.get_mut(&self.copy) {
             status.running = false;
@@ -129,7 +129,7 @@ impl<B: Backend> Drop for PassHost<'_, B> {
     }
 }
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Runs passes for as long as the link exists.
     pub(super) async fn copy_from_site(&self, link: &SiteLink) {
         let (mut program, mut news) = (self.host.env().program.clone(), link.news.subscribe());

@@ -15,10 +15,10 @@ use roundel_wire::site::{Hello, Origin, VERSION_HISTORY};
 use super::Sites;
 use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
 use super::method::share;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::flag;
-use crate::{Backend, Failure};
 
 /// The days for which old objects stay, unless the owner sets them.
 const KEEP_DAYS_DEFAULT: u32 = 30;
@@ -26,7 +26,7 @@ const KEEP_DAYS_MAX: u32 = 3_650;
 /// The largest size limit: the largest integer that every JSON parser represents exactly.
 const BYTES_MAX: u64 = (1 << 53) - 1;
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Implements `set_copy`.
     pub(super) async fn set_copy(
         &self,

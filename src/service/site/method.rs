@@ -15,12 +15,12 @@ use roundel_wire::site::Address;
 
 use super::Sites;
 use super::definition::{Route, Site};
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::{Args, Outcome, SiteMethod};
 use crate::program::{flag, slot, to_json};
-use crate::{Backend, Failure};
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Runs a method of `method/site`. Boxed, so that the futures of other calls stay small.
     pub(crate) fn run_method<'a>(
         &'a self,

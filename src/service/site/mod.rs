@@ -43,7 +43,7 @@ use roundel_base::id::Id;
 use roundel_wire::site::{Address, Greeting, Request, Verdict};
 
 use crate::host::{Host, delegate};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 pub use definition::Site;
 pub use link::SiteLink;
@@ -51,13 +51,13 @@ pub(crate) use state::SiteState;
 pub use state::{Destination, Dialer};
 
 /// The sites of a ring, as one board serves them.
-pub(crate) struct Sites<'a, B> {
-    host: Host<'a, B>,
+pub(crate) struct Sites<'a> {
+    host: Host<'a>,
     pub(crate) state: &'a SiteState,
 }
 
-impl<B: Backend> Service<B> {
-    pub(crate) fn sites(&self) -> Sites<'_, B> {
+impl Service {
+    pub(crate) fn sites(&self) -> Sites<'_> {
         let (host, state) = (Host::new(self), &self.shared.sites);
         Sites { host, state }
     }

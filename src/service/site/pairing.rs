@@ -18,10 +18,10 @@ use super::Sites;
 use super::definition::{Route, Site, SiteBoards};
 use super::method::{addresses, site_name};
 use super::state::Destination;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::slot;
-use crate::{Backend, Failure};
 
 /// The lifetime of an invitation: a week.
 pub(super) const INVITATION_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
@@ -37,7 +37,7 @@ const CLUSTER_DEFAULT: &str = "roundel";
 /// The name that such a ring suggests for itself.
 const NAME_DEFAULT: &str = "home";
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Implements `invite_site`.
     pub(super) async fn invite_site(
         &self,

@@ -18,7 +18,6 @@ use super::Sites;
 use super::definition::{Definitions, Route, Site, SiteCopy};
 use super::pairing::INVITATION_TIME_MAX;
 use super::state::{Pairing, Tables};
-use crate::Backend;
 use crate::health::{Alert, AlertKind, Report, Subject};
 
 /// A site without a link for this long is a problem.
@@ -36,7 +35,7 @@ struct SiteView<'a> {
     port: u16,
 }
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     fn with_site_views<T>(&self, mut describe: impl FnMut(SiteView<'_>) -> T) -> Vec<T> {
         let (sites, now, port) = (self.definitions(), self.host.now(), self.site_port());
         let mut tables = self.tables();

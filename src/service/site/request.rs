@@ -21,13 +21,13 @@ use super::link::SiteLink;
 use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::quota::{Class, Source};
-use crate::{Backend, Failure, race};
+use crate::{Failure, race};
 
 /// The rate does not limit the work for smaller responses. Each is therefore delayed by the time
 /// that it took, so a site never keeps the ring busy for more than half of the time.
 const PACED_BYTES_MIN: usize = 64 * 1_024;
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Runs a request on the given boards of a site.
     pub(crate) async fn call_site(
         &self,

@@ -19,7 +19,7 @@ use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
 use crate::zre::ZreRequest;
-use crate::{Backend, Failure, race};
+use crate::{Failure, race};
 
 /// Interval at which the progress of copies, and changes of the ring, are sent to a site.
 const HELLO_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ const HELLO_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// A site's boards are stored at most this often, which protects the SD cards.
 const LEARN_INTERVAL: Duration = Duration::from_secs(600);
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Returns the settings of a pairing, if it still exists.
     pub(super) fn site(&self, pairing: Id) -> Option<Site> {
         self.definitions().by_pairing(pairing).cloned()

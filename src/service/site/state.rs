@@ -17,7 +17,6 @@ use super::Sites;
 use super::definition::Definitions;
 use super::link::SiteLink;
 use super::progress::Progress;
-use crate::Backend;
 
 /// The place at which a site is dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +119,7 @@ impl Pairing {
     }
 }
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     /// Gives the service the means to reach other sites. Only the first call counts.
     pub(super) fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
         let _ = self.state.dialer.set(dialer);

@@ -20,7 +20,6 @@ use roundel_wire::site::Hello;
 use super::Sites;
 use super::definition::{Definitions, Route, Site};
 use super::state::{Destination, Tables};
-use crate::Backend;
 use crate::rpc::join_all;
 
 /// Interval at which the boards of a small ring ask each other. Larger rings ask less often.
@@ -47,7 +46,7 @@ struct LinkReport {
     error: Option<String>,
 }
 
-impl<B: Backend> Sites<'_, B> {
+impl Sites<'_> {
     pub(super) fn board_report(&self) -> BoardReport {
         let (tables, now) = (self.tables(), self.host.now().time);
         let links = tables.pairings.iter().map(|(pairing, it)| LinkReport {

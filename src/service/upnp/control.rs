@@ -20,7 +20,7 @@ use super::device::{self, Action, Kind, Out, Source, Variable};
 use crate::exchange::{Answer, Fields, Request};
 use crate::method::Outcome;
 use crate::principal::{Refusal, refuse};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// The content type of every UPnP document.
 pub(crate) const XML: &str = "text/xml; charset=\"utf-8\"";
@@ -76,7 +76,7 @@ impl From<Failure> for UpnpError {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a control request for a UPnP service.
     ///
     /// # Errors

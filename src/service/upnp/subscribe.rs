@@ -6,9 +6,9 @@ use roundel_proto::gena::{Refused, SubscribeRequest, Topic};
 use roundel_wire::gena::{self, GenaError};
 
 use crate::exchange::{Answer, Fields, Request};
-use crate::{Backend, Publisher, Service};
+use crate::{Publisher, Service};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles SUBSCRIBE and UNSUBSCRIBE at a service's event URL.
     pub(crate) async fn handle_subscribe(
         &self,

@@ -22,10 +22,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
+use crate::Service;
 use crate::health::{GUEST, Report};
 use crate::method::{Outcome, View, labels, render_view};
 use crate::race;
-use crate::{Backend, Service};
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
@@ -164,7 +164,7 @@ fn ring_of(overview: &Overview) -> Ring {
     )
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Records an event of the board in the journal, and wakes the feed. Returns the event's name,
     /// as used in triggers, and the board that it concerns.
     pub fn record_event(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
@@ -274,12 +274,6 @@ fn write_message(text: &mut String, name: &str, data: Outcome) {
         // This JSON has no line breaks, so it fits one data line.
         write!(text, "event: {name}\ndata: {}\n\n", data.get())
             .expect("writing to a String cannot fail");
-    }
-}
-
-impl<B: Backend> Service<B> {
-    roundel_base::renamed! {
-        happened => record_event(&Self, now: Now, event: &Event) -> (&'static str, Option<Id>);
     }
 }
 

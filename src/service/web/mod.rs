@@ -17,8 +17,8 @@ pub mod feed;
 use std::sync::LazyLock;
 
 use self::embedded::{DOCUMENT, Embedded, FILES};
+use crate::Service;
 use crate::exchange::{Answer, Fields, Request, Transport};
-use crate::{Backend, Service};
 use roundel_base::access::Caller;
 use roundel_base::id::Id;
 
@@ -121,7 +121,7 @@ fn html(text: String) -> Answer {
         .with("Cache-Control", "no-store")
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Serves the page and the paths below it, and redirects the root to it.
     pub(super) async fn handle_page(
         &self,

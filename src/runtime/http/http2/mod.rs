@@ -35,7 +35,6 @@ use tokio::time::{sleep, timeout};
 
 use roundel_base::limit;
 use roundel_base::sync::lock;
-use roundel_service::Backend;
 use roundel_service::duplex::DuplexAnswer;
 use roundel_service::quota::{Quota, StreamRefusal};
 use roundel_service::stream::{Carrier, StreamRequest};
@@ -99,11 +98,11 @@ pub(super) fn is_preface(first_bytes: &[u8]) -> bool {
 }
 
 /// Serves one connection, whose preface has not been read yet.
-pub(super) async fn serve<B: Backend>(
+pub(super) async fn serve(
     channel: Channel,
     info: ConnectionInfo,
     slot: Arc<Slot>,
-    connections: Arc<Connections<B>>,
+    connections: Arc<Connections>,
     shutdown: watch::Receiver<bool>,
 ) {
     let spawn = |stream: Stream, request, respond| {

@@ -17,7 +17,7 @@ use crate::etcd::watch::WatchStream;
 use crate::principal::{NEEDS_CREDENTIALS, is_forwarded};
 use crate::quota::{Overload, RequestMemory};
 use crate::stream::StreamRequest;
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// The time in which a message of a stream must arrive once it has begun. Such messages are small,
 /// and an unfinished one holds memory.
@@ -30,23 +30,23 @@ pub(super) struct MetadataNames {
 }
 
 /// A call whose sender is identified, and whose body has not been read yet.
-pub(super) struct AdmittedCall<B> {
+pub(super) struct AdmittedCall {
     pub method: Method,
-    service: Service<B>,
-    pub session: Session<B>,
+    service: Service,
+    pub session: Session,
     /// Completes when the client's `grpc-timeout` has elapsed.
     deadline: Option<Timer>,
 }
 
 /// The responses of a streaming call.
-pub(super) struct Responses<B> {
-    pub call: AdmittedCall<B>,
+pub(super) struct Responses {
+    pub call: AdmittedCall,
     inbox: Inbox,
     /// `None` for `LeaseKeepAlive`.
     watch: Option<WatchStream>,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Turns etcd's API off, for the setting `etcd = false`. Its calls are then refused.
     pub fn disable_etcd(&self) {
         self.shared.is_etcd_disabled.store(true, Ordering::Relaxed);
@@ -67,7 +67,7 @@ impl<B: Backend> Service<B> {
         request: &StreamRequest,
         grpc_path: &str,
         names: &MetadataNames,
-    ) -> Result<AdmittedCall<B>, RpcError> {
+    ) -> Result<AdmittedCall, RpcError> {
         let method = Method::at(grpc_path).ok_or_else(|| RpcError::unimplemented(grpc_path))?;
         let mut tokens = [names.token, "authorization"].into_iter();
         let token = tokens.find_map(|name| request.header(name).filter(|it| !it.is_empty()));
@@ -106,7 +106,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> AdmittedCall<B> {
+impl AdmittedCall {
     /// Returns an empty charge for the call's body.
     pub fn body_memory(&self) -> RequestMemory {
         self.service.quota().body(self.session.source())
@@ -128,7 +128,7 @@ impl<B: Backend> AdmittedCall<B> {
     }
 
     /// Opens a stream of watches or of lease renewals.
-    pub fn into_responses(self, mut inbox: Inbox) -> Result<Responses<B>, RpcError> {
+    pub fn into_responses(self, mut inbox: Inbox) -> Result<Responses, RpcError> {
         let service = self.service.clone();
         inbox.limit_time(Box::new(move || service.timer(MESSAGE_TIME_MAX)));
         let watch = (self.method == Method::Watch).then(|| self.session.watch());
@@ -140,7 +140,7 @@ impl<B: Backend> AdmittedCall<B> {
     }
 }
 
-impl<B: Backend> Responses<B> {
+impl Responses {
     /// Returns the next response, or `None` at the end of the stream. It must not be called again
     /// after the end or an error.
     pub async fn next(&mut self) -> Result<Option<Framed>, RpcError> {
@@ -172,11 +172,7 @@ async fn within<T>(
     }
 }
 
-async fn run_unary<B: Backend>(
-    session: &Session<B>,
-    method: Unary,
-    message: Bytes,
-) -> Result<Framed, RpcError> {
+async fn run_unary(session: &Session, method: Unary, message: Bytes) -> Result<Framed, RpcError> {
     Ok(match method {
         Unary::Range => Framed::new(&session.range(parse(message)?).await?),
         Unary::Put => Framed::new(&session.put(parse(message)?).await?),

@@ -23,12 +23,12 @@ use roundel_wire::etcd::{
 
 use super::dispatch::{AdmittedCall, MetadataNames, Responses};
 use super::inbox::Inbox;
+use crate::Service;
 use crate::etcd::error::RpcError;
 use crate::etcd::session::Session;
 use crate::etcd::status::ETCD_VERSION;
 use crate::quota::RequestMemory;
 use crate::stream::{AnswerBody, PieceFuture, Pieces, StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 const JSON: &str = "application/json";
 const VERSION: &str = "/version";
@@ -43,11 +43,11 @@ const NO_V2: &str = "etcd's v2 API is not served; set the client to use the v3 A
 const UNKNOWN_PATH: &str = "etcd's API has no call at this path; try /v3/kv/range or /v3/kv/put";
 
 /// The body of a streaming call's response.
-struct Lines<B> {
+struct Lines {
     /// A line that was produced before the head of the response.
     first: Option<Bytes>,
     /// `None` once an error has ended the stream.
-    responses: Option<Responses<B>>,
+    responses: Option<Responses>,
     is_watch: bool,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn is_gateway_path(path: &str) -> bool {
     matches!(path, VERSION | HEALTH) || below_gateway(path).is_some() || path.starts_with("/v2/")
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request for which [`is_gateway_path`] holds, and whose Host and Origin have been
     /// checked. The response is charged to its source.
     pub(crate) async fn handle_gateway(&self, request: StreamRequest) -> StreamAnswer {
@@ -119,8 +119,8 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> Lines<B> {
-    async fn open(call: AdmittedCall<B>, inbox: Inbox) -> Result<StreamAnswer, RpcError> {
+impl Lines {
+    async fn open(call: AdmittedCall, inbox: Inbox) -> Result<StreamAnswer, RpcError> {
         let is_watch = call.method == Method::Watch;
         let mut responses = call.into_responses(inbox)?;
         // A renewal answers at once, so its failure can still set the HTTP status.
@@ -140,7 +140,7 @@ impl<B: Backend> Lines<B> {
     }
 }
 
-impl<B: Backend> Pieces for Lines<B> {
+impl Pieces for Lines {
     fn next(&mut self) -> PieceFuture<'_> {
         Box::pin(async {
             if let Some(first) = self.first.take() {
@@ -187,7 +187,7 @@ async fn read_body(
     Ok(Inbox::complete(frames, memory))
 }
 
-async fn next_line<B: Backend>(responses: &mut Responses<B>) -> Result<Option<Bytes>, RpcError> {
+async fn next_line(responses: &mut Responses) -> Result<Option<Bytes>, RpcError> {
     let Some(response) = responses.next().await? else {
         return Ok(None);
     };

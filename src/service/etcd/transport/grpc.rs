@@ -12,10 +12,10 @@ use roundel_wire::etcd::{Code, Method, encode_status_message, is_grpc_content_ty
 use super::dispatch::{MetadataNames, Responses};
 use super::health::Health;
 use super::inbox::Inbox;
+use crate::Service;
 use crate::duplex::{DuplexAnswer, DuplexBody, FieldList, Frame, FrameFuture, Frames};
 use crate::etcd::error::RpcError;
 use crate::stream::StreamRequest;
-use crate::{Backend, Service};
 
 const CONTENT_TYPE: (&str, Cow<'static, str>) = ("content-type", Cow::Borrowed("application/grpc"));
 const STATUS_OK: (&str, Cow<'static, str>) = ("grpc-status", Cow::Borrowed("0"));
@@ -29,7 +29,7 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 const NOT_GRPC: &str = "a board serves only etcd's gRPC calls over HTTP/2; use HTTP/1.1 for \
     everything else\n";
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a request that arrived over HTTP/2. No request makes this panic.
     pub async fn handle_grpc(&self, request: StreamRequest) -> DuplexAnswer {
         let content_type = request.header("content-type").unwrap_or_default();
@@ -84,7 +84,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-impl<B: Backend> Frames for Health<B> {
+impl Frames for Health {
     fn next(&mut self) -> FrameFuture<'_> {
         Box::pin(async {
             let changed = self.changed().await;
@@ -93,7 +93,7 @@ impl<B: Backend> Frames for Health<B> {
     }
 }
 
-impl<B: Backend> Frames for Responses<B> {
+impl Frames for Responses {
     fn next(&mut self) -> FrameFuture<'_> {
         Box::pin(async {
             let held = match Responses::next(self).await {

@@ -8,7 +8,6 @@ use roundel_wire::etcd::{
     Code, Framed, HealthCheckRequest, HealthCheckResponse, ServingStatus, decode,
 };
 
-use crate::Backend;
 use crate::etcd::error::RpcError;
 use crate::etcd::session::Session;
 
@@ -16,14 +15,14 @@ use crate::etcd::session::Session;
 const WATCH_PERIOD: Duration = Duration::from_secs(5);
 
 /// One call of `Check` or `Watch`.
-pub(super) struct Health<B> {
-    session: Session<B>,
+pub(super) struct Health {
+    session: Session,
     is_known: bool,
     sent: Option<ServingStatus>,
 }
 
-impl<B: Backend> Health<B> {
-    pub fn new(session: Session<B>, request: &Bytes, is_watch: bool) -> Result<Self, RpcError> {
+impl Health {
+    pub fn new(session: Session, request: &Bytes, is_watch: bool) -> Result<Self, RpcError> {
         let is_known = decode::<HealthCheckRequest>(request)?.service.is_empty();
         if !is_known && !is_watch {
             let reason = "unknown service; leave the name empty to check the board";

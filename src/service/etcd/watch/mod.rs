@@ -44,11 +44,10 @@ pub(crate) use stream::WatchStream;
 use self::host::{Host, ReadError, ReadFuture};
 use super::error::RpcError;
 use super::session::{Session, etcd_reply};
-use crate::Backend;
 use crate::call::ExecuteError;
 use crate::quota::Charge;
 
-impl<B: Backend> Session<B> {
+impl Session {
     /// Begins a Watch call.
     ///
     /// # Errors
@@ -60,7 +59,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-impl<B: Backend> Host for Session<B> {
+impl Host for Session {
     fn read_shared(&self, query: EventQuery, delay: Duration) -> ReadFuture {
         let board = self.service.board.clone();
         Box::pin(async move {

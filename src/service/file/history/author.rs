@@ -7,10 +7,10 @@ use roundel_base::object::BucketName;
 use roundel_proto::object::history::{Author, AuthorTag, History};
 
 use super::Histories;
+use crate::Failure;
 use crate::method::Args;
-use crate::{Backend, Failure};
 
-impl<B: Backend> Histories<'_, B> {
+impl Histories<'_> {
     /// Describes an author to the owner. Others learn nothing.
     pub(super) fn describe_author(&self, author: &Author, caller: Caller) -> Option<Value> {
         self.service.authorize(caller, Scope::Admin).ok()?;

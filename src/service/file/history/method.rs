@@ -16,19 +16,19 @@ use roundel_proto::object::{ListRequest, ObjectError};
 use roundel_proto::schedule::zone::moment;
 
 use super::Histories;
+use crate::Failure;
 use crate::call::Denial;
 use crate::context::CallContext;
 use crate::file::Fallback;
 use crate::method::{Args, HistoryMethod};
 use crate::program::flag;
-use crate::{Backend, Failure};
 
 /// The longest time to keep old versions: ten years, in seconds.
 const KEEP_S_MAX: u64 = 3_650 * 86_400;
 /// The latest time that a timestamp can hold, in milliseconds since 1970.
 const TIME_MS_MAX: u64 = (1 << 48) - 1;
 
-impl<B: Backend> Histories<'_, B> {
+impl Histories<'_> {
     pub(crate) async fn run_method(
         &self,
         op: HistoryMethod,

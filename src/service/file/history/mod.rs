@@ -28,7 +28,7 @@ pub(crate) use method::{list_request, parse_version};
 pub(crate) use problem::exact_time;
 pub use upkeep::run;
 
-use crate::{Backend, Service};
+use crate::Service;
 
 /// The state of history on one board. It allocates nothing without store format 4.
 #[derive(Default)]
@@ -60,13 +60,13 @@ struct Known {
 }
 
 /// The histories of a service's ring.
-pub(crate) struct Histories<'a, B> {
-    service: &'a Service<B>,
+pub(crate) struct Histories<'a> {
+    service: &'a Service,
     state: &'a HistoryState,
 }
 
-impl<'a, B: Backend> Histories<'a, B> {
-    pub(super) fn new(service: &'a Service<B>, state: &'a HistoryState) -> Self {
+impl<'a> Histories<'a> {
+    pub(super) fn new(service: &'a Service, state: &'a HistoryState) -> Self {
         Histories { service, state }
     }
 

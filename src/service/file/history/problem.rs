@@ -14,7 +14,7 @@ use roundel_proto::schedule::zone;
 use super::Histories;
 use crate::health::{Alert, AlertKind, Report, Subject};
 use crate::program::ring_zone;
-use crate::{Backend, race};
+use crate::race;
 
 /// `status` reads the histories again if they are this old, and waits at most that long for them.
 const AGE_MAX: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub(crate) fn exact_time(time_ms: u64) -> String {
     format!("{text}.{:03}Z", time_ms % 1_000)
 }
 
-impl<B: Backend> Histories<'_, B> {
+impl Histories<'_> {
     /// Reads the histories of all buckets.
     pub(super) async fn read(&self) -> Result<(), ObjectError> {
         let histories = self.service.objects().histories().await?;

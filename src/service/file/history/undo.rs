@@ -13,12 +13,12 @@ use roundel_proto::object::history::{History, Moves, Purge, Undo};
 
 use super::Histories;
 use super::author::chosen_authors;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::Args;
 use crate::program::flag;
-use crate::{Backend, Failure};
 
-impl<B: Backend> Histories<'_, B> {
+impl Histories<'_> {
     pub(super) async fn undo(
         &self,
         bucket: &BucketName,

@@ -15,7 +15,7 @@ use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Stopwatch};
 
 use super::Histories;
-use crate::{Backend, Service, race};
+use crate::{Service, race};
 
 /// After a pass, a board pauses for this many times as long as it took.
 const PAUSE_FACTOR: u32 = 50;
@@ -52,7 +52,7 @@ impl Upkeep {
 }
 
 /// Runs the upkeep for as long as the board does. It is started once the store has format 4.
-pub async fn run<B: Backend>(service: Service<B>) {
+pub async fn run(service: Service) {
     let (histories, objects) = (service.histories(), service.objects());
     let (state, mut all) = (histories.state, BTreeMap::<BucketName, Upkeep>::new());
     state.is_active.store(true, Ordering::Relaxed);
@@ -80,7 +80,7 @@ pub async fn run<B: Backend>(service: Service<B>) {
     }
 }
 
-impl<B: Backend> Histories<'_, B> {
+impl Histories<'_> {
     /// Tells the boards that run the passes which buckets this board has written to.
     async fn mark_written(&self) {
         let (mut written, objects) = (

@@ -8,10 +8,10 @@ use roundel_proto::object::{ObjectError, Objects};
 use roundel_wire::dav::Malformed;
 use roundel_wire::dav::header::Place;
 
+use crate::Service;
 use crate::file::{Fallback, FileError, ServiceRing};
 use crate::http::file::Rejection;
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 pub(super) type Outcome = Result<StreamAnswer, Rejection>;
 
@@ -52,19 +52,19 @@ impl From<Malformed> for Rejection {
 }
 
 /// A request of a client that has logged in.
-pub(super) struct DavCall<B> {
-    pub(super) service: Service<B>,
+pub(super) struct DavCall {
+    pub(super) service: Service,
     pub(super) request: StreamRequest,
     pub(super) place: Place,
     /// `None` if the client's address has the rights.
     pub(super) access_key: Option<String>,
-    pub(super) objects: Objects<ServiceRing<B>>,
+    pub(super) objects: Objects<ServiceRing>,
 }
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     /// Parses the path, and waits for a work permit.
     pub(super) async fn admit(
-        service: &Service<B>,
+        service: &Service,
         request: StreamRequest,
         access_key: Option<String>,
     ) -> Result<Self, Rejection> {

@@ -10,12 +10,11 @@ use roundel_wire::conditional::format_date;
 use super::call::{DavCall, MISSING, Outcome, refused, unless_offline};
 use super::lock::Write;
 use super::property::STORED;
-use crate::Backend;
 use crate::file::{FileError, UploadPlan, Uploaded, compared_ms, has_condition, write_condition};
 use crate::http::file::{FILE_BYTES_MAX, Rejection, expected_md5};
 use crate::stream::StreamAnswer;
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     pub(super) async fn get(&self) -> Outcome {
         if self.place.key.is_empty() {
             return Box::pin(self.index()).await;

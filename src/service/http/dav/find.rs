@@ -13,7 +13,6 @@ use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START};
 
 use super::call::{DavCall, Outcome, refused, xml};
 use super::property::{COMPUTED, Query};
-use crate::Backend;
 use crate::file::{ServiceRing, Transfer};
 use crate::stream::{AnswerBody, BodyError, PieceFuture, Pieces};
 
@@ -23,8 +22,8 @@ const PAGE_ENTRIES: usize = 200;
 const PAGE_BYTES_MAX: usize = 256 * 1_024;
 
 /// The members of a folder that are still to be sent.
-struct Listing<B> {
-    objects: Objects<ServiceRing<B>>,
+struct Listing {
+    objects: Objects<ServiceRing>,
     /// `None` for an index.
     query: Option<Query>,
     /// The folder's URL as it is stored, and as the client has spelled it.
@@ -41,7 +40,7 @@ struct Listing<B> {
     slot: Option<Transfer>,
 }
 
-impl<B: Backend> Listing<B> {
+impl Listing {
     async fn read_page(&mut self) -> Result<(), ObjectError> {
         loop {
             let (folder, after) = ((&self.bucket, self.folder.as_str()), self.after.clone());
@@ -103,7 +102,7 @@ fn link(place: &Place, is_folder: bool) -> String {
     )
 }
 
-impl<B: Backend> Pieces for Listing<B> {
+impl Pieces for Listing {
     fn next(&mut self) -> PieceFuture<'_> {
         Box::pin(async move {
             while self.text.is_empty() && self.after.is_some() {
@@ -115,7 +114,7 @@ impl<B: Backend> Pieces for Listing<B> {
     }
 }
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     pub(super) async fn find(&mut self) -> Outcome {
         let bucket = match self.place.bucket.as_str() {
             "" => None,

@@ -16,8 +16,8 @@ use roundel_wire::dav::response::ActiveLock;
 use super::call::{DavCall, Outcome, refused, xml};
 use crate::file::lock::LocalLocks;
 use crate::http::file::Rejection;
+use crate::race;
 use crate::stream::StreamAnswer;
-use crate::{Backend, race};
 use roundel_base::rng::RngExt;
 
 /// The longest time for which a lock is granted, in seconds.
@@ -69,7 +69,7 @@ pub(super) fn describe(lock: &Lock, encode: fn(&ActiveLock<'_>) -> String) -> St
     })
 }
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     /// Returns the locks of a bucket, or `None` if the voters do not answer.
     pub(super) async fn known_locks(&self, bucket: &BucketName) -> Option<Vec<Lock>> {
         let listed = race(
@@ -91,8 +91,8 @@ impl<B: Backend> DavCall<B> {
     /// Takes a lock in the ring, or on this board if its key has had its share.
     async fn acquire(&self, lock: &mut Lock) -> Result<(), Rejection> {
         /// Removes a local lock that is not granted, also if its client disconnects.
-        struct Attempt<'a, B: Backend>(&'a DavCall<B>, Option<Lock>);
-        impl<B: Backend> Drop for Attempt<'_, B> {
+        struct Attempt<'a>(&'a DavCall, Option<Lock>);
+        impl Drop for Attempt<'_> {
             fn drop(&mut self) {
                 self.1.iter().for_each(|it| _ = self.0.local().remove(it));
             }

@@ -8,11 +8,11 @@ use roundel_wire::dav::credentials::Credentials;
 use roundel_wire::dav::header::Place;
 
 use super::call::text;
+use crate::Service;
 use crate::call::Denial;
 use crate::file::{REALM, Verdict};
 use crate::http::proxy;
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 
 const LOG_IN: &str = "log in with an S3 key: its access key is the user, and its secret the \
     password; `roundel key s3` and the web page create one";
@@ -20,8 +20,8 @@ const EXPOSED: &str = "this password was sent without encryption, so others on t
     have it; replace the key with `roundel key s3`, and use https:// with this program";
 
 /// Returns the client's access key, or `None` if its address needs none. The error is the response.
-pub(super) fn log_in<B: Backend>(
-    service: &Service<B>,
+pub(super) fn log_in(
+    service: &Service,
     request: &StreamRequest,
     needs_key: bool,
 ) -> Result<Option<String>, StreamAnswer> {

@@ -26,11 +26,11 @@ use roundel_proto::object::ObjectError;
 
 use super::file::Rejection;
 use super::guard::{check_head, check_head_for};
+use crate::Service;
 use crate::exchange::Answer;
 use crate::file::FileError;
 use crate::principal::Refusal;
 use crate::stream::{StreamAnswer, StreamRequest};
-use crate::{Backend, Service};
 use call::{DavCall, Outcome, refused};
 
 const METHODS: &str =
@@ -54,8 +54,8 @@ fn is_app_origin(origin: &str) -> bool {
 }
 
 /// Handles a request below `/dav`.
-pub(super) async fn handle<B: Backend>(
-    service: &Service<B>,
+pub(super) async fn handle(
+    service: &Service,
     mut request: StreamRequest,
 ) -> Result<StreamAnswer, Refusal> {
     // A key works under any host name, but never from a page of another site.
@@ -82,7 +82,7 @@ pub(super) async fn handle<B: Backend>(
     })
 }
 
-async fn run<B: Backend>(mut call: DavCall<B>) -> Outcome {
+async fn run(mut call: DavCall) -> Outcome {
     call.place = Box::pin(call.stored_spelling(call.place.clone())).await?;
     match call.request.head.method.as_str() {
         "GET" | "HEAD" => Box::pin(call.get()).await,
@@ -102,7 +102,7 @@ async fn run<B: Backend>(mut call: DavCall<B>) -> Outcome {
 }
 
 /// Encodes a rejection as plain text, which some clients show.
-async fn reject<B: Backend>(service: &Service<B>, rejection: Rejection) -> StreamAnswer {
+async fn reject(service: &Service, rejection: Rejection) -> StreamAnswer {
     let (status, reason) = match &rejection {
         Rejection::Refused(status, reason) => (*status, reason.clone()),
         Rejection::Failed(FileError::Object(error @ ObjectError::Full(_))) => (

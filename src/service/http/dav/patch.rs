@@ -13,7 +13,6 @@ use roundel_wire::xml::Element;
 use super::call::{DavCall, Outcome, xml};
 use super::lock::Write;
 use super::property::{COMPUTED, STORED};
-use crate::Backend;
 use crate::file::FileError;
 
 /// The properties with which clients set the date of a file.
@@ -71,7 +70,7 @@ fn apply(changes: &[(Element, bool)], metadata: &mut Metadata) -> Result<(), Obj
     Ok(())
 }
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     pub(super) async fn patch(&mut self) -> Outcome {
         let name = self.name(&self.place, Scope::Write)?;
         let document = self.document().await?;

@@ -9,9 +9,8 @@ use roundel_proto::object::ObjectError;
 use roundel_wire::dav::header::Place;
 
 use super::call::{DavCall, unless_offline};
-use crate::Backend;
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     /// Returns a place with each of its existing parts spelled as it is stored.
     pub(super) async fn stored_spelling(&self, place: Place) -> Result<Place, ObjectError> {
         let Some(Ok(name)) = (!place.key.is_ascii()).then(|| self.name(&place, Scope::Read)) else {

@@ -9,13 +9,12 @@ use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START, push_failu
 
 use super::call::{DavCall, Outcome, refused, xml};
 use super::lock::Write;
-use crate::Backend;
 use crate::file::FileError;
 use crate::http::file::Rejection;
 use crate::http::guard::without_port;
 use crate::stream::StreamAnswer;
 
-impl<B: Backend> DavCall<B> {
+impl DavCall {
     pub(super) async fn delete(&self) -> Outcome {
         if self.place.key.is_empty() {
             let bucket = self.bucket(&self.place, Scope::Write)?;

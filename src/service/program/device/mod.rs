@@ -25,7 +25,7 @@ use super::catalog::Device;
 use super::running::Running;
 use crate::context::CallContext;
 use crate::method::Outcome;
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 pub(super) use call::is_device_call;
 pub use call::{Action, DeviceCall, Exchange};
@@ -139,7 +139,7 @@ impl Device {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a run's call to a device. Returns `None` if the call is for something else.
     pub(super) fn call_device<'a>(
         &'a self,

@@ -13,7 +13,7 @@ use roundel_base::program::{Definition, Kind, Namespace};
 use super::secret::secret_headers;
 use crate::program::catalog::{Device, read};
 use crate::program::define::{Draft, slot};
-use crate::{Backend, Failure, Service};
+use crate::{Failure, Service};
 
 /// Returns the USN of a device that needs a pinned address and has none.
 fn unpinned(device: &Device) -> Option<String> {
@@ -29,7 +29,7 @@ fn with_address(device: &Device, address: Option<IpAddr>) -> Device {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Adds the address to new device definitions. A device that is not found keeps its old
     /// address.
     pub(in crate::program) async fn pin_devices(&self, draft: &mut [Draft]) {

@@ -17,10 +17,10 @@ use roundel_wire::soap::{self, Call};
 use super::description::{MediaService, Operation};
 use super::didl::{self, Document, Entry, Path};
 use super::folder::{Folder, Window};
+use crate::Service;
 use crate::exchange::{Answer, Fields, Request};
 use crate::principal::Refusal;
 use crate::quota::Overload;
-use crate::{Backend, Service};
 
 /// The out arguments of GetCurrentConnectionInfo for the one connection that always exists.
 const CONNECTION_INFO: [&str; 7] = ["-1", "-1", "", "", "-1", "Output", "OK"];
@@ -67,7 +67,7 @@ impl From<ObjectError> for ActionError {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Handles a control request.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ use roundel_wire::description::Description;
 use super::control::XML;
 use crate::exchange::{Answer, Fields, Request, Transport};
 use crate::principal::{Refusal, refuse};
-use crate::{Backend, Publisher, Service};
+use crate::{Publisher, Service};
 use description::{DEVICE_CLASS, SERVICES};
 
 /// The start of every path of the media server.
@@ -74,7 +74,7 @@ pub fn topics() -> Vec<Vec<&'static str>> {
     SERVICES.iter().map(names).collect()
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns the media server's SystemUpdateID, for the publisher of its events.
     pub fn media_update_id(&self) -> UpdateId {
         self.media().update_id.clone()

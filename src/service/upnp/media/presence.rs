@@ -21,7 +21,7 @@ use roundel_proto::ssdp::SharedDevice;
 
 use super::description::{PATH, describe, udn};
 use super::folder::CACHE_TIME;
-use crate::{Backend, Publisher, Service, race};
+use crate::{Publisher, Service, race};
 
 /// Changes within this time are handled together. It also lets the `ssdp:byebye` of a board that
 /// stops precede the announcements of the next one.
@@ -43,7 +43,7 @@ struct Presence {
     must_poll: bool,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs the media server until the board stops. It is started once the ring is raised.
     ///
     /// `changes` signals that the board has stored something or that its ring has changed.
