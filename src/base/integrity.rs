@@ -9,14 +9,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::activity::{ExcludedBoard, KeyCall};
 use crate::id::Id;
 use crate::item::Key;
 use crate::member::{ClusterId, IncarnationId};
 use crate::object::{Extent, Object};
 use crate::object::{Usage, key};
-use crate::pair::{FailoverChange, PairState};
-use crate::strong::operation::StrongCall;
 
 /// Meta name of the sync horizons, the position of the scrub, and the state of losses.
 pub const META_INTEGRITY: &str = "integrity";
@@ -212,62 +209,6 @@ pub enum Dismissal {
     Files,
     /// A failed update of the board that receives the call. Its service keeps track of that.
     Update,
-}
-
-/// A call about the integrity of the data. Unless noted, it is answered by `Reply::Done`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CheckCall {
-    /// Sends an action to every storage member. Answered by [`CheckReply::Boards`].
-    Survey(Action),
-    /// Lists the records that this board has set aside, after this key. Answered by `Reply::Page`.
-    Aside(Option<Key>),
-    /// Makes a board that waits for its ring continue with its own data.
-    Resume,
-    /// Audits the files, because a download has found a lost block.
-    Audit,
-    /// Asks whether this board may stand in for a ring without a quorum. Answered by
-    /// [`CheckReply::Survivor`].
-    Survivor,
-    /// Like `FileCall::Usage`, but answered by [`CheckReply::Replicas`].
-    Replicas,
-    /// Answered by [`CheckReply::Pair`].
-    Pair,
-    /// Answered by [`CheckReply::Incomplete`].
-    Incomplete,
-    /// Gives the waiting board of two the mark.
-    CarryOn,
-    /// Answered by `Reply::Keys` or [`CheckReply::Excluded`].
-    Key(KeyCall),
-    /// The service executes this. Answered by [`CheckReply::Failover`].
-    Failover(Option<Box<FailoverChange>>),
-    /// A call on claims or locks of files, which a marked board may execute by itself. Answered
-    /// like `Call::Strong`.
-    Claims {
-        /// A transaction or a listing.
-        call: Box<StrongCall>,
-        /// The claim must also exclude a board that is only cut off.
-        is_strict: bool,
-    },
-}
-
-/// The reply to a [`CheckCall`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CheckReply {
-    /// Every storage member.
-    Boards(Vec<BoardData>),
-    /// The time up to which this board has every write, in milliseconds since 1970. `None` if its
-    /// store cannot stand in for the ring.
-    Survivor(Option<u64>),
-    /// The space for files, and their replicas.
-    Replicas(Box<FileReplicas>),
-    /// The availability of the files in a ring of two.
-    Pair(PairState),
-    /// The boards that take no part in the ring.
-    Excluded(Vec<ExcludedBoard>),
-    /// The settings and the state of the failover, as JSON.
-    Failover(String),
-    /// `None` while a board that is left alone has yet to find out.
-    Incomplete(Option<Box<IncompleteFiles>>),
 }
 
 /// The counter of an overview that is present while a board refuses snapshots of restic.

@@ -12,6 +12,7 @@ pub mod endpoint;
 pub mod hint;
 pub mod id;
 pub mod integrity;
+pub mod internal;
 pub mod item;
 pub mod keys;
 pub mod limit;

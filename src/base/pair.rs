@@ -118,14 +118,3 @@ pub struct PairStatus {
     /// The availability of the files, as the sender sees it.
     pub state: PairState,
 }
-
-/// The owner's changes to the failover. Members that are `None` stay as they are.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FailoverChange {
-    /// Whether one board of two may take the mark.
-    pub is_on: Option<bool>,
-    /// A host, `auto` or `none`.
-    pub address: Option<String>,
-    /// Whether `roundel.local` has the ring's certificate.
-    pub is_local: Option<bool>,
-}

@@ -4,7 +4,7 @@
 use roundel_base::activity::Activity;
 use roundel_base::call::{Call, LeaveMode, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::CheckCall;
+use roundel_base::internal::InternalCall;
 use roundel_base::keys::{COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND};
 
 use crate::driver::World;
@@ -234,7 +234,7 @@ fn board_that_resumes_with_outdated_strong_keys_reports_them() {
     world.partition(&[&[0], &[1]]);
     world.start(1);
     world.run_for(SECOND);
-    world.request(1, Call::Check(CheckCall::Resume)).unwrap();
+    world.request(1, Call::Check(InternalCall::Resume)).unwrap();
     world.run_for(SECOND * 10);
     world.heal();
     run_searches(&mut world, 2);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use roundel_base::activity::{Activity, KeyCall};
 use roundel_base::call::Call;
-use roundel_base::integrity::CheckCall;
+use roundel_base::internal::InternalCall;
 use roundel_base::pair::META_LOCKED_OUT;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_proto::keyring::StoredKeyring;
@@ -119,7 +119,7 @@ impl Home {
         let id = self.world.nodes[other].id;
         let done = match self.rng.random_range(0..16) {
             0..2 => return self.send(at, Call::Rotate { without: None }),
-            2 => return self.send(at, Call::Check(CheckCall::Key(KeyCall::RotateNow))),
+            2 => return self.send(at, Call::Check(InternalCall::Key(KeyCall::RotateNow))),
             3..5 if at != STOLEN => {
                 self.was_revoked = true;
                 let without = Some(self.world.nodes[STOLEN].id);
@@ -127,7 +127,7 @@ impl Home {
             }
             3..7 => return self.send(at, Call::Forget { id }),
             7 => return self.send(at, Call::Accept { id }),
-            8 => return self.send(at, Call::Check(CheckCall::CarryOn)),
+            8 => return self.send(at, Call::Check(InternalCall::CarryOn)),
             9 => {
                 let new = ClusterKey::new(0, self.rng.random());
                 let is_copied = at != STOLEN && self.knows_revocation(other);

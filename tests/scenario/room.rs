@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use roundel_base::call::{Call, HealthProblem, LeaveMode, Risk};
-use roundel_base::integrity::{Action, CheckCall, FileReplicas, Finding};
+use roundel_base::integrity::{Action, FileReplicas, Finding};
+use roundel_base::internal::InternalCall;
 use roundel_base::item::Key;
 use roundel_base::object::key::is_block;
 use roundel_base::rng::{RngExt, seeded};
@@ -54,7 +55,7 @@ fn replicas(world: &mut World, at: usize) -> FileReplicas {
 }
 
 fn accept_two(world: &mut World, accepts: bool) {
-    let call = Call::Check(CheckCall::Survey(Action::AcceptTwoReplicas(accepts)));
+    let call = Call::Check(InternalCall::Survey(Action::AcceptTwoReplicas(accepts)));
     world.request(0, call).unwrap();
     world.run_for(SECOND);
 }

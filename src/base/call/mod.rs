@@ -30,7 +30,7 @@ pub use strong::{StrongCall, StrongReply, StrongView, VotersView};
 use super::code::JoinCode;
 use super::endpoint::SocketAddr;
 use super::id::Id;
-use super::integrity::{CheckCall, CheckReply};
+use super::internal::{InternalCall, InternalReply};
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
 use super::merge::{MergeError, Mutation};
@@ -85,8 +85,8 @@ pub enum Call {
     Strong(StrongCall),
     /// A step of a procedure on files. Clients cannot make this call.
     File(FileCall),
-    /// A probe, a scrub or a step of a recovery.
-    Check(CheckCall),
+    /// A call that is not exported, such as a check of the data.
+    Check(InternalCall),
     /// Lists the items stored on this board. Answered by [`Reply::Page`].
     ListItems(PageRequest),
     /// Lists the items of the whole ring in key order. Answered by [`Reply::Page`].
@@ -292,7 +292,7 @@ pub enum Reply {
     /// The reply to a step of a procedure on files.
     File(FileReply),
     /// The reply to [`Call::Check`].
-    Check(CheckReply),
+    Check(InternalReply),
     /// The reply to a list or a scan. Tombstones are omitted.
     Page {
         /// The items in key order.

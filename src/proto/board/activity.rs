@@ -9,7 +9,7 @@ use super::{Board, Phase};
 use roundel_base::activity::{Activity, KeyCall, Wait};
 use roundel_base::call::{Call, CallError};
 use roundel_base::id::Id;
-use roundel_base::integrity::CheckCall;
+use roundel_base::internal::InternalCall;
 use roundel_base::member::Standing;
 use roundel_base::pair::{Front, PairState};
 
@@ -94,6 +94,6 @@ fn is_allowed_when_out(call: &Call) -> bool {
             | Call::KeyState
             | Call::Pause
             | Call::AskIn
-            | Call::Check(CheckCall::Key(KeyCall::StartNewRing | KeyCall::Excluded))
+            | Call::Check(InternalCall::Key(KeyCall::StartNewRing | KeyCall::Excluded))
     )
 }

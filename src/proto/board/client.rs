@@ -8,7 +8,7 @@ use super::own::{reads_history_record, uses_own_keys};
 use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply, StrongCall};
 use roundel_base::id::Id;
-use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::strong::etcd::EtcdCall;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
@@ -45,25 +45,25 @@ impl Board {
                 .files
                 .raise_ring(&mut self.cx, id, Format::Files, Some(Box::new(call))),
             Call::File(call) => self.call_file(id, call),
-            Call::Check(CheckCall::Resume) => {
+            Call::Check(InternalCall::Resume) => {
                 self.member.stop_waiting(&mut self.cx);
                 Ok(Some(Reply::Done))
             }
-            Call::Check(CheckCall::Replicas) => self.files.ask_usage(&mut self.cx, id, true),
-            Call::Check(CheckCall::Pair) => {
+            Call::Check(InternalCall::Replicas) => self.files.ask_usage(&mut self.cx, id, true),
+            Call::Check(InternalCall::Pair) => {
                 self.pair.advance(&mut self.cx);
-                Ok(Some(Reply::Check(CheckReply::Pair(self.cx.pair.state))))
+                Ok(Some(Reply::Check(InternalReply::Pair(self.cx.pair.state))))
             }
-            Call::Check(CheckCall::CarryOn) => {
+            Call::Check(InternalCall::CarryOn) => {
                 self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done))
             }
-            Call::Check(CheckCall::Claims { call, is_strict }) => {
+            Call::Check(InternalCall::Claims { call, is_strict }) => {
                 self.call_claims(id, *call, is_strict)
             }
-            Call::Check(CheckCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
-            Call::Check(CheckCall::Key(KeyCall::StartNewRing)) => self.reset(id),
-            Call::Check(CheckCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
-                CheckReply::Excluded(self.excluded_boards()),
+            Call::Check(InternalCall::Key(KeyCall::RotateNow)) => self.rotate(id, None, true),
+            Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => self.reset(id),
+            Call::Check(InternalCall::Key(KeyCall::Excluded)) => Ok(Some(Reply::Check(
+                InternalReply::Excluded(self.excluded_boards()),
             ))),
             Call::Check(call) => self.integrity.handle_call(&mut self.cx, id, call),
             Call::Overview => Ok(Some(self.overview())),

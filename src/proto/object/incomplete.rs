@@ -12,7 +12,8 @@ use std::time::Duration;
 use super::detector::name::Restic;
 use super::{Condition, Entry, ListRequest, Listing, ObjectError, Objects, Ring};
 use roundel_base::call::{Call, CallError, Reply};
-use roundel_base::integrity::{CheckCall, CheckReply, IncompleteFiles};
+use roundel_base::integrity::IncompleteFiles;
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::object::{BucketName, Object, ObjectName};
 
 /// A request waits this often, and this long each time, for the audit.
@@ -41,8 +42,8 @@ impl<R: Ring> Objects<R> {
     #[doc(hidden)]
     pub async fn poll_incomplete(&self) -> Option<IncompleteFiles> {
         if R::HAS_CLAIMS
-            && let Ok(Reply::Check(CheckReply::Incomplete(files))) =
-                self.ring.call(Call::Check(CheckCall::Incomplete)).await
+            && let Ok(Reply::Check(InternalReply::Incomplete(files))) =
+                self.ring.call(Call::Check(InternalCall::Incomplete)).await
         {
             return files.map(|it| *it);
         }

@@ -44,7 +44,8 @@ pub use transfer::{Reader, Writer, Written};
 
 use self::detector::name::Restic;
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply, StrongCall};
-use roundel_base::integrity::{CheckCall, CheckReply, FileReplicas};
+use roundel_base::integrity::FileReplicas;
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::history::{HistoryCall, RunningTime, Versioning};
 use roundel_base::object::{
@@ -56,7 +57,7 @@ use roundel_base::version::Version;
 
 /// The board on which the procedures run.
 pub trait Ring: Clone + Send + Sync + 'static {
-    /// The board knows [`CheckCall::Claims`] and [`CheckCall::Incomplete`]. Otherwise claims and
+    /// The board knows [`InternalCall::Claims`] and [`InternalCall::Incomplete`]. Otherwise claims and
     /// locks are plain strong calls.
     #[doc(hidden)]
     const HAS_CLAIMS: bool = false;
@@ -164,7 +165,7 @@ impl<R: Ring> Objects<R> {
     /// Executes a call on claims or locks.
     async fn claims_call(&self, call: StrongCall, is_strict: bool) -> Result<Reply, CallError> {
         let call = match R::HAS_CLAIMS {
-            true => Call::Check(CheckCall::Claims {
+            true => Call::Check(InternalCall::Claims {
                 call: Box::new(call),
                 is_strict,
             }),
@@ -176,8 +177,8 @@ impl<R: Ring> Objects<R> {
     /// Returns whether one board of two serves the files alone.
     #[doc(hidden)]
     pub async fn pair_state(&self) -> PairState {
-        match self.ring.call(Call::Check(CheckCall::Pair)).await {
-            Ok(Reply::Check(CheckReply::Pair(state))) => state,
+        match self.ring.call(Call::Check(InternalCall::Pair)).await {
+            Ok(Reply::Check(InternalReply::Pair(state))) => state,
             _ => PairState::Ordinary,
         }
     }
@@ -330,8 +331,8 @@ impl<R: Ring> Objects<R> {
     /// Like [`Objects::usage`], with the number of replicas that the files have.
     #[doc(hidden)]
     pub async fn replicas(&self) -> Result<FileReplicas, ObjectError> {
-        match self.ring.call(Call::Check(CheckCall::Replicas)).await? {
-            Reply::Check(CheckReply::Replicas(replicas)) => Ok(*replicas),
+        match self.ring.call(Call::Check(InternalCall::Replicas)).await? {
+            Reply::Check(InternalReply::Replicas(replicas)) => Ok(*replicas),
             _ => Err(unexpected_reply()),
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::reader::Reader;
 use super::{FreeSpaceLevels, Shared, THREAD_STACK_BYTES, format, large, shadow};
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
-use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Record};
 use roundel_base::store::{ItemFilter, Load, Loaded, META_PROGRAM};
 use roundel_base::sync::write_lock;
@@ -59,7 +59,11 @@ impl FailingStore {
         use Call::{Check, Get, ListItems, ScanItems, ScanRecords};
         matches!(
             call,
-            Get { .. } | ListItems(_) | ScanItems(_) | ScanRecords(_) | Check(CheckCall::Survivor)
+            Get { .. }
+                | ListItems(_)
+                | ScanItems(_)
+                | ScanRecords(_)
+                | Check(InternalCall::Survivor)
         )
     }
 
@@ -95,7 +99,7 @@ fn serve(path: &Path, scratch: &Path, opened: oneshot::Sender<FailingStore>) -> 
             Call::Get { key, .. } => get(&reader, key),
             Call::ListItems(request) | Call::ScanItems(request) => page(&reader, request, true),
             Call::ScanRecords(request) => page(&reader, request, false),
-            _ => Some(Reply::Check(CheckReply::Survivor(
+            _ => Some(Reply::Check(InternalReply::Survivor(
                 newest.map(|it| Stamp(it).wall_ms()),
             ))),
         };

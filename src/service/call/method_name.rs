@@ -3,7 +3,8 @@
 
 use roundel_base::activity::KeyCall;
 use roundel_base::call::{Call, StrongCall};
-use roundel_base::integrity::{Action, CheckCall};
+use roundel_base::integrity::Action;
+use roundel_base::internal::InternalCall;
 use roundel_base::merge::Mutation;
 use roundel_base::strong::request::Step;
 
@@ -38,12 +39,10 @@ pub(super) fn method_name(call: &Call) -> Option<&'static str> {
         Call::Rotate { without: Some(_) } => "revoke_node",
         Call::SetPrivate(_) => "set_private",
         Call::Overview => "get_node_state",
-        Call::Check(CheckCall::Survey(Action::Probe)) => "get_data_state",
-        Call::Check(CheckCall::Failover(None)) => "get_failover",
-        Call::Check(CheckCall::Failover(Some(_))) => "set_failover",
-        Call::Check(CheckCall::Key(KeyCall::RotateNow)) => "rotate_key",
-        Call::Check(CheckCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
-        Call::Check(CheckCall::Key(KeyCall::Excluded)) => "get_former_nodes",
+        Call::Check(InternalCall::Survey(Action::Probe)) => "get_data_state",
+        Call::Check(InternalCall::Key(KeyCall::RotateNow)) => "rotate_key",
+        Call::Check(InternalCall::Key(KeyCall::StartNewRing)) => "start_new_ring",
+        Call::Check(InternalCall::Key(KeyCall::Excluded)) => "get_former_nodes",
         Call::Check(_) => "check_data",
         Call::Pause
         | Call::File(_)

@@ -19,10 +19,9 @@ use roundel_wire::council::{Octets, Proof, decode, encode};
 use super::CouncilDriver;
 use super::page::{Page, Selection};
 use super::state::{Driving, Links};
+use crate::rpc::topic::Topic;
 use crate::site::SiteLink;
 
-/// The first byte of a request.
-const MARK: u8 = 0;
 /// Interval at which a board checks whether its links have changed.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -81,7 +80,7 @@ impl CouncilDriver<'_> {
         if dest == self.host.env().id {
             return self.answer_board(council, request);
         }
-        let request = encode(&(MARK, council, request));
+        let request = encode(&(Topic::Council as u8, council, request));
         let answer = match self.host.call(Call::Relay { dest, request }).await {
             Ok(Reply::Relayed(Some(answer))) => decode(&answer),
             _ => None,
@@ -91,7 +90,7 @@ impl CouncilDriver<'_> {
 
     /// Answers a forwarded request, if it is one of a council.
     pub(crate) fn answer_council_request(&self, request: &[u8]) -> Option<Bytes> {
-        let (council, request) = decode(request.strip_prefix(&[MARK])?)?;
+        let (council, request) = decode(Topic::Council.payload(request)?)?;
         Some(encode(&self.answer_board(council, request)))
     }
 

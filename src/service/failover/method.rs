@@ -8,11 +8,13 @@ use serde_json::json;
 use roundel_base::access::Access;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{CheckCall, CheckReply};
-use roundel_base::pair::{FailoverChange, PairState};
+use roundel_base::internal::InternalCall;
+use roundel_base::pair::PairState;
 
 use super::setting::{Automatic, Certificate, Chosen, LocalCertificate, NoFailover, ring_host};
 use super::{Failover, LOCAL_NAME};
+use crate::method::{Args, Outcome, flag};
+use crate::program::to_json;
 use crate::setting::Setting;
 
 /// The owner waits this often, and this long each time, for the mark to be stored.
@@ -23,7 +25,7 @@ impl Failover<'_> {
     pub(crate) async fn carry_on(&self) -> Result<Reply, CallError> {
         self.service
             .board
-            .call(Call::Check(CheckCall::CarryOn))
+            .call(Call::Check(InternalCall::CarryOn))
             .await?;
         for _ in 0..POLLS.0 {
             if let PairState::Marked(_) = self.service.objects().pair_state().await {
@@ -37,8 +39,15 @@ impl Failover<'_> {
     }
 
     /// Applies the changes, and describes the result.
-    pub(crate) async fn change(&self, change: FailoverChange) -> Result<Reply, CallError> {
-        match change.address.as_deref() {
+    pub(crate) async fn change(&self, args: &Args<'_>) -> Outcome {
+        let given = |name| {
+            args.raw(name)
+                .filter(|it| !it.is_null())
+                .map(|_| flag(args, name))
+                .transpose()
+        };
+        let (is_on, is_local) = (given("on")?, given("local")?);
+        match args.text_of("address")?.as_deref() {
             None => {}
             Some("auto") => {
                 // Programs have the current address, so a card keeps it for as long as it can.
@@ -55,13 +64,13 @@ impl Failover<'_> {
                 self.store(Some(Chosen { host })).await?;
             }
         }
-        if let Some(is_on) = change.is_on {
+        if let Some(is_on) = is_on {
             self.store((!is_on).then_some(NoFailover {})).await?;
         }
-        if let Some(is_local) = change.is_local {
+        if let Some(is_local) = is_local {
             self.store(is_local.then_some(LocalCertificate {})).await?;
         }
-        Ok(Reply::Check(CheckReply::Failover(self.describe().await)))
+        self.describe().await
     }
 
     async fn check_host(&self, text: &str) -> Result<String, CallError> {
@@ -103,7 +112,7 @@ impl Failover<'_> {
         Err(CallError::Invalid(reason.into()))
     }
 
-    async fn describe(&self) -> String {
+    pub(crate) async fn describe(&self) -> Outcome {
         let (state, synced_ms) = match self.service.objects().pair_state().await {
             PairState::Ordinary => ("ordinary", None),
             PairState::Deciding => ("deciding", None),
@@ -127,6 +136,6 @@ impl Failover<'_> {
             "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
             "local": LocalCertificate::get(&program, "").is_some(),
             "fingerprint": certified.and_then(|it| Some(Id::of(it.cert.first()?)))});
-        view.to_string()
+        to_json(&view)
     }
 }

@@ -34,14 +34,13 @@ pub use upkeep::run;
 
 use self::setting::{Certificate, LocalCertificate, ring_host};
 use crate::Service;
+use crate::rpc::topic::Topic;
 use crate::setting::Setting;
 
 /// The ring's name in mDNS.
 const LOCAL_NAME: &str = "roundel.local";
 /// The line on which the card's script drops the ring's address.
 pub const OFF: &str = "off";
-/// The first byte of a relayed list of sessions.
-const SESSIONS: u8 = 4;
 /// The boards that get it. Only the lowest ids serve the ring's address.
 const BOARDS_MAX: usize = 8;
 
@@ -199,14 +198,9 @@ impl<'a> Failover<'a> {
 
     /// Answers a relayed request, if it is one of this module.
     pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        match request {
-            [SESSIONS, list @ ..] => {
-                let list = serde_json::from_slice(list).ok()?;
-                lock(&self.state.sessions).merge(self.service.now().time, list);
-                Some(Bytes::new())
-            }
-            _ => None,
-        }
+        let list = serde_json::from_slice(Topic::Sessions.payload(request)?).ok()?;
+        lock(&self.state.sessions).merge(self.service.now().time, list);
+        Some(Bytes::new())
     }
 
     fn script_report(&self) -> Option<String> {

@@ -16,7 +16,8 @@ use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_proto::owner::Token;
 
-use super::{Failover, LOCAL_NAME, SESSIONS, is_same_host};
+use super::{Failover, LOCAL_NAME, is_same_host};
+use crate::rpc::topic::Topic;
 
 /// The other boards learn of a session's use this often.
 const SHARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -181,7 +182,7 @@ impl Failover<'_> {
 
     pub(super) async fn share_sessions(&self) -> Option<()> {
         let list = lock(&self.state.sessions).take_news(self.service.now().time)?;
-        let request = [vec![SESSIONS], serde_json::to_vec(&list).ok()?].concat();
+        let request = Topic::Sessions.request(&serde_json::to_vec(&list).ok()?);
         self.ask_members(&*self.service.overview().await.ok()?, request.into())
             .await;
         Some(())

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply};
-use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::Key;
 use roundel_base::object::key;
 use roundel_base::pair::PairState;
@@ -53,8 +53,10 @@ impl ServiceRing {
     pub(super) async fn call_or_fall_back(&self, call: Call) -> Result<Reply, CallError> {
         let fallback = &self.1;
         // Such a reader restores files, and must learn of those that it cannot get.
-        if let (Call::Check(CheckCall::Incomplete), Fallback::Degraded(_)) = (&call, fallback) {
-            return Ok(Reply::Check(CheckReply::Incomplete(Some(Box::default()))));
+        if let (Call::Check(InternalCall::Incomplete), Fallback::Degraded(_)) = (&call, fallback) {
+            return Ok(Reply::Check(InternalReply::Incomplete(
+                Some(Box::default()),
+            )));
         }
         let record = match (&call, fallback) {
             (Call::Get { key, .. }, Fallback::Found | Fallback::Degraded(_))
@@ -93,8 +95,8 @@ impl ServiceRing {
     async fn repeat_when_decided(&self, call: Call) -> Option<Result<Reply, CallError>> {
         let board = &self.0.board;
         for poll in 0..DECISION_POLLS.0 {
-            let Ok(Reply::Check(CheckReply::Pair(state))) =
-                board.call(Call::Check(CheckCall::Pair)).await
+            let Ok(Reply::Check(InternalReply::Pair(state))) =
+                board.call(Call::Check(InternalCall::Pair)).await
             else {
                 break;
             };
@@ -108,8 +110,8 @@ impl ServiceRing {
     }
 
     async fn survivor_ms(&self) -> Option<u64> {
-        match self.0.board.call(Call::Check(CheckCall::Survivor)).await {
-            Ok(Reply::Check(CheckReply::Survivor(synced_ms))) => synced_ms,
+        match self.0.board.call(Call::Check(InternalCall::Survivor)).await {
+            Ok(Reply::Check(InternalReply::Survivor(synced_ms))) => synced_ms,
             _ => None,
         }
     }

@@ -4,7 +4,7 @@ use roundel_base::activity::{
     Activity, COUNTER_BOARDS_EXCLUDED, ExcludedBoard, Exclusion, KeyCall, Wait,
 };
 use roundel_base::call::{Call, Overview, Reply};
-use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::keys::COUNTER_AWAITS_ADMISSION;
 
 use super::Health;
@@ -15,9 +15,12 @@ use super::report::{Report, counter};
 impl Health<'_> {
     /// Fetches the excluded boards that are running.
     pub(super) async fn list_excluded(&self, overview: &Overview) {
-        let (mut running, call) = (Vec::new(), Call::Check(CheckCall::Key(KeyCall::Excluded)));
+        let (mut running, call) = (
+            Vec::new(),
+            Call::Check(InternalCall::Key(KeyCall::Excluded)),
+        );
         if counter(overview, COUNTER_BOARDS_EXCLUDED).is_some()
-            && let Ok(Reply::Check(CheckReply::Excluded(boards))) =
+            && let Ok(Reply::Check(InternalReply::Excluded(boards))) =
                 self.service.board.call(call).await
         {
             running.extend(boards.into_iter().filter(|board| board.is_running));

@@ -39,7 +39,8 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::activity::ExcludedBoard;
 use roundel_base::call::{Call, CallError, HealthProblem, Overview, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, CheckCall, Dismissal};
+use roundel_base::integrity::{Action, COUNTER_FOREIGN_STORE, Dismissal};
+use roundel_base::internal::InternalCall;
 use roundel_base::keys::JoinRequestView;
 use roundel_base::limit;
 use roundel_base::object::BucketName;
@@ -135,17 +136,10 @@ impl<'a> Health<'a> {
     pub(crate) async fn call(&self, call: Call, caller: Caller) -> Result<Reply, CallError> {
         match call {
             Call::Overview => return Ok(Reply::Overview(self.report(caller).await?.overview)),
-            Call::Check(CheckCall::Survey(Action::Dismiss(Dismissal::Update))) => {
+            Call::Check(InternalCall::Survey(Action::Dismiss(Dismissal::Update))) => {
                 self.state().is_update_dismissed = true;
             }
-            Call::Check(CheckCall::CarryOn) => return self.service.failover().carry_on().await,
-            Call::Check(CheckCall::Failover(change)) => {
-                return self
-                    .service
-                    .failover()
-                    .change(*change.unwrap_or_default())
-                    .await;
-            }
+            Call::Check(InternalCall::CarryOn) => return self.service.failover().carry_on().await,
             _ => {}
         }
         let reply = self.service.board.call(call).await;

@@ -16,9 +16,8 @@ use roundel_security::hex;
 
 use super::Health;
 use crate::race;
+use crate::rpc::topic::Topic;
 
-/// The first byte of a relayed request of this module. The second is 1 if room is ample.
-const MARK: u8 = 2;
 /// A survey is reused for this long for each member, since it asks them all.
 const AGE_MAX: Duration = Duration::from_secs(2);
 /// A board that has just died is not awaited.
@@ -58,7 +57,7 @@ impl Health<'_> {
 
     /// Answers a relayed request, if it is one of this module.
     pub(crate) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        let &[MARK, is_ample] = request else {
+        let &[is_ample] = Topic::Health.payload(request)? else {
             return None;
         };
         let overview = self.service.overview().await.ok()?;
@@ -130,7 +129,7 @@ impl Health<'_> {
             .iter()
             .filter(|it| it.alive && it.id != overview.id);
         for dest in Vec::from_iter(others.map(|it| it.id).take(BOARDS_MAX)) {
-            let request = Bytes::copy_from_slice(&[MARK, room.is_ample.into()]);
+            let request = Topic::Health.request(&[room.is_ample.into()]).into();
             let reply = self.service.board.call(Call::Relay { dest, request }).await;
             if let Ok(Reply::Relayed(Some(answer))) = reply
                 && let Ok(theirs) = serde_json::from_slice::<Observations>(&answer)

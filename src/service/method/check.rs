@@ -12,7 +12,8 @@ use super::{Method, Outcome, Param, Run, Scope, Takes};
 use crate::health::describe_finding;
 use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply};
-use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding, shown_name};
+use roundel_base::integrity::{Action, BoardData, Finding, shown_name};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Item, Key};
 
 /// Bytes of names in one result. Each board lists at most half as many.
@@ -30,7 +31,7 @@ pub(super) const METHODS: &[Method] = &[
                  damage_found, set_aside, kept, problems}]}",
         doc: "Probes the disk of every board, and reports the progress of its scrub.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(CheckCall::Survey(Action::Probe))),
+            call: |_| Ok(Call::Check(InternalCall::Survey(Action::Probe))),
             result,
         },
     },
@@ -64,35 +65,35 @@ pub(super) const METHODS: &[Method] = &[
 fn call(args: &Args<'_>) -> Result<Call, Failure> {
     let action = args.text_of("action")?;
     Ok(Call::Check(match action.as_deref().unwrap_or("list") {
-        "list" => CheckCall::Survey(Action::List),
-        "scrub" => CheckCall::Survey(Action::Scrub),
-        "accept" => CheckCall::Survey(Action::Accept),
+        "list" => InternalCall::Survey(Action::List),
+        "scrub" => InternalCall::Survey(Action::Scrub),
+        "accept" => InternalCall::Survey(Action::Accept),
         "restore" if args.text_of("prefix")?.is_none() => {
             return Err(Failure::params(
                 "restore needs a 'prefix'; \"\" restores every record",
             ));
         }
-        "restore" => CheckCall::Survey(Action::Restore(args.prefix()?)),
+        "restore" => InternalCall::Survey(Action::Restore(args.prefix()?)),
         "aside" => {
             let invalid = || Failure::params("parameter 'after' must be the 'next' of a page");
             let after = args.base64("after")?;
-            CheckCall::Aside(
+            InternalCall::Aside(
                 after
                     .map(|it| Key::from_bytes(&it).ok_or_else(invalid))
                     .transpose()?,
             )
         }
         "dismiss" => match serde_json::from_value(json!(args.text_of("report")?)) {
-            Ok(event) => CheckCall::Survey(Action::Dismiss(event)),
+            Ok(event) => InternalCall::Survey(Action::Dismiss(event)),
             Err(_) => {
                 let reason = "dismiss needs a 'report': board, records, files or update";
                 return Err(Failure::params(reason));
             }
         },
-        "carry_on" => CheckCall::CarryOn,
-        "resume" => CheckCall::Resume,
+        "carry_on" => InternalCall::CarryOn,
+        "resume" => InternalCall::Resume,
         "file_replicas" => match args.number("replicas", 2_u8, 3)? {
-            Some(count) => CheckCall::Survey(Action::AcceptTwoReplicas(count == 2)),
+            Some(count) => InternalCall::Survey(Action::AcceptTwoReplicas(count == 2)),
             None => return Err(Failure::params("file_replicas needs 'replicas': 2 or 3")),
         },
         _ => {
@@ -106,7 +107,7 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
 
 fn result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     json(&match reply {
-        Reply::Check(CheckReply::Boards(boards)) => survey(&boards),
+        Reply::Check(InternalReply::Boards(boards)) => survey(&boards),
         Reply::Page { items, next, .. } => {
             let row = |Item { key, record }: &Item| {
                 Some(json!({"name": shown_name(key)?, "time_ms": record.version.stamp.wall_ms()}))

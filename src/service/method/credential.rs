@@ -4,7 +4,7 @@
 use roundel_base::program::Kind;
 
 use super::program::{NAME, method, remove};
-use super::{Method, Param, ProgramMethod, Scope};
+use super::{Method, Param, ProgramMethod, Run, Scope, Takes};
 
 /// The methods for credentials and labels.
 pub(super) const METHODS: &[Method] = &[
@@ -35,15 +35,16 @@ pub(super) const METHODS: &[Method] = &[
         "{ended}",
         "Ends all share links that exist now.",
     ),
-    method(
-        "set_proxy_trust",
-        Scope::Admin,
-        // The released enum takes no new variant, and tokens themselves are never set.
-        ProgramMethod::Set(Kind::Token),
-        &[Param::required("on", "true or false")],
-        "{on}",
-        "Gives forwarded requests the rights of their proxy's address, or takes those away.",
-    ),
+    Method {
+        name: "set_proxy_trust",
+        aliases: &[],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[Param::required("on", "true or false")]),
+        result: "{on}",
+        doc: "Gives forwarded requests the rights of their proxy's address, or takes those away.",
+        run: Run::BY_NAME,
+    },
     method(
         "create_hook",
         Scope::Admin,

@@ -11,7 +11,7 @@ use roundel_base::activity::{Exclusion, KeyCall};
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
-use roundel_base::integrity::{CheckCall, CheckReply};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::keys::{CodeView, Digits, KeyName, KeyView};
 use roundel_security::hex;
 
@@ -169,7 +169,7 @@ pub(super) const METHODS: &[Method] = &[
         run: Run::Board {
             call: |args| {
                 Ok(match super::flag(args, "now")? {
-                    true => Call::Check(CheckCall::Key(KeyCall::RotateNow)),
+                    true => Call::Check(InternalCall::Key(KeyCall::RotateNow)),
                     false => Call::Rotate { without: None },
                 })
             },
@@ -220,7 +220,7 @@ pub(super) const METHODS: &[Method] = &[
         result: "{nodes: [{id, name, state}]}",
         doc: "Lists the boards that were `removed` or `revoked`.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(CheckCall::Key(KeyCall::Excluded))),
+            call: |_| Ok(Call::Check(InternalCall::Key(KeyCall::Excluded))),
             result: former_boards_result,
         },
     },
@@ -233,7 +233,7 @@ pub(super) const METHODS: &[Method] = &[
         result: RESULT,
         doc: "Makes a revoked board a ring of its own, with its data, a new id and a new key.",
         run: Run::Board {
-            call: |_| Ok(Call::Check(CheckCall::Key(KeyCall::StartNewRing))),
+            call: |_| Ok(Call::Check(InternalCall::Key(KeyCall::StartNewRing))),
             result: key_state_result,
         },
     },
@@ -320,7 +320,7 @@ fn join_code_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
 }
 
 fn former_boards_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Check(CheckReply::Excluded(boards)) = reply else {
+    let Reply::Check(InternalReply::Excluded(boards)) = reply else {
         return Err(unexpected_reply());
     };
     let rows = boards.iter().filter_map(|board| {

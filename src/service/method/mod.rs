@@ -56,7 +56,7 @@ pub(crate) use state::{View, events, is_waiting_to_join, render_view};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};
-use roundel_wire::jsonrpc::nearest;
+use roundel_wire::jsonrpc::{Code, nearest};
 
 use super::{Environment, Failure};
 
@@ -127,6 +127,20 @@ pub enum Run {
     Council(CouncilMethod),
     /// A method for notifications.
     Notify(NotifyMethod),
+}
+
+impl Run {
+    /// For a method that needs the service. [`Run`] is released and gains no variant, so the core
+    /// or a front end provides the implementation under the method's name (`rpc/handler`).
+    #[doc(hidden)]
+    pub const BY_NAME: Run = Run::Here(|_, _| Err(not_served()));
+}
+
+pub(crate) fn not_served() -> Failure {
+    Failure::new(
+        Code::MethodNotFound,
+        "this program was built without that feature; use a board that has it",
+    )
 }
 
 /// The pending result of a method.

@@ -26,9 +26,8 @@ use crate::health::{OUTAGE, Report, name_of, prefix_of};
 use crate::program::device::Post;
 use crate::race;
 use crate::rpc::join_all;
+use crate::rpc::topic::Topic;
 
-/// The first byte of a relayed request of this module. No JSON text begins with it.
-const MARK: u8 = 1;
 /// Leaves room for a resolver that needs its second server.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(30);
 /// With the time between rounds, this stays below Uptime Kuma's default of a minute.
@@ -155,7 +154,7 @@ impl Notifier<'_> {
 
     /// Exchanges ledgers with a board, and returns its problems if they are wanted.
     async fn ask(&self, dest: Id, wants_problems: bool) -> Option<Problems> {
-        let mut request = vec![MARK];
+        let mut request = Topic::Notifications.request(&[]);
         serde_json::to_writer(&mut request, &(&*self.ledger(), wants_problems)).ok()?;
         let call = self.host.call(Call::Relay {
             dest,
@@ -176,7 +175,7 @@ impl Notifier<'_> {
 
     /// Answers a relayed request, if it is one of [`Self::ask`].
     pub(crate) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        let request = request.strip_prefix(&[MARK])?;
+        let request = Topic::Notifications.payload(request)?;
         self.state.is_active.load(Ordering::Relaxed).then_some(())?;
         let (ledger, wants_problems) = serde_json::from_slice(request).ok()?;
         self.merge(ledger);

@@ -10,9 +10,10 @@ use roundel_base::time::WallTime;
 use roundel_security::key::Kid;
 
 use super::bucket::KEYS_MAX;
-use super::catalog::{LIMITED, ListedToken, read};
+use super::catalog::{LIMITED, ListedToken};
 use crate::Service;
 use crate::health::{Alert, AlertKind, Report, Subject};
+use crate::setting::Setting;
 
 /// The owner is warned in the last quarter of a token's life, and at most this long before its end.
 const WARNING_MS_MAX: u64 = 7 * 86_400_000;
@@ -69,9 +70,8 @@ impl ProgramAlerts<'_> {
         let (program, keys) = (self.0.env().program.borrow().clone(), self.0.keys());
         let named = program
             .definitions()
-            .filter_map(|(_, definition, version)| {
-                let token: ListedToken =
-                    read((definition.kind == Kind::Token).then_some(&definition.text)?)?;
+            .filter_map(|(slot, definition, version)| {
+                let token = ListedToken::read(slot, definition)?;
                 let (keyring, kid) = (keys.keyring.as_ref()?, Kid(definition.author.key));
                 let end = match keyring.find(&kid) {
                     None => Some("its cluster key was replaced".into()),

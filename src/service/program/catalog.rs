@@ -359,7 +359,7 @@ impl Catalog {
     /// skipped.
     pub(super) fn read(program: &Program) -> Self {
         let mut catalog = Catalog::default();
-        for (_, definition, version) in program.definitions() {
+        for (slot, definition, version) in program.definitions() {
             let text = definition.text.as_str();
             match definition.kind {
                 Kind::Method => {
@@ -389,7 +389,7 @@ impl Catalog {
                     }
                 }
                 Kind::Zone => catalog.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
-                Kind::Token => catalog.add_token(text),
+                Kind::Token => catalog.add_token(ListedToken::read(slot, definition)),
                 Kind::Hook => {
                     let hook = read(text).map(|it: Hook| (it.digest, Arc::new(it)));
                     catalog.hooks.extend(hook);
@@ -413,10 +413,10 @@ impl Catalog {
         catalog
     }
 
-    fn add_token(&mut self, text: &str) {
+    fn add_token(&mut self, token: Option<ListedToken>) {
         if let Some(ListedToken {
             id, reach, name, ..
-        }) = read(text)
+        }) = token
         {
             let id = hex::decode(id.trim_start_matches(LIMITED));
             self.token_names.extend(id.map(|id| (id, name)));

@@ -14,7 +14,6 @@ use std::sync::atomic::Ordering;
 use serde_json::{Value, json};
 
 use roundel_base::access::{Access, Caller, Scope};
-use roundel_base::program::Kind;
 use roundel_proto::object::history::Author;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_security::token::Token;
@@ -22,7 +21,7 @@ use roundel_security::{hex, hkdf};
 use roundel_wire::jsonrpc::Code;
 
 use super::Reach;
-use super::catalog::{LIMITED, ListedToken, ShareSalt, read};
+use super::catalog::{LIMITED, ListedToken, ShareSalt};
 use super::define;
 use super::device::fingerprint;
 use super::method::to_json;
@@ -99,13 +98,11 @@ impl Service {
     }
 
     /// Implements `set_proxy_trust`.
-    pub(super) async fn set_proxy_trust(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+    pub(crate) async fn set_proxy_trust(&self, args: &Args<'_>) -> Outcome {
         let is_on = define::flag(args, "on")?;
-        if context.dry.is_none() {
-            self.failover()
-                .store(is_on.then_some(ProxyTrust {}))
-                .await?;
-        }
+        self.failover()
+            .store(is_on.then_some(ProxyTrust {}))
+            .await?;
         to_json(&json!({"on": is_on}))
     }
 
@@ -149,9 +146,8 @@ impl Service {
     pub(super) fn get_credentials(&self) -> Outcome {
         let (program, keys) = (self.env().program.borrow().clone(), self.keys());
         let now_s = self.now().wall.0 / 1_000;
-        let tokens = program.definitions().filter_map(|(_, definition, _)| {
-            let token = (definition.kind == Kind::Token).then_some(&definition.text)?;
-            let token: ListedToken = read(token)?;
+        let tokens = program.definitions().filter_map(|(slot, definition, _)| {
+            let token = ListedToken::read(slot, definition)?;
             let key = keys.keyring.as_ref()?.find(&Kid(definition.author.key));
             let is_valid = key.is_some() && token.expires.is_none_or(|expires| now_s < expires);
             let mut row = json!({"name": token.name, "scope": token.scope,

@@ -91,7 +91,6 @@ impl Service {
                 {
                     self.remove_definition(Kind::Method, args, context).await
                 }
-                ProgramMethod::Set(Kind::Token) => self.set_proxy_trust(args, context).await,
                 ProgramMethod::Set(kind) => self.set_definition(kind, args, context).await,
                 ProgramMethod::Remove(kind) => self.remove_definition(kind, args, context).await,
                 ProgramMethod::SetProgram => self.set_program(args, context).await,

@@ -14,8 +14,10 @@
 //! Source: JSON-RPC 2.0 §4 to §6.
 
 mod destination;
+mod handler;
 mod response;
 pub(crate) mod retry;
+pub mod topic;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -470,7 +472,10 @@ impl Service {
             Run::Site(op) => self.sites().run_method(op, args, context).await,
             Run::Notify(op) => self.notifier().run_method(op, args, context).await,
             Run::Council(op) => self.council().run_method(op, args, context).await,
-            Run::Here(answer) => answer(self.env(), args),
+            Run::Here(answer) => match handler::start(self, method, args, context) {
+                Some(outcome) => outcome.await,
+                None => answer(self.env(), args),
+            },
             Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {
                 let call = call(args)?;

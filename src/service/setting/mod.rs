@@ -57,6 +57,13 @@ pub(crate) trait Setting: Serialize + DeserializeOwned + Sync {
         )
     }
 
+    /// Parses a definition, if its slot is one of this setting.
+    fn read(slot: &Slot, definition: &Definition) -> Option<Self> {
+        let Table(kind, prefix) = Self::TABLE;
+        let is_own = definition.kind == kind && !slot.name.strip_prefix(prefix)?.contains('/');
+        serde_json::from_str(is_own.then_some(&definition.text)?).ok()
+    }
+
     fn get(program: &Program, name: &str) -> Option<Self> {
         let (definition, _) = program.get(Namespace::Setting, &Self::TABLE.slot(name)?.name)?;
         serde_json::from_str(&definition.text).ok()

@@ -8,7 +8,8 @@ use super::Files;
 use crate::board::context::{Context, LoadPurpose};
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
-use roundel_base::integrity::{CheckReply, FileReplicas};
+use roundel_base::integrity::FileReplicas;
+use roundel_base::internal::InternalReply;
 use roundel_base::object::{FileReply, StoreUsage, Usage};
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
@@ -122,7 +123,7 @@ impl Files {
 
 fn reply(replicas: FileReplicas, wants_replicas: bool) -> Reply {
     match wants_replicas {
-        true => Reply::Check(CheckReply::Replicas(Box::new(replicas))),
+        true => Reply::Check(InternalReply::Replicas(Box::new(replicas))),
         false => Reply::File(FileReply::Usage(Box::new(replicas.usage))),
     }
 }

@@ -56,8 +56,9 @@ use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::id::Id;
 use roundel_base::integrity::{
-    CheckCall, CheckReply, META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
+    META_INTEGRITY, META_LOST_FILES, META_PREVIOUS, META_TWO_REPLICAS, Probe,
 };
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::member::IncarnationId;
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
@@ -208,27 +209,29 @@ impl Integrity {
         &mut self,
         cx: &mut Context,
         id: CallId,
-        call: CheckCall,
+        call: InternalCall,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
         let reply = match call {
-            CheckCall::Survey(action) => {
+            InternalCall::Survey(action) => {
                 self.survey_for_client(cx, id, action)?;
                 None
             }
-            CheckCall::Aside(after) => {
+            InternalCall::Aside(after) => {
                 cx.load(aside::page_after(after), LoadPurpose::List(id));
                 None
             }
-            CheckCall::Audit => {
+            InternalCall::Audit => {
                 self.audit.request(cx);
                 Some(Reply::Done)
             }
-            CheckCall::Incomplete => {
+            InternalCall::Incomplete => {
                 let files = self.incomplete_files(cx).map(Box::new);
-                return Ok(Some(Reply::Check(CheckReply::Incomplete(files))));
+                return Ok(Some(Reply::Check(InternalReply::Incomplete(files))));
             }
-            CheckCall::Survivor => Some(Reply::Check(CheckReply::Survivor(self.survivor_ms(cx)))),
+            InternalCall::Survivor => {
+                Some(Reply::Check(InternalReply::Survivor(self.survivor_ms(cx))))
+            }
             _ => {
                 return Err(CallError::Internal(
                     "the call belongs to another part".into(),

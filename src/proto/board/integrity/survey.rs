@@ -8,7 +8,8 @@ use crate::board::context::{Context, Phase};
 use crate::session::VERSION_FLOORS;
 use roundel_base::call::{CallError, CallId, Reply, Unavailability};
 use roundel_base::id::Id;
-use roundel_base::integrity::{Action, BoardData, CheckReply};
+use roundel_base::integrity::{Action, BoardData};
+use roundel_base::internal::InternalReply;
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
 use roundel_wire::peer::integrity::{IntegrityMessage, Report};
@@ -139,7 +140,7 @@ impl Integrity {
                 Purpose::Leave => self.on_receivers_surveyed(cx, &survey.answers),
                 Purpose::Clients(calls) => {
                     let rows = rows(cx, &survey.action, survey.answers);
-                    let reply = Reply::Check(CheckReply::Boards(rows));
+                    let reply = Reply::Check(InternalReply::Boards(rows));
                     for call in calls {
                         cx.out.answer(call, Ok(reply.clone()));
                     }

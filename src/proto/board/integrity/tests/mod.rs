@@ -15,7 +15,8 @@ use crate::board::context::Rule;
 use crate::board::context::rule::BROKEN;
 use crate::board::world::{MemoryStore, World};
 use roundel_base::call::{Call, CallError, Consistency, HealthProblem, Reply};
-use roundel_base::integrity::{Action, BoardData, CheckCall, CheckReply, Finding};
+use roundel_base::integrity::{Action, BoardData, Finding};
+use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::item::{Key, Value};
 use roundel_base::object::{Content, Extent, FileCall, Object, Part, Stored, key};
 use roundel_base::version::Version;
@@ -119,8 +120,8 @@ fn read(world: &mut World, at: usize, key: Key) -> Result<Version, CallError> {
 }
 
 fn survey(world: &mut World, at: usize, action: Action) -> Vec<BoardData> {
-    match world.request(at, Call::Check(CheckCall::Survey(action))) {
-        Ok(Reply::Check(CheckReply::Boards(boards))) => boards,
+    match world.request(at, Call::Check(InternalCall::Survey(action))) {
+        Ok(Reply::Check(InternalReply::Boards(boards))) => boards,
         other => panic!("{other:?}"),
     }
 }

@@ -128,7 +128,7 @@ fn board_that_ran_alone_after_leaving_brings_back_only_its_new_writes() {
     world.partition(&[&[0], &[1]]);
     world.start(1);
     world.run_for(SECOND);
-    world.request(1, Call::Check(CheckCall::Resume)).unwrap();
+    world.request(1, Call::Check(InternalCall::Resume)).unwrap();
     world.run_for(SECOND);
     world.get(1, "k1").unwrap();
     world.put(1, "new", "v").unwrap();

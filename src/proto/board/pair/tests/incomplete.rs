@@ -25,7 +25,7 @@ fn interrupted(seed: u64) -> Home {
 }
 
 fn dismiss(home: &mut Home) {
-    let call = Call::Check(CheckCall::Survey(Action::Dismiss(Dismissal::Files)));
+    let call = Call::Check(InternalCall::Survey(Action::Dismiss(Dismissal::Files)));
     home.world.request(1, call).unwrap();
     home.wait(3);
 }

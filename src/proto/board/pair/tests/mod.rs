@@ -14,7 +14,8 @@ use crate::board::world::World;
 use crate::board::world::task::{self, Task, TaskRing};
 use crate::object::{Condition, ListRequest, ObjectError, Objects};
 use roundel_base::call::{Call, HealthProblem};
-use roundel_base::integrity::{CheckCall, Finding};
+use roundel_base::integrity::Finding;
+use roundel_base::internal::InternalCall;
 use roundel_base::object::history::Settings;
 use roundel_base::object::{BucketName, ObjectName};
 use roundel_base::pair::{META_MARK, META_WRITTEN, MarkCause, PairState};
@@ -157,7 +158,7 @@ impl Home {
     }
 
     fn carry_on(&mut self, at: usize) -> bool {
-        let result = self.world.request(at, Call::Check(CheckCall::CarryOn));
+        let result = self.world.request(at, Call::Check(InternalCall::CarryOn));
         self.world.run_for(SECOND / 10);
         result.is_ok()
     }

@@ -1,0 +1,22 @@
+//! Finds the implementation of a method whose `Run` does not hold it.
+
+use roundel_script::BoxFuture;
+
+use crate::Service;
+use crate::context::CallContext;
+use crate::method::{Args, Method, Outcome};
+
+/// Starts a method, if the core or a front end implements it.
+pub(super) fn start<'a>(
+    service: &'a Service,
+    method: &Method,
+    args: &'a Args<'a>,
+    _context: &'a CallContext,
+) -> Option<BoxFuture<'a, Outcome>> {
+    match method.name {
+        "get_failover" => Some(Box::pin(async { service.failover().describe().await })),
+        "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
+        "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
+        _ => None,
+    }
+}

@@ -1,0 +1,28 @@
+//! The kinds of requests that services send each other through `Call::Relay`, besides JSON-RPC.
+
+/// The first byte of such a request. No JSON text begins with one. The numbers are part of the
+/// protocol between boards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Topic {
+    /// Frames and queries for the board that drives the council.
+    Council = 0,
+    /// The ledger of notifications.
+    Notifications = 1,
+    /// A board's problems and free space.
+    Health = 2,
+    /// The owner's sessions.
+    Sessions = 4,
+}
+
+impl Topic {
+    /// Returns the request that carries `payload`.
+    pub fn request(self, payload: &[u8]) -> Vec<u8> {
+        [&[self as u8], payload].concat()
+    }
+
+    /// Returns the payload of a request, if it has this topic.
+    pub fn payload(self, request: &[u8]) -> Option<&[u8]> {
+        request.strip_prefix(&[self as u8])
+    }
+}
