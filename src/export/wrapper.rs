@@ -18,39 +18,42 @@ use roundel_proto::ssdp::SharedDevice;
 use roundel_security::identity::Signer;
 use roundel_service::call::{CallOptions, Client, ExecuteError};
 use roundel_service::certificate::Imported;
-use roundel_service::delta::{FrameAnswer, FrameRequest};
+use roundel_service::council::CouncilDriver;
+use roundel_service::delta::Deltas;
 use roundel_service::duplex::DuplexAnswer;
+use roundel_service::etcd::EtcdServer;
 use roundel_service::exchange::{Answer, Fields, Request};
 use roundel_service::failover::FailoverState;
+use roundel_service::front::frame::{FrameAnswer, FrameRequest};
 use roundel_service::http::caller::Entry;
 use roundel_service::http::charge::Arrival;
 use roundel_service::method::Table;
 use roundel_service::quota::Quota;
-use roundel_service::site::{Destination, Dialer, Site, SiteLink};
+use roundel_service::site::{Destination, Dialer, Site, SiteLink, Sites};
 use roundel_service::stream::{StreamAnswer, StreamRequest};
-use roundel_service::upnp::media::UpdateId;
+use roundel_service::upnp::media::{MediaServer, UpdateId};
 use roundel_service::web::feed::Subscription;
 use roundel_service::{Backend, BoardHandle, Environment, Failure, Publisher};
 use roundel_wire::site::{Address, Greeting, Request as SiteRequest, Verdict};
 
-/// Defines methods that each call the method of the same name on `self.$part()`.
+/// Defines methods that each call the method of the same name on `$part(&self.core)`.
 macro_rules! delegate {
-    ($part:ident -> $owner:literal:) => {};
-    ($part:ident -> $owner:literal:
+    ($part:path => $owner:literal:) => {};
+    ($part:path => $owner:literal:
      fn $name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)?; $($rest:tt)*) => {
         #[doc = concat!("See [`", $owner, "::", stringify!($name), "`].")]
         pub fn $name(&self, $($arg: $type),*) $(-> $result)? {
-            self.$part().$name($($arg),*)
+            $part(&self.core).$name($($arg),*)
         }
-        delegate!($part -> $owner: $($rest)*);
+        delegate!($part => $owner: $($rest)*);
     };
-    ($part:ident -> $owner:literal:
+    ($part:path => $owner:literal:
      async fn $name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)?; $($rest:tt)*) => {
         #[doc = concat!("See [`", $owner, "::", stringify!($name), "`].")]
         pub async fn $name(&self, $($arg: $type),*) $(-> $result)? {
-            self.$part().$name($($arg),*).await
+            $part(&self.core).$name($($arg),*).await
         }
-        delegate!($part -> $owner: $($rest)*);
+        delegate!($part => $owner: $($rest)*);
     };
 }
 
@@ -70,7 +73,12 @@ impl<B: Backend> Service<B> {
     /// Creates a service with the given method table.
     pub fn with_table(board: B, env: Environment, table: Table) -> Self {
         Service {
-            core: roundel_service::Service::new(BoardHandle::new(board), env, table),
+            core: roundel_service::Service::new(
+                BoardHandle::new(board),
+                env,
+                table,
+                roundel_node::front_ends(),
+            ),
             board: PhantomData,
         }
     }
@@ -86,13 +94,11 @@ impl<B: Backend> Service<B> {
         &self.core
     }
 
-    delegate! { core -> "roundel_service::Service":
+    delegate! { std::convert::identity => "roundel_service::Service":
         fn quota() -> &Quota;
         async fn execute(client: &Client, call: Call, options: CallOptions)
             -> Result<Reply, ExecuteError>;
         async fn handle_frame(request: FrameRequest, arrival: Arrival) -> FrameAnswer;
-        fn sign_deltas_with(signer: Box<dyn Signer + Sync>);
-        fn disable_etcd();
         async fn handle_grpc(request: StreamRequest) -> DuplexAnswer;
         fn enter(request: &Request) -> Entry;
         fn is_bounded(from: IpAddr) -> bool;
@@ -120,13 +126,32 @@ impl<B: Backend> Service<B> {
         async fn advise(method: &str, params: &Value) -> Option<Value>;
         fn is_question(body: &[u8]) -> bool;
         async fn handle_relayed(request: Bytes) -> Option<Bytes>;
-        fn media_update_id() -> UpdateId;
-        async fn run_media_server(changes: watch::Receiver<()>, publisher: Publisher,
-            updated: watch::Sender<()>, announce: &(dyn Fn(&SharedDevice) + Send + Sync));
         fn record_event(now: Now, event: &Event) -> (&'static str, Option<Id>);
         async fn listen(source: IpAddr) -> Option<Subscription>;
         async fn feed();
         fn stop_feed();
+    }
+
+    delegate! { Deltas::of => "Deltas":
+        fn sign_deltas_with(signer: Box<dyn Signer + Sync>);
+    }
+
+    delegate! { EtcdServer::of => "EtcdServer":
+        fn disable_etcd();
+    }
+
+    delegate! { MediaServer::of => "MediaServer":
+        fn media_update_id() -> UpdateId;
+        async fn run_media_server(changes: watch::Receiver<()>, publisher: Publisher,
+            updated: watch::Sender<()>, announce: &(dyn Fn(&SharedDevice) + Send + Sync));
+    }
+
+    delegate! { CouncilDriver::of => "CouncilDriver":
+        async fn run_council(council: Id);
+        fn council_id() -> Option<Id>;
+    }
+
+    delegate! { Sites::of => "Sites":
         async fn copy_from_site(link: &SiteLink);
         async fn greet_site(board: Id, greeting: Greeting) -> (Verdict, Option<Id>);
         async fn answer_site(link: Arc<SiteLink>, number: u32, request: SiteRequest);
@@ -151,9 +176,7 @@ impl<B: Backend> Service<B> {
         async fn online_ring() -> Option<(String, BTreeSet<Id>)>;
         fn dialled_sites() -> BTreeSet<(Id, Vec<String>)>;
         async fn turn_to_dial(pairing: Id) -> Option<Destination>;
-        async fn run_council(council: Id);
         fn receive_council_frame(link: &SiteLink, frame: Bytes);
-        fn council_id() -> Option<Id>;
     }
 
     roundel_base::renamed! {

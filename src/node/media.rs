@@ -8,6 +8,7 @@ use roundel_base::rng::seeded;
 use roundel_base::sync::read_lock;
 use roundel_proto::ssdp::SharedDevice;
 use roundel_runtime::gena;
+use roundel_service::upnp::media::MediaServer;
 
 use super::Node;
 
@@ -19,7 +20,8 @@ impl Node {
         let (changes, mut raised) = (self.handle.changes(), self.handle.raised());
         let (updated, updates) = watch::channel(());
         let rng = seeded(self.info.seed, 3);
-        let publisher = gena::start_media(service.media_update_id(), updates, rng);
+        let publisher =
+            gena::start_media(MediaServer::of(&service).media_update_id(), updates, rng);
         let announce = move |device: &SharedDevice| {
             if let Some(discovery) = &*read_lock(&discovery) {
                 discovery.set_shared_device(device);
@@ -28,8 +30,9 @@ impl Node {
         let task = tokio::spawn(async move {
             // A ring without files never wakes the task.
             if raised.wait_for(|is_raised| *is_raised).await.is_ok() {
-                let server = service.run_media_server(changes, publisher, updated, &announce);
-                server.await;
+                MediaServer::of(&service)
+                    .run_media_server(changes, publisher, updated, &announce)
+                    .await;
             }
         });
         task.abort_handle()

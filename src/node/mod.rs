@@ -14,6 +14,7 @@ mod environment;
 mod event;
 mod failover;
 mod failure;
+mod front;
 pub mod key_file;
 pub mod key_import;
 mod media;
@@ -39,6 +40,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
 use self::strategy::Advisors;
 use roundel_base::call::{Call, Event};
@@ -46,6 +48,7 @@ use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::IncarnationId;
 use roundel_base::rng::seeded;
+use roundel_base::site::PORT_OFFSET;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_config::{Config, default_name};
 use roundel_proto::board::{Board, Settings};
@@ -71,6 +74,8 @@ use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
 use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
+use roundel_service::etcd::EtcdServer;
+use roundel_service::front::Resources;
 use roundel_service::method::Table;
 use roundel_service::update::Installer;
 use roundel_service::upnp::device;
@@ -79,6 +84,7 @@ use roundel_service::{BoardHandle, Service};
 use roundel_wire::description::Description;
 
 pub use failure::RunError;
+pub use front::front_ends;
 pub use process::{RunOptions, run, run_supervised, run_with};
 
 use failure::system;
@@ -324,11 +330,33 @@ impl Node {
             BoardHandle::new(handle.clone()),
             environment,
             Table::standard(),
+            front_ends(),
         );
-        let signer = Identity::from_pkcs8(&start.document);
-        service.sign_deltas_with(Box::new(signer.expect("the same document was read before")));
+        let slot = discovery.clone();
+        let site_port = config
+            .site_port
+            .unwrap_or(endpoint.port().saturating_add(PORT_OFFSET));
+        let resources = Resources {
+            identity: &start.document,
+            site_address: (bind::address(&config), site_port).into(),
+            seed,
+            changes: handle.changes(),
+            raised: handle.raised(),
+            announce: Arc::new(move |device| {
+                if let Some(discovery) = &*read_lock(&slot) {
+                    discovery.set_shared_device(device);
+                }
+            }),
+        };
+        let upkeeps = Vec::from_iter(
+            service
+                .front_ends()
+                .iter()
+                .filter_map(|front_end| front_end.start(service.clone(), &resources)),
+        );
+        drop(resources);
         if !config.etcd {
-            service.disable_etcd();
+            EtcdServer::of(&service).disable_etcd();
         }
         let slot = discovery.clone();
         service.report_problem_from(Box::new(move || read_lock(&slot).as_ref()?.problem()));
@@ -399,6 +427,7 @@ impl Node {
         );
         let ledger = notify::LedgerFile(start.directory.path().join("notifications"));
         node.start_discovery(start.directory, notices_in)?;
+        let upkeeps: JoinSet<()> = upkeeps.into_iter().collect();
         let media_server = node.start_media_server();
         let (service, targets) = (node.service.clone(), process.targets.clone());
         let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
@@ -411,6 +440,7 @@ impl Node {
         let upkeep = host.start(node.service.clone(), &node.handle);
         let result = node.serve(process, signals).await;
         host.stop(&upkeep);
+        drop(upkeeps);
         media_server.abort();
         histories.abort();
         notifier.abort();

@@ -1,7 +1,7 @@
 //! Serves the connection of a foreign peer, which exchanges deltas in DeCube's frames.
 //!
 //! Every frame gets one answer, and the next frame is read only after that answer is sent.
-//! `service/delta` interprets the frames. A bad header or checksum, a slow frame, or a frame that
+//! A front end interprets the frames. A bad header or checksum, a slow frame, or a frame that
 //! exceeds the memory of its source gets an error frame and closes the connection. So does an idle
 //! connection, without an error.
 
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_service::Failure;
-use roundel_service::delta::{FrameRequest, error_frame};
+use roundel_service::front::frame::{FrameRequest, error_frame};
 use roundel_service::http::charge::Arrival;
 use roundel_service::quota::RequestMemory;
 use roundel_wire::decube::frame::{Frame, Header, Version};

@@ -57,18 +57,18 @@ mod cause;
 #[doc(hidden)]
 pub mod certificate;
 mod context;
-mod council;
+pub mod council;
 pub mod delta;
 mod dry_run;
 pub mod duplex;
-mod etcd;
+pub mod etcd;
 pub mod exchange;
 #[doc(hidden)]
 pub mod failover;
 mod failure;
 mod file;
+pub mod front;
 mod health;
-mod host;
 pub mod http;
 pub mod journal;
 pub mod machine;
@@ -82,7 +82,7 @@ pub mod quota;
 mod registry;
 pub mod relay;
 mod rpc;
-mod s3;
+pub mod s3;
 mod setting;
 pub mod site;
 pub mod stream;
@@ -91,9 +91,9 @@ pub mod upnp;
 pub mod web;
 pub mod zre;
 
+use std::collections::BTreeSet;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
@@ -221,6 +221,7 @@ type ProblemSource = Box<dyn Fn() -> Option<String> + Send + Sync>;
 struct Shared {
     env: Environment,
     table: Table,
+    front_ends: front::FrontEnds,
     clock: Mutex<Lamport>,
     /// `None` if the vector clock is disabled.
     vector: Option<Mutex<Vector>>,
@@ -228,29 +229,28 @@ struct Shared {
     feed: Feed,
     quota: Arc<quota::Quota>,
     watches: call::watches::Watches,
-    etcd_watches: Arc<etcd::Hub>,
     admission: Mutex<Admission>,
     retries: Mutex<rpc::retry::RetryCache>,
     scripts: program::ScriptState,
     certificate: Arc<certificate::Imported>,
     failover: Arc<failover::FailoverState>,
     files: file::FileState,
-    sites: site::SiteState,
-    council: council::CouncilState,
-    syncs: delta::SyncState,
     notify: notify::NotifyState,
     health: Mutex<health::HealthState>,
-    media: upnp::media::MediaServer,
     /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
-    is_etcd_disabled: AtomicBool,
     /// Describes a problem of the network, if there is one.
     network_problem: std::sync::OnceLock<ProblemSource>,
 }
 
 impl Service {
-    /// Creates a service with the given method table.
-    pub fn new(board: BoardHandle, env: Environment, table: Table) -> Self {
+    /// Creates a service with the given methods and front ends.
+    pub fn new(
+        board: BoardHandle,
+        env: Environment,
+        table: Table,
+        front_ends: front::FrontEnds,
+    ) -> Self {
         let vector = Vector::new(env.id, env.boot, BOARDS_MAX);
         let vector = env.has_vector_clock.then(|| Mutex::new(vector));
         Service {
@@ -263,25 +263,20 @@ impl Service {
                 certificate: Arc::new(certificate::Imported::new(env.program.clone())),
                 failover: Arc::new(failover::FailoverState::new(env.program.clone())),
                 files: file::FileState::default(),
-                sites: Default::default(),
-                council: Default::default(),
-                syncs: Default::default(),
                 notify: Default::default(),
                 health: Mutex::default(),
-                media: Default::default(),
                 me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
                     .into(),
                 env,
                 table,
+                front_ends,
                 clock: Mutex::default(),
                 vector,
                 feed: Feed::default(),
-                is_etcd_disabled: AtomicBool::new(false),
                 network_problem: Default::default(),
                 quota: Arc::default(),
                 watches: Default::default(),
-                etcd_watches: Arc::default(),
             }),
             ticket: None,
         }
@@ -328,6 +323,19 @@ impl Service {
         }
     }
 
+    /// Returns the online boards of the ring, including this one.
+    pub(crate) async fn online_boards(&self) -> BTreeSet<Id> {
+        let overview = self.overview().await.ok();
+        let members = overview.iter().flat_map(|overview| &overview.members);
+        let online = members.filter(|it| it.alive && it.standing.belongs());
+        online.map(|it| it.id).chain([self.env().id]).collect()
+    }
+
+    /// Returns the board, on which calls run without any check of rights.
+    pub fn board(&self) -> &BoardHandle {
+        &self.board
+    }
+
     /// Locks the Lamport clock. Poisoning is ignored, since a panic elsewhere leaves it valid.
     fn clock(&self) -> MutexGuard<'_, Lamport> {
         lock(&self.shared.clock)
@@ -356,7 +364,7 @@ impl Service {
     }
 
     fn notifier(&self) -> notify::Notifier<'_> {
-        notify::Notifier::new(host::Host::new(self), &self.shared.notify)
+        notify::Notifier::new(self, &self.shared.notify)
     }
 
     /// Returns a random duration between zero and `max`.
@@ -377,4 +385,9 @@ async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()
         Poll::Pending => timeout.as_mut().poll(context).map(|()| None),
     })
     .await
+}
+
+/// Waits for a signal of a sender that outlives the receiver.
+pub(crate) async fn wait(signals: &mut watch::Receiver<()>) {
+    let _ = signals.changed().await;
 }

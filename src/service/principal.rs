@@ -74,7 +74,7 @@ pub(super) fn is_confidential(request: &Request) -> bool {
 /// the proxy's own address, or in zeros for a proxy on this board.
 const FORWARDED: u128 = 0x100 << 112;
 
-pub(crate) const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
+pub const NEEDS_CREDENTIALS: &str = "this request came through a proxy, so it needs a \
     token, an S3 key, a share link or the owner's login; if only people at home can reach the \
     proxy, `roundel call set_proxy_trust '[true]'` gives them the rights of its address, which on \
     the board itself are the administrator's";

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 
 use crate::exchange::{Answer, Request};
@@ -109,8 +108,6 @@ pub struct StreamRequest {
     /// The length of the body in bytes; `None` if it is chunked. A request with neither
     /// Content-Length nor Transfer-Encoding has the length 0.
     pub length: Option<u64>,
-    /// The bucket in the Host of an S3 request of the form `BUCKET.NAME`.
-    pub(crate) host_bucket: Option<BucketName>,
     /// See `http/login_probe`.
     pub(crate) may_be_login_probe: bool,
     /// The client of a request for `/files` or a chunk.
@@ -162,7 +159,6 @@ impl StreamRequest {
             head,
             headers,
             length,
-            host_bucket: None,
             may_be_login_probe: false,
             author: None,
             account: Arc::new(account),

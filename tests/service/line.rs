@@ -12,6 +12,7 @@ use roundel_proto::site::link::Event;
 use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 use roundel_service::site::{Destination, Dialer, SiteLink};
 use roundel_wire::site::{Greeting, Verdict};
 use serde_json::json;
@@ -58,33 +59,31 @@ impl Dialer for Board {
 
 async fn greet(from: Board, to: &Destination, greeting: Greeting) -> Option<(Board, Verdict)> {
     let peer = world::any_board((to.addresses[0].port - FIRST_PORT).into()).await;
-    let verdict = peer.spawn(async move |it| it.greet_site(from.id(), greeting).await.0);
+    let verdict =
+        peer.spawn(async move |it| Sites::of(&it).greet_site(from.id(), greeting).await.0);
     Some((peer, verdict.await.ok()?))
 }
 
 /// Starts a board's tasks as its program gains sites and a council.
 pub async fn supervise(board: Board, service: Service) {
-    service.reach_sites_with(Arc::new(board));
+    Sites::of(&service).reach_sites_with(Arc::new(board));
+    let _council = spawn(roundel_service::council::upkeep(service.clone()));
     let (mut program, mut tasks) = (service.env().program.clone(), BTreeMap::new());
     while program.changed().await.is_ok() {
-        for (pairing, _) in service.dialled_sites() {
+        for (pairing, _) in Sites::of(&service).dialled_sites() {
             let task = dial(board, service.clone(), pairing);
             tasks.entry(pairing).or_insert_with(|| spawn(task));
         }
-        if let (true, it) = (service.has_sites(), service.clone()) {
-            let task = async move { it.monitor_sites().await };
+        if let (true, it) = (Sites::of(&service).has_sites(), service.clone()) {
+            let task = async move { Sites::of(&it).monitor_sites().await };
             tasks.entry(Id::ZERO).or_insert_with(|| spawn(task));
-        }
-        if let (Some(id), it) = (service.council_id(), service.clone()) {
-            let task = async move { it.run_council(id).await };
-            tasks.entry(id).or_insert_with(|| spawn(task));
         }
     }
 }
 
 async fn dial(board: Board, service: Service, pairing: Id) {
     loop {
-        if let Some(to) = service.turn_to_dial(pairing).await
+        if let Some(to) = Sites::of(&service).turn_to_dial(pairing).await
             && let Some((peer, Verdict::Accepted)) =
                 greet(board, &to, Greeting::Link(pairing)).await
         {
@@ -99,7 +98,8 @@ async fn dial(board: Board, service: Service, pairing: Id) {
 
 async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection) {
     let from = (peer.id(), [192, 0, 2, 1].into());
-    let Ok(link) = service.open_site_link(pairing, from).await else {
+    let sites = Sites::of(service);
+    let Ok(link) = sites.open_site_link(pairing, from).await else {
         return;
     };
     let (writer, mut reader) = connection;
@@ -113,10 +113,10 @@ async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection
         biased;
         () = receive => {}
         () = drive(service, &link, writer) => {}
-        () = service.maintain_site_link(&link) => {}
-        () = service.copy_from_site(&link) => {}
+        () = sites.maintain_site_link(&link) => {}
+        () = sites.copy_from_site(&link) => {}
     }
-    service.close_site_link(&link);
+    Sites::of(&service).close_site_link(&link);
 }
 
 /// Carries out the outputs and timeouts of a link until it ends.
@@ -130,11 +130,11 @@ async fn drive(service: &Service, link: &Arc<SiteLink>, writer: UnboundedSender<
             let (service, link) = (service.clone(), link.clone());
             match event {
                 Event::Request(number, request) => tasks.push(spawn(async move {
-                    service.answer_site(link, number, request).await;
+                    Sites::of(&service).answer_site(link, number, request).await;
                 })),
                 Event::Council(frame) => {
                     world::with(|it| it.on_council_frame.clone())(&frame);
-                    service.receive_council_frame(&link, frame);
+                    Sites::of(&service).receive_council_frame(&link, frame);
                 }
                 _ => {}
             }

@@ -251,7 +251,12 @@ impl Board {
         (env.program, env.seed) = (program.subscribe(), with(|it| it.rng.random()));
         (env.devices, env.installer) = (Arc::new(self), Arc::new(self));
         let process = Process {
-            service: Service::new(BoardHandle::new(self), env, Table::standard()),
+            service: Service::new(
+                BoardHandle::new(self),
+                env,
+                Table::standard(),
+                roundel_node::front_ends(),
+            ),
             program,
             calls: BTreeMap::new(),
             tasks: Vec::new(),

@@ -198,7 +198,7 @@ async fn serve_http(
             let authorization = request.headers().get(AUTHORIZATION);
             let authorization = authorization.and_then(|value| value.to_str().ok());
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-            let response = if is_streamed(authorization, target) {
+            let response = if is_streamed(connections.service.front_ends(), authorization, target) {
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
             } else {
@@ -218,7 +218,7 @@ async fn serve_http(
             Ok::<_, Infallible>(response)
         }
     });
-    let server = http1_server(&channel, options);
+    let server = http1_server(&channel, &connections);
     let mut socket = Socket::new(channel, &mode);
     // A browser shows its warning about a new certificate only if a reload needs a new connection.
     let is_over = async {
@@ -249,7 +249,8 @@ async fn serve_http(
     }
 }
 
-fn http1_server(channel: &Channel, options: &Options) -> http1::Builder {
+fn http1_server(channel: &Channel, connections: &Connections) -> http1::Builder {
+    let (options, front_ends) = (&connections.options, connections.service.front_ends());
     let mut server = http1::Builder::new();
     server
         .timer(TokioTimer::new())
@@ -257,7 +258,10 @@ fn http1_server(channel: &Channel, options: &Options) -> http1::Builder {
         .max_headers(limit::HEADERS_MAX)
         .max_header_size(limit::HEAD_BYTES_MAX)
         .max_buf_size(UPLOAD_READ_BYTES_MAX)
-        .title_case_headers(!streamed::begins_with_s3(channel.buffered()))
+        .title_case_headers(!streamed::has_lowercase_fields(
+            front_ends,
+            channel.buffered(),
+        ))
         .half_close(true);
     server
 }

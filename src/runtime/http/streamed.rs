@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use roundel_base::limit;
 use roundel_service::exchange::Request;
-use roundel_service::http::streamed::{is_s3, outlives_client};
+use roundel_service::front::FrontEnds;
 use roundel_service::stream::{
     BodyError, Carrier, PieceFuture, Pieces, StreamAnswer, StreamRequest,
 };
@@ -86,7 +86,9 @@ pub(super) async fn exchange(
     let body = Box::new(SharedInbound(inbound.clone()));
     let request = StreamRequest::new(head, headers_of(&fields), length, body, carrier);
     drop(fields);
-    let answer = match outlives_client(&request.head) {
+    let front_ends = connections.service.front_ends();
+    let route = front_ends.stream_route(request.header("authorization"), &request.head.target);
+    let answer = match route.is_some_and(|route| (route.outlives_client)(&request.head)) {
         true => {
             let service = connections.service.clone();
             let task = tokio::spawn(async move { service.handle_stream(request).await });
@@ -196,11 +198,9 @@ impl Carrier for ConnectionCarrier {
     }
 }
 
-/// Returns whether the first request of a connection is for S3.
-///
-/// Such a connection gets header names in lower case, because boto3 and the AWS CLI take the names
-/// of an object's metadata from them as they are. hyper can set the case only for a connection.
-pub(super) fn begins_with_s3(first_bytes: &[u8]) -> bool {
+/// Returns whether the first request of a connection needs header names in lower case. hyper can
+/// set the case only for a connection.
+pub(super) fn has_lowercase_fields(front_ends: &FrontEnds, first_bytes: &[u8]) -> bool {
     let mut fields = [httparse::EMPTY_HEADER; limit::HEADERS_MAX];
     let mut head = httparse::Request::new(&mut fields);
     if head.parse(first_bytes).is_err() {
@@ -209,5 +209,6 @@ pub(super) fn begins_with_s3(first_bytes: &[u8]) -> bool {
     let mut fields = head.headers.iter();
     let authorization = fields.find(|it| it.name.eq_ignore_ascii_case("authorization"));
     let authorization = authorization.and_then(|it| str::from_utf8(it.value).ok());
-    is_s3(authorization, head.path.unwrap_or_default())
+    let route = front_ends.stream_route(authorization, head.path.unwrap_or_default());
+    route.is_some_and(|route| route.has_lowercase_fields)
 }

@@ -11,6 +11,7 @@ use super::tls::{Secured, SiteTls};
 use crate::tls::EstablishedTls;
 use roundel_base::id::Id;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 use roundel_wire::frame::{self, HEADER_BYTES};
 use roundel_wire::site::{GREETING_BYTES_MAX, Greeting, Message, Verdict};
 
@@ -49,7 +50,9 @@ pub(super) async fn admit(
     else {
         return Err(io::ErrorKind::InvalidData.into());
     };
-    let (verdict, pairing) = service.greet_site(secured.board, greeting).await;
+    let (verdict, pairing) = Sites::of(&service)
+        .greet_site(secured.board, greeting)
+        .await;
     within(
         STEP_TIME_MAX,
         write(&mut secured.stream, &Message::Verdict(verdict)),

@@ -20,6 +20,7 @@ use roundel_proto::site::link::Event;
 use roundel_script::BoxFuture;
 use roundel_service::Service;
 use roundel_service::site::SiteLink;
+use roundel_service::site::Sites;
 use roundel_wire::site::{ANSWER, Greeting, PIECE_BYTES_MAX, Verdict};
 
 /// The pauses between attempts to link.
@@ -37,7 +38,7 @@ const TASKS_MAX: usize = 128;
 pub(super) async fn keep(service: Service, connector: Arc<Connector>, pairing: Id) {
     let mut pauses = PAUSES;
     loop {
-        let Some(to) = service.turn_to_dial(pairing).await else {
+        let Some(to) = Sites::of(&service).turn_to_dial(pairing).await else {
             sleep(TURN_INTERVAL).await;
             continue;
         };
@@ -57,7 +58,7 @@ pub(super) async fn keep(service: Service, connector: Arc<Connector>, pairing: I
         };
         if let Some(error) = error {
             tracing::debug!(error, "cannot link with a site");
-            service.report_site_error(pairing, error);
+            Sites::of(&service).report_site_error(pairing, error);
         }
         let pause = pauses.advance();
         sleep(pause / 2 + service.jitter(pause / 2)).await;
@@ -69,7 +70,7 @@ struct Registration<'a>(&'a Service, Arc<SiteLink>);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.0.close_site_link(&self.1);
+        Sites::of(&self.0).close_site_link(&self.1);
     }
 }
 
@@ -82,11 +83,12 @@ pub(super) fn run(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let from = (secured.board, secured.address);
-        let Ok(link) = service.open_site_link(pairing, from).await else {
+        let Ok(link) = Sites::of(&service).open_site_link(pairing, from).await else {
             return;
         };
         let _registration = Registration(&service, link.clone());
-        let name = service.site(pairing).map(|site| site.name.to_string());
+        let sites = Sites::of(&service);
+        let name = sites.site(pairing).map(|site| site.name.to_string());
         tracing::info!(site = name, address = %secured.address, "linked with a site");
         let (reader, writer) = tokio::io::split(secured.stream);
         let mut driver = Driver {
@@ -99,12 +101,12 @@ pub(super) fn run(
         let result = tokio::select! {
             result = driver.receive(reader) => result,
             result = send(&service, &link, writer) => result,
-            () = service.maintain_site_link(&link) => Ok(()),
-            () = service.copy_from_site(&link) => Ok(()),
+            () = sites.maintain_site_link(&link) => Ok(()),
+            () = sites.copy_from_site(&link) => Ok(()),
         };
         if let Err(error) = result {
             tracing::info!(site = name, %error, "the link to a site has ended");
-            service.report_site_error(pairing, error.to_string());
+            Sites::of(&service).report_site_error(pairing, error.to_string());
         }
     })
 }
@@ -178,15 +180,19 @@ impl Driver<'_> {
         let (service, link) = (self.service.clone(), self.link.clone());
         match event {
             Event::Request(number, request) => {
-                let answer = async move { service.answer_site(link, number, request).await };
+                let answer =
+                    async move { Sites::of(&service).answer_site(link, number, request).await };
                 self.tasks.spawn(Box::pin(answer));
             }
             Event::Shout(group, content) if self.tasks.len() < TASKS_MAX => {
-                (self.tasks)
-                    .spawn(async move { service.repeat_shout(&link, group, content).await });
+                (self.tasks).spawn(async move {
+                    Sites::of(&service)
+                        .repeat_shout(&link, group, content)
+                        .await
+                });
             }
             Event::Called(token) => self.answer_visitor(token),
-            Event::Council(frame) => service.receive_council_frame(&link, frame),
+            Event::Council(frame) => Sites::of(&service).receive_council_frame(&link, frame),
             Event::Shout(..) | Event::Hello | Event::Response(..) => {}
         }
     }
@@ -194,7 +200,7 @@ impl Driver<'_> {
     /// Dials back to the server, and admits the visitor that waits there.
     fn answer_visitor(&mut self, token: Id) {
         let (service, connector) = (self.service.clone(), self.connector.clone());
-        let addresses = service.server_addresses(self.link.pairing);
+        let addresses = Sites::of(&service).server_addresses(self.link.pairing);
         let Some((addresses, permit)) =
             addresses.zip(self.handshakes.clone().try_acquire_owned().ok())
         else {

@@ -25,6 +25,7 @@ use crate::reception::HandshakeLimiter;
 use crate::tls::HANDSHAKE_BYTE;
 use roundel_base::id::Id;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 use roundel_wire::site::{ANSWER, VISIT};
 
 /// Connections that have proved nothing yet.
@@ -97,7 +98,7 @@ async fn bind(service: &Service, at: SocketAddr) -> (TcpListener, Option<TcpList
     let listen = |at| TcpListener::from_std(door::listen(at, BACKLOG).inspect(limit_segments)?);
     loop {
         let bound = listen(at);
-        service.report_site_port(bound.as_ref().err().map(io::Error::to_string));
+        Sites::of(&service).report_site_port(bound.as_ref().err().map(io::Error::to_string));
         if let Ok(first) = bound {
             let v6 =
                 (at.ip() == Ipv4Addr::UNSPECIFIED).then_some((Ipv6Addr::UNSPECIFIED, at.port()));

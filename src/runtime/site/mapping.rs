@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::device::Router;
 use roundel_base::id::Id;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 
 /// Short, because many routers let only its own board remove a mapping.
 const LEASE_S: u64 = 120;
@@ -39,14 +40,14 @@ pub(super) async fn run(service: Service, port: u16, own_port: u16) {
     };
     let mut last = (None, Instant::now());
     loop {
-        let ring = service.online_ring().await;
+        let ring = Sites::of(&service).online_ring().await;
         if let Some((name, online)) = &ring
             && (ring != last.0 || last.1.elapsed() >= RENEWAL_PERIOD)
         {
             let result = mapper
                 .renew(&service, &format!("roundel {name:.8} "), online)
                 .await;
-            service.report_port_mapping(port, result.err());
+            Sites::of(&service).report_port_mapping(port, result.err());
             last = (ring, Instant::now());
         }
         sleep(CHECK_PERIOD).await;

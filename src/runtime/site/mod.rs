@@ -31,6 +31,7 @@ use zeroize::Zeroizing;
 
 use dial::Connector;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 
 /// The configuration of sites on this board.
 pub struct Settings {
@@ -46,7 +47,6 @@ enum Duty {
     Monitor,
     Listen,
     Map(u16),
-    Council(roundel_base::id::Id),
     /// A changed address restarts the task, which ends its pause.
     Dial(roundel_base::id::Id, Vec<String>),
 }
@@ -54,7 +54,7 @@ enum Duty {
 /// Starts the supervisor. Aborting it closes the port and all links.
 pub fn start(service: Service, settings: Settings) -> JoinHandle<()> {
     let connector = Arc::new(Connector::new(settings));
-    service.reach_sites_with(connector.clone());
+    Sites::of(&service).reach_sites_with(connector.clone());
     tokio::spawn(supervise(service, connector))
 }
 
@@ -64,22 +64,27 @@ async fn supervise(service: Service, connector: Arc<Connector>) {
     // Dropping a set aborts its task.
     let mut running: BTreeMap<Duty, JoinSet<()>> = BTreeMap::new();
     loop {
-        let dialled = service.dialled_sites().into_iter();
+        let dialled = Sites::of(&service).dialled_sites().into_iter();
         let mut duties: Vec<Duty> = dialled
             .map(|(id, addresses)| Duty::Dial(id, addresses))
             .collect();
-        duties.extend(service.has_sites().then_some(Duty::Monitor));
-        duties.extend(service.expects_sites().then_some(Duty::Listen));
-        duties.extend(service.council_id().map(Duty::Council));
-        duties.extend(service.mapped_ports().into_iter().map(Duty::Map));
+        duties.extend(Sites::of(&service).has_sites().then_some(Duty::Monitor));
+        duties.extend(Sites::of(&service).expects_sites().then_some(Duty::Listen));
+        duties.extend(
+            Sites::of(&service)
+                .mapped_ports()
+                .into_iter()
+                .map(Duty::Map),
+        );
         running.retain(|duty, _| duties.contains(duty));
         for duty in duties {
             running.entry(duty).or_insert_with_key(|duty| {
                 let (service, connector, mut set) =
                     (service.clone(), connector.clone(), JoinSet::new());
                 match *duty {
-                    Duty::Monitor => set.spawn(async move { service.monitor_sites().await }),
-                    Duty::Council(id) => set.spawn(async move { service.run_council(id).await }),
+                    Duty::Monitor => {
+                        set.spawn(async move { Sites::of(&service).monitor_sites().await })
+                    }
                     Duty::Map(port) => set.spawn(mapping::run(
                         service,
                         port,

@@ -18,6 +18,7 @@ use roundel_base::id::Id;
 use roundel_base::pace::Pace;
 use roundel_base::sync::lock;
 use roundel_service::Service;
+use roundel_service::site::Sites;
 use roundel_wire::site::{PIECE_BYTES_MAX, VISIT_JOINED, VISIT_REFUSED};
 
 /// Streams of one served site, including those that wait for it to dial back.
@@ -52,7 +53,7 @@ impl Server {
     ) {
         let now = (service.env().entrance.now)().time;
         let mut token = [0; Id::BYTES];
-        if let Some(link) = service.served_link(ticket)
+        if let Some(link) = Sites::of(&service).served_link(ticket)
             && getrandom::fill(&mut token).is_ok()
         {
             let (pairing, token) = (link.pairing, Id::from_bytes(token));
@@ -110,7 +111,9 @@ async fn carry(
     let mut buffer = vec![0; PIECE_BYTES_MAX];
     loop {
         let length = within(IDLE_TIME_MAX, from.read(&mut buffer)).await?;
-        let rate = service.served_rate(pairing).filter(|_| length > 0);
+        let rate = Sites::of(&service)
+            .served_rate(pairing)
+            .filter(|_| length > 0);
         let rate = rate.ok_or(io::ErrorKind::UnexpectedEof)?;
         within(IDLE_TIME_MAX, to.write_all(&buffer[..length])).await?;
         let now = (service.env().entrance.now)().time;

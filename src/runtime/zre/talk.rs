@@ -102,7 +102,11 @@ impl Task {
 
     /// Joins the groups whose shouts are carried to sites.
     pub(super) fn join_carried_groups(&mut self) {
-        let (now, groups) = (self.now(), self.service.carried_groups());
+        let groups = self
+            .service
+            .site_links()
+            .map(|sites| sites.carried_groups());
+        let (now, groups) = (self.now(), groups.unwrap_or_default());
         if let Some(network) = self.network(NetworkKind::Lan) {
             groups
                 .iter()
@@ -114,8 +118,10 @@ impl Task {
     fn carry_to_sites(&mut self, kind: NetworkKind, from: &Uuid, group: &str, content: &[Bytes]) {
         let peer = self.network(kind).and_then(|network| network.peer(from));
         let is_board = peer.is_none_or(|it| it.hello.headers.iter().any(|it| it.0 == BOARD_HEADER));
-        if let (NetworkKind::Lan, false, [content]) = (kind, is_board, content) {
-            self.service.carry_shout(group, content);
+        if let (NetworkKind::Lan, false, [content]) = (kind, is_board, content)
+            && let Some(sites) = self.service.site_links()
+        {
+            sites.carry_shout(group, content);
         }
     }
 

@@ -18,6 +18,14 @@ use crate::{Service, race};
 /// A service that charges all work to one ticket, and closes the ticket when this is dropped.
 pub(crate) struct Charged(pub(crate) Service);
 
+impl std::ops::Deref for Charged {
+    type Target = Service;
+
+    fn deref(&self) -> &Service {
+        &self.0
+    }
+}
+
 impl Drop for Charged {
     fn drop(&mut self) {
         if let Some(ticket) = &self.0.ticket {
@@ -54,7 +62,7 @@ impl Service {
             class: Class::Unauthenticated,
         };
         let service = self.charged(source, None, None);
-        service.0.retain_bytes(bytes);
+        service.retain_bytes(bytes);
         service
     }
 

@@ -41,7 +41,7 @@ fn undecided(reason: &str, is_submitted: bool, absent: &[SiteName]) -> Failure {
 impl CouncilDriver<'_> {
     async fn ask_driver(&self, query: Query) -> Result<Answer, Failure> {
         let (council, driver) = (self.membership()?.id, self.tables().driver);
-        let driver = driver.unwrap_or(self.host.env().id);
+        let driver = driver.unwrap_or(self.service.env().id);
         Ok(self.ask_board(driver, council, Request::Query(query)).await)
     }
 
@@ -55,16 +55,16 @@ impl CouncilDriver<'_> {
             self.wait_for(changes, time_max).await;
             Ok(())
         };
-        self.host.run_waiting(wait).await
+        self.service.run_waiting(wait).await
     }
 
     /// Returns the driving board's answer.
     pub(super) async fn query(&self, query: Query) -> Result<Answer, Failure> {
-        let (began, mut changes) = (self.host.now().time, self.state.changes.subscribe());
+        let (began, mut changes) = (self.service.now().time, self.state.changes.subscribe());
         loop {
             match self.ask_driver(query.clone()).await? {
                 Answer::Unavailable(cause)
-                    if self.host.now().time.since(began) >= QUERY_TIME_MAX =>
+                    if self.service.now().time.since(began) >= QUERY_TIME_MAX =>
                 {
                     return Err(Failure::new(Code::Unavailable, unavailable(&cause)));
                 }
@@ -76,13 +76,13 @@ impl CouncilDriver<'_> {
 
     /// Has the council decide a valid change. A change that it refuses is an error.
     pub(super) async fn decide(&self, action: Action) -> Result<Decision, Failure> {
-        let (began, mut changes) = (self.host.now().time, self.state.changes.subscribe());
+        let (began, mut changes) = (self.service.now().time, self.state.changes.subscribe());
         // A client that may not wait is refused before its change is submitted.
-        self.host
+        self.service
             .run_waiting(async { Ok::<_, Failure>(()) })
             .await?;
         let mut submission = Submission {
-            ticket: self.host.rng().random(),
+            ticket: self.service.rng().random(),
             action,
             since: None,
         };
@@ -112,7 +112,7 @@ impl CouncilDriver<'_> {
                     (reason.to_owned(), Vec::new(), Duration::ZERO)
                 }
             };
-            let left = time_max.saturating_sub(self.host.now().time.since(began));
+            let left = time_max.saturating_sub(self.service.now().time.since(began));
             if left.is_zero() {
                 return Err(undecided(&reason, is_submitted, &absent));
             }

@@ -18,7 +18,7 @@ use super::exchange::{Answer, Request};
 use super::state::Tables;
 use super::store::Loaded;
 use crate::rpc::join_all;
-use crate::site::session::wait;
+use crate::wait;
 use crate::{Failure, race};
 
 /// Interval at which a board looks at the ring's state, without sending anything.
@@ -41,19 +41,19 @@ impl Drop for Cleanup<'_> {
 
 impl CouncilDriver<'_> {
     /// Takes this board's part in a council, for as long as the ring is in it.
-    pub(super) async fn run_council(&self, council: Id) {
+    pub async fn run_council(&self, council: Id) {
         let _cleanup = Cleanup(self, |tables| *tables = Tables::default());
         let roles = async {
             loop {
                 if self.choose_driver().await {
                     race(Box::pin(self.run_driver(council)), async {
                         while self.choose_driver().await {
-                            self.host.sleep(CHECK_INTERVAL).await;
+                            self.service.sleep(CHECK_INTERVAL).await;
                         }
                     })
                     .await;
                 }
-                self.host.sleep(CHECK_INTERVAL).await;
+                self.service.sleep(CHECK_INTERVAL).await;
             }
         };
         race(self.report_links(council), roles).await;
@@ -62,16 +62,16 @@ impl CouncilDriver<'_> {
     /// Records which board drives, and returns whether it is this one. If no board of the seat is
     /// online, another one serves reads and applies for new boards.
     async fn choose_driver(&self) -> bool {
-        let (online, seat) = (self.sites.online_boards().await, self.membership());
+        let (online, seat) = (self.service.online_boards().await, self.membership());
         let is_outside = |id: &Id| !seat.as_ref().is_ok_and(|it| it.boards.contains(id));
         let driver = online.iter().copied().min_by_key(is_outside);
         self.tables().driver = driver;
         self.drive(|it, now| it.retain_routes(now, &|_, board| online.contains(&board)));
-        driver == Some(self.host.env().id)
+        driver == Some(self.service.env().id)
     }
 
     pub(super) fn identity(&self) -> Option<Identity> {
-        self.sites.dialer()?.identity()
+        self.sites.identity()
     }
 
     async fn run_driver(&self, council: Id) {
@@ -80,7 +80,7 @@ impl CouncilDriver<'_> {
         let machine = async {
             let mut pauses = PAUSES;
             loop {
-                let began = self.host.now().time;
+                let began = self.service.now().time;
                 let Err(failure) = self.run_machine(council).await;
                 let error = format!(
                     "its state in the strong keys is not usable: {}",
@@ -88,11 +88,11 @@ impl CouncilDriver<'_> {
                 );
 
                 self.with_driving(|it| it.error = Some(error));
-                if self.host.now().time.since(began) > STABLE_TIME {
+                if self.service.now().time.since(began) > STABLE_TIME {
                     pauses = PAUSES;
                 }
-                let pause = pauses.advance() + self.host.jitter(PAUSES.after(0));
-                self.host.sleep(pause).await;
+                let pause = pauses.advance() + self.service.jitter(PAUSES.after(0));
+                self.service.sleep(pause).await;
             }
         };
         let sending = race(
@@ -117,7 +117,7 @@ impl CouncilDriver<'_> {
             verify: identity::verify,
             keys,
         };
-        let mut machine = Council::new(self.host.now().time, config, &loaded.rows);
+        let mut machine = Council::new(self.service.now().time, config, &loaded.rows);
         let mut version = loaded.version;
         let incomplete = machine.ledger().is_none().then_some(loaded);
         self.drive(|driving, now| {
@@ -151,7 +151,7 @@ impl CouncilDriver<'_> {
         let mut inputs = self.state.inputs.subscribe();
         loop {
             let (now, due) = (
-                self.host.now().time,
+                self.service.now().time,
                 self.with_driving(|it| it.running()?.poll_timeout()),
             );
             match due.flatten() {
@@ -173,7 +173,7 @@ impl CouncilDriver<'_> {
         };
         let mut pauses = RELOAD_PAUSES;
         while incomplete.is_some() && lacks_ledger() {
-            self.host.sleep(pauses.advance()).await;
+            self.service.sleep(pauses.advance()).await;
             let loaded = self.load_rows(Some(council)).await.ok();
             if loaded.is_some() && loaded != incomplete && lacks_ledger() {
                 return;
@@ -185,7 +185,7 @@ impl CouncilDriver<'_> {
 
     /// Passes the machine's messages to the boards that have their links.
     async fn send_council_frames(&self, council: Id) {
-        let me = self.host.env().id;
+        let me = self.service.env().id;
         let take = |is_local: bool| {
             let queues = self.with_driving(|driving| {
                 let queues = std::mem::take(&mut driving.outbox).into_iter();
@@ -220,7 +220,7 @@ impl CouncilDriver<'_> {
             if std::mem::replace(&mut last, news) != last {
                 informed.clear();
             }
-            let online = self.sites.online_boards().await;
+            let online = self.service.online_boards().await;
             greeted.retain(|board| online.contains(board));
             informed.retain(|board| online.contains(board));
             let notify = |board: Id| {
@@ -239,7 +239,9 @@ impl CouncilDriver<'_> {
             });
             for warning in warnings {
                 if raised.insert(warning.key) {
-                    self.host.raise_text_event("council", &warning.text).await;
+                    self.service
+                        .raise_text_event("council", &warning.text)
+                        .await;
                 }
             }
             self.wait_for(&mut changes, CHECK_INTERVAL).await;

@@ -86,7 +86,7 @@ impl CouncilDriver<'_> {
     async fn catch_up(&self, args: &Args<'_>, context: &CallContext) -> Result<(), Failure> {
         match args.text_of("consistency")?.as_deref() {
             Some("all") if context.dry.is_none() => {
-                self.host.authorize(context.caller, Scope::Write)?;
+                self.service.authorize(context.caller, Scope::Write)?;
                 self.decide(Action::Nothing).await.map(drop)
             }
             None | Some("one" | "quorum" | "all") => Ok(()),
@@ -124,7 +124,7 @@ impl CouncilDriver<'_> {
         let is_further_page = !selection.after.is_empty();
         selection.since = since.filter(|_| !is_further_page);
         let (began, mut wait) = (
-            self.host.now().time,
+            self.service.now().time,
             bounds::watch_wait(seconds(args, "wait_s"))?,
         );
         if matches!(context.caller, Caller::Relayed(_)) {
@@ -133,7 +133,7 @@ impl CouncilDriver<'_> {
         let mut changes = self.state.changes.subscribe();
         loop {
             let page = self.read_entries(selection.clone()).await?;
-            let left = wait.saturating_sub(self.host.now().time.since(began));
+            let left = wait.saturating_sub(self.service.now().time.since(began));
             if page.has_news() || left.is_zero() {
                 // Changes made while the pages are read are reported after the last page.
                 return page.render(since.filter(|_| is_further_page).or(Some(page.height)));

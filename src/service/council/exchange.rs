@@ -19,8 +19,8 @@ use roundel_wire::council::{Octets, Proof, decode, encode};
 use super::CouncilDriver;
 use super::page::{Page, Selection};
 use super::state::{Driving, Links};
+use crate::front::site::Link;
 use crate::rpc::topic::Topic;
-use crate::site::SiteLink;
 
 /// Interval at which a board checks whether its links have changed.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -77,11 +77,16 @@ fn unavailable(reason: &str) -> Answer {
 impl CouncilDriver<'_> {
     /// Sends a request to a board, which may be this one.
     pub(super) async fn ask_board(&self, dest: Id, council: Id, request: Request) -> Answer {
-        if dest == self.host.env().id {
+        if dest == self.service.env().id {
             return self.answer_board(council, request);
         }
         let request = encode(&(Topic::Council as u8, council, request));
-        let answer = match self.host.call(Call::Relay { dest, request }).await {
+        let answer = match self
+            .service
+            .board()
+            .call(Call::Relay { dest, request })
+            .await
+        {
             Ok(Reply::Relayed(Some(answer))) => decode(&answer),
             _ => None,
         };
@@ -121,21 +126,17 @@ impl CouncilDriver<'_> {
     }
 
     pub(super) fn send_frames(&self, frames: Vec<(Id, Bytes)>) {
-        let links = self.sites.links();
         for (pairing, frame) in frames {
-            if let Some(link) = links.iter().find(|link| link.pairing == pairing) {
-                link.update(|machine| machine.send_council(frame));
-            }
+            self.sites.send_frame(pairing, frame);
         }
     }
 
-    fn is_council_link(&self, link: &SiteLink) -> bool {
-        let theirs = link.with_machine(|it| it.peer().and_then(|hello| hello.council));
-        theirs.is_some() && theirs == self.council_id()
+    fn is_council_link(&self, link: &Link) -> bool {
+        link.council.is_some() && link.council == self.council_id()
     }
 
     /// Queues a council frame that a link has received, if both sites are in the same council.
-    pub(super) fn receive_council_frame(&self, link: &SiteLink, frame: Bytes) {
+    pub(super) fn receive_council_frame(&self, link: &Link, frame: Bytes) {
         if self.is_council_link(link) {
             let inbox = &mut self.tables().inbox;
             (inbox.entry(link.pairing).or_default()).push(link.pairing, frame);
@@ -148,7 +149,7 @@ impl CouncilDriver<'_> {
         let mut arrivals = self.state.arrivals.subscribe();
         loop {
             let mut inbox = std::mem::take(&mut self.tables().inbox).into_values();
-            let links = self.sites.links().into_iter();
+            let links = self.sites.open_links().into_iter();
             let links = links.filter(|link| self.is_council_link(link));
             let links: Links = links.map(|link| (link.pairing, link.opened.0)).collect();
             loop {
@@ -159,7 +160,7 @@ impl CouncilDriver<'_> {
                     break;
                 };
                 let frames = frames.unwrap_or_default().frames;
-                let request = Request::Report(self.host.env().id, links.clone(), frames);
+                let request = Request::Report(self.service.env().id, links.clone(), frames);
                 let Answer::Problems(problems) = self.ask_board(driver, council, request).await
                 else {
                     self.tables().reported = None;

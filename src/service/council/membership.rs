@@ -16,10 +16,10 @@ use super::exchange::{Answer, Query};
 use super::seat::board_ids;
 use crate::Failure;
 use crate::context::CallContext;
+use crate::front::site::Membership;
+use crate::front::site::{required_site_name, site_name};
 use crate::method::{Args, CouncilMethod, unexpected_reply};
 use crate::program::{flag, slot};
-use crate::site::definition::Membership;
-use crate::site::method::site_name;
 
 /// The times that a site's hello is looked at, because a new council takes a moment to arrive.
 const HELLO_ATTEMPTS: u32 = 10;
@@ -35,10 +35,7 @@ impl CouncilDriver<'_> {
         if op == CouncilMethod::MoveCouncil {
             return self.move_council(args).await;
         }
-        let _editing = self
-            .host
-            .without_permit(self.sites.state.editing.lock())
-            .await;
+        let _editing = self.service.without_permit(self.state.editing.lock()).await;
         match (op, self.council_id()) {
             (CouncilMethod::LeaveCouncil, _) => self.leave_council(args, context).await,
             (_, Some(id)) => Err(Failure::params(format!(
@@ -51,8 +48,8 @@ impl CouncilDriver<'_> {
 
     /// Checks that the ring can be in a council, raises it, and returns the keys for its seat.
     async fn prepare_seat(&self) -> Result<Vec<Octets>, Failure> {
-        self.host.check_confirmed()?;
-        self.host.objects().raise().await?;
+        self.service.check_confirmed()?;
+        self.service.objects().raise().await?;
         self.wanted_keys(&[]).await
     }
 
@@ -69,7 +66,7 @@ impl CouncilDriver<'_> {
             self.store_rows(id, &write, None).await?;
         }
         let membership = Membership {
-            time_ms: self.host.write_time_ms().await,
+            time_ms: self.service.write_time_ms().await,
             id,
             boards: board_ids(keys),
         };
@@ -84,7 +81,7 @@ impl CouncilDriver<'_> {
         let name = site_name(args, "as")?.unwrap_or_else(|| self.sites.suggested_name());
         let keys = self.prepare_seat().await?;
         let first = Charter {
-            previous: Id::from_bytes(self.host.random_secret()),
+            previous: Id::from_bytes(self.service.random_secret()),
             seats: vec![Seat {
                 name: name.clone(),
                 keys: keys.clone(),
@@ -97,29 +94,27 @@ impl CouncilDriver<'_> {
     }
 
     async fn join_council(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        let (site, id) = (
-            self.sites.site_named(args, "site")?,
-            args.text_required("id")?,
-        );
+        let name = required_site_name(args, "site")?;
+        self.sites.pairing(&name)?;
+        let id = args.text_required("id")?;
         let reason = "a council's id has 64 hex digits; copy it from `roundel council` at a member";
         let id: Id =
             (id.trim().to_ascii_lowercase().parse()).map_err(|_| Failure::params(reason))?;
-        let mut found = None;
+        let mut found = Ok(None);
         for _ in 0..HELLO_ATTEMPTS {
-            self.sites.refresh().await;
-            found = self.sites.current_hello(&site).map(|hello| hello.council);
-            if found == Some(Some(id)) {
+            found = self.sites.council_of(&name).await;
+            if found.as_ref().ok() == Some(&Some(id)) {
                 let keys = self.prepare_seat().await?;
                 self.enter_council((id, &keys), None, context).await?;
                 return Ok(json!({"id": id}));
             }
-            self.host.without_permit(self.host.sleep(HELLO_PAUSE)).await;
+            self.service
+                .without_permit(self.service.sleep(HELLO_PAUSE))
+                .await;
         }
-        let name = &site.name;
-        Err(match found {
-            None => self.sites.no_link(&site),
-            Some(None) => Failure::params(format!("site {name} is in no council; name a member")),
-            Some(Some(_)) => Failure::params(format!(
+        Err(match found? {
+            None => Failure::params(format!("site {name} is in no council; name a member")),
+            Some(_) => Failure::params(format!(
                 "site {name} is in a council with another id; ask its owner for the id again"
             )),
         })
@@ -139,7 +134,7 @@ impl CouncilDriver<'_> {
             self.resign().await.map_err(advise)?;
         }
         let slot = slot(Kind::Council, &id.to_string());
-        self.host.define(vec![(slot, None)], context).await?;
+        self.service.define(vec![(slot, None)], context).await?;
         // Rows that remain are removed when the ring founds or joins a council.
         let _ = self.clear_rows(id).await;
         Ok(json!({"id": id}))
@@ -192,7 +187,7 @@ impl CouncilDriver<'_> {
 
     /// Returns the seat for a paired site that has asked to join.
     async fn applicant(&self, site: &SiteName, given: Option<SiteName>) -> Result<Seat, Failure> {
-        let (council, pairing) = (self.membership()?.id, self.sites.known_site(site)?.pairing);
+        let (council, pairing) = (self.membership()?.id, self.sites.pairing(site)?);
         let answer = self.query(Query::Application(pairing)).await;
         let Ok(Answer::Application(keys, seat, seats)) = answer else {
             return Err(Failure::params(format!(

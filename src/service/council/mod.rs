@@ -30,40 +30,97 @@ mod seat;
 mod state;
 mod store;
 
-pub(crate) use state::CouncilState;
+pub use state::CouncilFrontEnd;
+
+use std::future::pending;
 
 use bytes::Bytes;
 
-use roundel_base::id::Id;
 use roundel_script::BoxFuture;
 
 use crate::context::CallContext;
-use crate::host::{Host, delegate};
-use crate::method::{Args, CouncilMethod, Outcome};
+use crate::front::site::{Link, SiteLinks};
+use crate::front::{FrontEnd, Resources};
+use crate::health::{Alert, AlertKind, Subject};
+use crate::method::{Args, CouncilMethod, Method, Outcome, Run};
 use crate::program::to_json;
-use crate::site::{SiteLink, Sites};
-use crate::{Failure, Service};
+use crate::{Failure, Service, race};
 
-/// This board's part in the ring's council.
-pub(crate) struct CouncilDriver<'a> {
-    host: Host<'a>,
-    sites: Sites<'a>,
-    state: &'a CouncilState,
-}
-
-impl Service {
-    pub(crate) fn council(&self) -> CouncilDriver<'_> {
-        let (host, sites, state) = (Host::new(self), self.sites(), &self.shared.council);
-        CouncilDriver { host, sites, state }
+impl FrontEnd for CouncilFrontEnd {
+    fn start_method<'a>(
+        &self,
+        service: &'a Service,
+        method: &Method,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> Option<BoxFuture<'a, Outcome>> {
+        let Run::Council(op) = method.run else {
+            return None;
+        };
+        Some(Box::pin(async move {
+            CouncilDriver::of(service)
+                .run_method(op, args, context)
+                .await
+        }))
     }
 
-    delegate! { pub, council:
-        /// Takes this board's part in a council, for as long as the ring is in it.
-        async fn run_council(council: Id);
-        /// Queues a council frame that a link has received, if both sites are in the same council.
-        fn receive_council_frame(link: &SiteLink, frame: Bytes);
-        /// Returns the id of the ring's council.
-        fn council_id() -> Option<Id>;
+    fn answer_board(&self, service: &Service, request: &[u8]) -> Option<Bytes> {
+        CouncilDriver::of(service).answer_council_request(request)
+    }
+
+    fn sentence_alerts(&self, service: &Service) -> Vec<Alert> {
+        let problems = CouncilDriver::of(service).problems().into_iter();
+        problems
+            .map(|text| Alert::of_sentence(AlertKind::Site, Subject::Ring, "", text))
+            .collect()
+    }
+
+    fn start(&self, service: Service, _: &Resources<'_>) -> Option<BoxFuture<'static, ()>> {
+        Some(upkeep(service))
+    }
+
+    fn receive_site_frame(&self, service: &Service, link: Link, frame: &Bytes) {
+        CouncilDriver::of(service).receive_council_frame(&link, frame.clone());
+    }
+}
+
+/// Takes this board's part in each council that its ring enters, until the board stops.
+pub fn upkeep(service: Service) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (driver, mut program) = (CouncilDriver::of(&service), service.env().program.clone());
+        while program.has_changed().is_ok() {
+            let council = driver.council_id();
+            let ended = async {
+                while program.changed().await.is_ok() && driver.council_id() == council {}
+            };
+            let running = async {
+                if let Some(id) = council {
+                    Box::pin(driver.run_council(id)).await;
+                }
+                pending().await
+            };
+            race(ended, running).await;
+        }
+    })
+}
+
+/// This board's part in the ring's council.
+pub struct CouncilDriver<'a> {
+    service: &'a Service,
+    sites: Box<dyn SiteLinks + 'a>,
+    state: &'a CouncilFrontEnd,
+}
+
+impl<'a> CouncilDriver<'a> {
+    /// Returns the part of a service that has the [`CouncilFrontEnd`], and links to sites.
+    pub fn of(service: &'a Service) -> Self {
+        CouncilDriver {
+            service,
+            sites: service
+                .site_links()
+                .expect("a council needs links to sites"),
+            state: service.front_ends().get(),
+        }
     }
 }
 

@@ -12,9 +12,9 @@ use super::CouncilDriver;
 use super::exchange::{Answer, Query};
 use super::seat::board_ids;
 use super::state::Driving;
+use crate::front::site::SiteLinks;
 use crate::method::{Outcome, unexpected_reply};
 use crate::program::to_json;
-use crate::site::definition::Definitions;
 
 /// A problem for the owner.
 pub(super) struct Warning {
@@ -44,9 +44,9 @@ impl CouncilDriver<'_> {
 
     /// Returns the problems that `status` shows, on the driving board.
     pub(super) fn warnings(&self) -> Vec<Warning> {
-        let (sites, now) = (self.sites.definitions(), self.host.now().time);
+        let (sites, now) = (&*self.sites, self.service.now().time);
         let mut warnings = self
-            .with_driving(|it| it.warnings(&sites, now))
+            .with_driving(|it| it.warnings(sites, now))
             .unwrap_or_default();
         warnings.retain(|it| it.key != "bottleneck");
         warnings
@@ -54,7 +54,7 @@ impl CouncilDriver<'_> {
 
     /// Returns the result of `get_council`, on the driving board.
     pub(super) fn describe_council(&self, id: Id) -> Option<String> {
-        let (sites, now) = (self.sites.definitions(), self.host.now().time);
+        let (sites, now) = (&*self.sites, self.service.now().time);
         let tables = self.tables();
         let driving = tables.driving.as_ref();
         let driving = driving.filter(|it| it.machine.is_some() || it.error.is_some())?;
@@ -65,9 +65,10 @@ impl CouncilDriver<'_> {
             let application = machine.and_then(|it| it.name().and(it.application(pairing)));
             application.is_some_and(|(_, seat)| seat.is_none())
         };
-        let applicants = sites.sites.values().filter(|it| is_applicant(it.pairing));
+        let paired = sites.paired();
+        let applicants = paired.iter().filter(|it| is_applicant(it.pairing));
         let problems: Vec<_> = driving
-            .warnings(&sites, now)
+            .warnings(sites, now)
             .into_iter()
             .map(|it| it.text)
             .collect();
@@ -87,7 +88,7 @@ impl CouncilDriver<'_> {
         let status = json!({
             "id": id,
             "name": machine.and_then(Council::name),
-            "board": self.host.env().name.as_str(),
+            "board": self.service.env().name.as_str(),
             "height": ledger.map(|it| it.height()),
             "needed": ledger.map(|it| quorum(it.charter().seats.len())),
             "sites": members,
@@ -128,7 +129,7 @@ fn describe_motion(ledger: &Ledger, motion: &Motion) -> Value {
 }
 
 impl Driving {
-    fn warnings(&self, sites: &Definitions, now: Time) -> Vec<Warning> {
+    fn warnings(&self, sites: &dyn SiteLinks, now: Time) -> Vec<Warning> {
         let machine = self.machine.iter();
         let problems = machine.clone().flat_map(|it| it.problems(now));
         let mut warnings: Vec<_> = problems.map(|it| explain(&it, sites)).collect();
@@ -155,7 +156,7 @@ impl Driving {
             let text = format!("this ring's boards have changed too often; {NEW_BOARDS}");
             warnings.push(("boards".into(), text));
         }
-        for other in sites.councils.iter().skip(1) {
+        for other in sites.councils().iter().skip(1) {
             let text = format!(
                 "a ring that has merged with this one was in the council {}; that membership \
                  is inactive until this ring leaves its own",
@@ -172,7 +173,7 @@ impl Driving {
 }
 
 /// Returns the key and the text of a problem.
-fn explain(problem: &Problem, sites: &Definitions) -> (String, String) {
+fn explain(problem: &Problem, sites: &dyn SiteLinks) -> (String, String) {
     let text = match problem {
         Problem::NoState => "this ring waits for the council's state; if it is new, a paired \
                              member must run `roundel council admit`"
@@ -198,7 +199,11 @@ fn explain(problem: &Problem, sites: &Definitions) -> (String, String) {
             return (format!("lied {name}"), text);
         }
         Problem::Muted(pairing) => {
-            let name = sites.by_pairing(*pairing).map(|it| it.name.as_str());
+            let site = sites
+                .paired()
+                .into_iter()
+                .find(|site| site.pairing == *pairing);
+            let name = site.as_ref().map(|site| site.name.as_str());
             let text = format!(
                 "site {} has sent an invalid message, and is ignored for a minute; ask its owner \
                  if this repeats",

@@ -13,8 +13,8 @@ use super::driver::CHECK_INTERVAL;
 use super::exchange::{Answer, Request};
 use crate::Failure;
 use crate::context::CallContext;
+use crate::front::site::Membership;
 use crate::program::slot;
-use crate::site::definition::Membership;
 
 /// The time for which the boards must stay the same before the seat follows them, because it may
 /// do so only a few times.
@@ -28,7 +28,7 @@ impl CouncilDriver<'_> {
     /// Returns the boards that should sign for the ring, by ascending id: those of `seat` that are
     /// still in the ring, and then online ones.
     async fn wanted_boards(&self, seat: &[Id]) -> Result<Vec<Id>, Failure> {
-        let (overview, me) = (self.host.overview().await?, self.host.env().id);
+        let (overview, me) = (self.service.overview().await?, self.service.env().id);
         if overview.cluster.is_none() {
             return Err(CallError::unavailable("this board is in no ring yet; try again").into());
         }
@@ -64,9 +64,9 @@ impl CouncilDriver<'_> {
     ) -> Result<(), Failure> {
         let slot = slot(Kind::Council, &membership.id.to_string());
         let change = self
-            .sites
-            .change((Kind::Council, slot), membership, context)?;
-        self.host.define(vec![change], context).await
+            .service
+            .definition_change((Kind::Council, slot), membership, context)?;
+        self.service.define(vec![change], context).await
     }
 
     /// Returns the keys of this board's seat, and whether the site may replace them.
@@ -85,7 +85,7 @@ impl CouncilDriver<'_> {
     pub(super) async fn maintain_seat(&self, council: Id) {
         let mut offered = Vec::new();
         loop {
-            self.host.sleep(CHECK_INTERVAL).await;
+            self.service.sleep(CHECK_INTERVAL).await;
             let (seat, may_change) = self.seat_keys().unwrap_or_default();
             let (current, Ok(old)) = (board_ids(&seat), self.membership()) else {
                 continue;
@@ -103,7 +103,7 @@ impl CouncilDriver<'_> {
             if wanted == offered && !(differs && may_change) {
                 continue;
             }
-            self.host
+            self.service
                 .sleep(if differs { SETTLE_TIME } else { Duration::ZERO })
                 .await;
             let keys = self.wanted_keys(&seat).await.unwrap_or_default();

@@ -14,8 +14,8 @@ use roundel_base::time::Time;
 use roundel_council::{Council, Ledger};
 
 use super::CouncilDriver;
-use crate::site::definition::Membership;
-use crate::site::session::wait;
+use crate::front::site::Membership;
+use crate::wait;
 use crate::{Failure, race};
 
 /// Bytes of the frames that wait for another board, for one link or one board. Further ones are
@@ -46,7 +46,9 @@ impl FrameQueue {
 pub(super) type Links = BTreeMap<Id, u64>;
 
 #[derive(Default)]
-pub(crate) struct CouncilState {
+pub struct CouncilFrontEnd {
+    /// Serialises this board's changes of the membership, each of which reads it first.
+    pub(super) editing: tokio::sync::Mutex<()>,
     tables: Mutex<Tables>,
     /// Signalled when the stored state has changed, for waiting clients.
     pub(super) changes: watch::Sender<()>,
@@ -123,14 +125,14 @@ impl Driving {
 
 impl CouncilDriver<'_> {
     /// Returns the id of the ring's council.
-    pub(super) fn council_id(&self) -> Option<Id> {
-        self.sites.definitions().councils.first().map(|it| it.id)
+    pub fn council_id(&self) -> Option<Id> {
+        self.sites.councils().first().map(|it| it.id)
     }
 
     /// Returns the ring's membership, or an error that names the next step.
     pub(super) fn membership(&self) -> Result<Membership, Failure> {
         let reason = "this ring is in no council; run `roundel council found` or `join`";
-        let membership = self.sites.definitions().councils.first().cloned();
+        let membership = self.sites.councils().first().cloned();
         membership.ok_or_else(|| Failure::params(reason))
     }
 
@@ -145,7 +147,7 @@ impl CouncilDriver<'_> {
 
     /// Like [`Self::with_driving`], for work that gives the machine an input.
     pub(super) fn drive<T>(&self, work: impl FnOnce(&mut Driving, Time) -> T) -> Option<T> {
-        let now = self.host.now().time;
+        let now = self.service.now().time;
         let result = self.with_driving(|driving| work(driving, now))?;
         self.drain_council();
         Some(result)
@@ -160,6 +162,6 @@ impl CouncilDriver<'_> {
 
     /// Waits for a signal, at most for `time_max`.
     pub(super) async fn wait_for(&self, signal: &mut watch::Receiver<()>, time_max: Duration) {
-        race(wait(signal), self.host.sleep(time_max)).await;
+        race(wait(signal), self.service.sleep(time_max)).await;
     }
 }

@@ -7,6 +7,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
 use roundel_council::{RECORD, Rows, Write};
+use roundel_wire::jsonrpc::Code;
 
 use super::CouncilDriver;
 use crate::Failure;
@@ -37,7 +38,11 @@ impl CouncilDriver<'_> {
     /// Reads the rows of a council, or those of all councils with their ids before their names.
     pub(super) async fn load_rows(&self, council: Option<Id>) -> Result<Loaded, Failure> {
         let prefix = council.map_or(PREFIX.to_owned(), |id| format!("{PREFIX}{id}"));
-        let (ring, _) = self.sites.own_ring().await?;
+        let reason = "this board is in no ring yet; try again in a moment";
+        let cluster = self.service.overview().await?.cluster;
+        let ring = cluster
+            .ok_or_else(|| Failure::new(Code::Unavailable, reason))?
+            .id;
         let (mut rows, mut version, mut first) = (Rows::new(), None, None);
         let mut after = Some(key(&prefix)?);
         while after.is_some() {
@@ -48,7 +53,7 @@ impl CouncilDriver<'_> {
                 wait: Duration::ZERO,
             };
             let Reply::Strong(StrongReply::Seen(page)) =
-                self.host.call(Call::Strong(watch)).await?
+                self.service.board().call(Call::Strong(watch)).await?
             else {
                 return Err(unexpected_reply());
             };
@@ -98,9 +103,9 @@ impl CouncilDriver<'_> {
     /// that the site does not sign twice if it joins again. Returns the epoch, and whether that
     /// record exists.
     pub(super) async fn clear_rows(&self, council: Id) -> Result<(Id, bool), Failure> {
-        let (mut loaded, sites) = (self.load_rows(None).await?, self.sites.definitions());
+        let mut loaded = self.load_rows(None).await?;
         let has_record = loaded.rows.remove(&format!("{council}{RECORD}")).is_some();
-        for other in sites.councils.iter().filter(|it| it.id != council) {
+        for other in self.sites.councils().iter().filter(|it| it.id != council) {
             let id = other.id.to_string();
             loaded.rows.retain(|name, _| !name.starts_with(&id));
         }
@@ -125,7 +130,9 @@ impl CouncilDriver<'_> {
             otherwise: Vec::new(),
         };
         let call = Call::Strong(StrongCall::Transact(transaction));
-        let Reply::Strong(StrongReply::Done { answer, .. }) = self.host.call(call).await? else {
+        let Reply::Strong(StrongReply::Done { answer, .. }) =
+            self.service.board().call(call).await?
+        else {
             return Err(unexpected_reply());
         };
         match answer {

@@ -13,12 +13,13 @@ use roundel_security::identity::verify;
 use roundel_wire::decube::{Batch, Change, Delta, Signed, operations};
 use roundel_wire::jsonrpc::{Code, Json};
 
+use super::Deltas;
 use super::error::parse_json;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::{check_value_size, unexpected_reply};
-use crate::{Failure, Service};
 
-impl Service {
+impl Deltas<'_> {
     /// Applies the body of an HTTP request, one delta or an array, unless any of them is bad.
     /// Returns the number of deltas that changed something.
     pub(crate) async fn apply_all(
@@ -97,14 +98,14 @@ impl Service {
     /// Refuses a caller who may not write, before any signature costs time. Returns the ring's
     /// time, if it has one.
     async fn begin_deltas(&self, context: &CallContext) -> Result<Option<u64>, Failure> {
-        self.authorize_as("put", context)?;
-        Ok(Box::pin(self.ring_time_ms()).await)
+        self.service.authorize_as("put", context)?;
+        Ok(Box::pin(self.service.ring_time_ms()).await)
     }
 
     /// Makes the call of a checked delta. Returns whether it changed anything.
     async fn apply(&self, call: Call, context: &CallContext) -> Result<bool, Failure> {
         let is_put = matches!(call, Call::Put { .. });
-        match Box::pin(self.call_as(context, call)).await? {
+        match Box::pin(self.service.call_as(context, call)).await? {
             Reply::Mutated { is_changed, .. } => Ok(is_changed),
             Reply::Written { existed, .. } => Ok(is_put || existed),
             _ => Err(unexpected_reply()),

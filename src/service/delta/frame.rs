@@ -6,52 +6,38 @@
 use bytes::Bytes;
 
 use roundel_base::access::Caller;
-use roundel_base::endpoint::SocketAddr;
 use roundel_wire::decube::frame::{ACK, BATCH, DELTA, Frame, SYNC_REQUEST, SYNC_RESPONSE};
 use roundel_wire::decube::{SyncRequest, token};
 use roundel_wire::jsonrpc::{Code, Json};
 
-use super::error::{error_frame, parse_json};
+use super::Deltas;
+use super::error::parse_json;
+use crate::Failure;
 use crate::call::ExecuteError;
 use crate::context::CallContext;
 use crate::exchange::{Fields, Request, Transport};
+use crate::front::frame::{FrameAnswer, FrameRequest, error_frame};
 use crate::http::charge::Arrival;
 use crate::principal::is_confidential;
 use crate::quota::{Class, Source, has_credentials};
-use crate::{Failure, Service};
 
-/// A frame from a foreign peer.
-#[derive(Clone, Debug)]
-pub struct FrameRequest {
-    /// The frame, with its payload as it was sent.
-    pub frame: Frame,
-    /// The peer's address.
-    pub from: SocketAddr,
-    /// The local address of the connection.
-    pub local: SocketAddr,
-    /// Whether the frame came inside TLS.
-    pub secure: bool,
-}
-
-/// The answer to a [`FrameRequest`].
-#[derive(Clone, Debug)]
-pub struct FrameAnswer {
-    /// The encoded frame, which is charged to the peer until it is dropped.
-    pub bytes: Bytes,
-    /// The request had a valid token.
-    pub is_authenticated: bool,
-}
-
-impl Service {
+impl Deltas<'_> {
     /// Answers a frame within the limits of its source. No frame makes this panic.
-    pub async fn handle_frame(&self, request: FrameRequest, arrival: Arrival) -> FrameAnswer {
+    pub(super) async fn handle_frame(
+        &self,
+        request: FrameRequest,
+        arrival: Arrival,
+    ) -> FrameAnswer {
         let (source, version) = (arrival.source, request.frame.version);
-        let service = self.charged(source, Some(arrival.memory), arrival.connection);
+        let service = self
+            .service
+            .charged(source, Some(arrival.memory), arrival.connection);
         let mut is_authenticated = false;
-        let answered = (service.0).answer_frame(&request, source, &mut is_authenticated);
+        let deltas = Deltas::of(&service);
+        let answered = deltas.answer_frame(&request, source, &mut is_authenticated);
         let bytes = answered.await.and_then(|(kind, message)| {
             let bytes = Frame::new(version, kind, message.into_bytes()).encode();
-            Ok(self.quota().hold_answer(source, bytes)?)
+            Ok(self.service.quota().hold_answer(source, bytes)?)
         });
         FrameAnswer {
             bytes: bytes.unwrap_or_else(|failure| error_frame(version, &failure)),
@@ -75,9 +61,9 @@ impl Service {
             return Err(Failure::new(Code::InvalidRequest, reason));
         }
         let is_heavy = kind != DELTA || frame.is_compressed();
-        self.begin_work(is_heavy).await?;
+        self.service.begin_work(is_heavy).await?;
         let message = frame.message()?;
-        self.retain_bytes(if frame.is_compressed() {
+        self.service.retain_bytes(if frame.is_compressed() {
             message.len()
         } else {
             0
@@ -88,7 +74,7 @@ impl Service {
         if *is_authenticated && source.class == Class::Unauthenticated {
             source.class = Class::Authenticated;
         }
-        self.check_privacy(caller, is_confidential)?;
+        self.service.check_privacy(caller, is_confidential)?;
         let context = &CallContext::of_client(caller, request.from.ip());
         let answer = match kind {
             DELTA => (ACK, self.apply_one(json, context).await?),
@@ -98,7 +84,10 @@ impl Service {
                 (SYNC_RESPONSE, sync.await?)
             }
         };
-        match self.may_see_result(caller, is_confidential, || false) {
+        match self
+            .service
+            .may_see_result(caller, is_confidential, || false)
+        {
             true => Ok(answer),
             false => Err(ExecuteError::Withheld.into()),
         }
@@ -124,14 +113,19 @@ impl Service {
         };
         let is_confidential = is_confidential(&head);
         let caller = match token(message)? {
-            None => self.identify_by_address(&head).caller,
-            Some(token) => match self.token_caller(&self.keys(), &token, is_confidential) {
-                Ok(caller) => caller,
-                Err(refusal) if refusal.status == 503 => {
-                    return Err(Failure::new(Code::Unavailable, refusal.reason));
+            None => self.service.identify_by_address(&head).caller,
+            Some(token) => {
+                match self
+                    .service
+                    .token_caller(&self.service.keys(), &token, is_confidential)
+                {
+                    Ok(caller) => caller,
+                    Err(refusal) if refusal.status == 503 => {
+                        return Err(Failure::new(Code::Unavailable, refusal.reason));
+                    }
+                    Err(refusal) => return Err(Failure::new(Code::Unauthorized, refusal.reason)),
                 }
-                Err(refusal) => return Err(Failure::new(Code::Unauthorized, refusal.reason)),
-            },
+            }
         };
         Ok((caller, is_confidential))
     }

@@ -20,10 +20,11 @@ use roundel_security::identity::Signer;
 use roundel_wire::decube::{Sender, SyncRequest, emit_deltas};
 use roundel_wire::jsonrpc::Code;
 
+use super::Deltas;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::method::unexpected_reply;
 use crate::quota::{Class, Source};
-use crate::{Failure, Service};
 
 /// The time that another host must leave between two syncs, each of which reads a whole prefix.
 const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(10);
@@ -56,10 +57,10 @@ pub(crate) struct DeltaPage {
     pub(crate) degraded: bool,
 }
 
-impl Service {
+impl Deltas<'_> {
     /// Makes the service sign the deltas that it sends. Only the first call has an effect.
     pub fn sign_deltas_with(&self, signer: Box<dyn Signer + Sync>) {
-        let _ = self.shared.syncs.signer.set(signer);
+        let _ = self.state.syncs.signer.set(signer);
     }
 
     /// Answers a sync request.
@@ -76,8 +77,8 @@ impl Service {
         };
         let (mut root, mut degraded) = (None, false);
         if page.after.is_none() {
-            let now = (self.env().entrance.now)().time;
-            lock(&self.shared.syncs.recent).admit(source, now)?;
+            let now = (self.service.env().entrance.now)().time;
+            lock(&self.state.syncs.recent).admit(source, now)?;
             let (sum, is_partial) = self.merkle_root(page.clone(), context).await?;
             (root, degraded) = (Some(sum), is_partial);
         }
@@ -124,7 +125,7 @@ impl Service {
                 return Ok((root, is_partial));
             }
             page.after = next;
-            self.requeue().await;
+            self.service.requeue().await;
         }
     }
 
@@ -159,9 +160,9 @@ impl Service {
     }
 
     fn deltas_of(&self, item: &Item) -> Result<String, Failure> {
-        let signer = self.shared.syncs.signer.get();
+        let signer = self.state.syncs.signer.get();
         let sender = Sender {
-            id: self.env().id,
+            id: self.service.env().id,
             public_key: signer.map_or(&[], |signer| signer.public_key()),
             sign: &|message| signer.map(|signer| signer.sign(message)),
         };
@@ -176,7 +177,7 @@ impl Service {
         page: PageRequest,
         context: &CallContext,
     ) -> Result<(Vec<Item>, Option<Key>, bool), Failure> {
-        match Box::pin(self.call_as(context, Call::ScanRecords(page))).await? {
+        match Box::pin(self.service.call_as(context, Call::ScanRecords(page))).await? {
             Reply::Page {
                 items,
                 next,
@@ -191,7 +192,7 @@ impl Service {
     /// made or verified so far.
     pub(super) async fn pace_signatures(&self, done: usize) {
         if (done + 1).is_multiple_of(SIGNATURES_PER_TURN) {
-            self.sleep(Duration::from_millis(1)).await;
+            self.service.sleep(Duration::from_millis(1)).await;
         }
     }
 }

@@ -22,7 +22,66 @@ mod request;
 mod response;
 mod session;
 mod status;
-pub(crate) mod transport;
+mod transport;
 mod watch;
 
-pub(crate) use watch::Hub;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use crate::Service;
+use crate::front::{FrontEnd, GrpcHandler, StreamRoute};
+use crate::http::guard::check_head;
+use crate::http::path::path;
+use crate::principal::Refusal;
+use crate::stream::{StreamAnswer, StreamRequest};
+
+/// The state of etcd's API on one board.
+#[derive(Default)]
+pub struct EtcdFrontEnd {
+    watches: Arc<watch::Hub>,
+    is_disabled: AtomicBool,
+}
+
+impl FrontEnd for EtcdFrontEnd {
+    fn stream_routes(&self) -> &'static [StreamRoute] {
+        const GATEWAY: StreamRoute = StreamRoute {
+            guards_response: true,
+            ..StreamRoute::new(
+                |_, target| transport::is_gateway_path(path(target)),
+                |service, request| Box::pin(handle_gateway(service, request)),
+            )
+        };
+        &[GATEWAY]
+    }
+
+    fn grpc_handler(&self) -> Option<GrpcHandler> {
+        Some(|service, request| {
+            Box::pin(async { EtcdServer::of(service).handle_grpc(request).await })
+        })
+    }
+}
+
+/// etcd's API on one board.
+pub struct EtcdServer<'a> {
+    service: &'a Service,
+    state: &'a EtcdFrontEnd,
+}
+
+impl<'a> EtcdServer<'a> {
+    /// Returns the part of a service that has the [`EtcdFrontEnd`].
+    pub fn of(service: &'a Service) -> Self {
+        let state = service.front_ends().get();
+        EtcdServer { service, state }
+    }
+}
+
+async fn handle_gateway(
+    service: &Service,
+    request: StreamRequest,
+) -> Result<StreamAnswer, Refusal> {
+    let fields = check_head(service, &request.head)?;
+    Ok(match service.redirect_port_80(&request.head, fields) {
+        Some(redirect) => redirect.into(),
+        None => EtcdServer::of(service).handle_gateway(request).await,
+    })
+}

@@ -6,7 +6,6 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `access` | public buckets and share links |
-//! | `digest` | Digest authentication, for WebDAV |
 //! | `method`, `bucket` | the JSON-RPC methods for files and for buckets |
 //! | `transfer`, `slot` | work permits, transfer slots, and the window of blocks |
 //! | `upload` | stores content as it arrives |
@@ -25,12 +24,10 @@ mod archive;
 mod bucket;
 pub(crate) mod checksum;
 mod damage;
-mod digest;
 pub(crate) mod dlna;
 mod download;
 mod error;
 mod history;
-pub(crate) mod lock;
 pub(crate) mod media_type;
 mod method;
 mod slot;
@@ -48,12 +45,12 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::object::BucketName;
 use roundel_base::rng::RngExt;
+use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 use roundel_proto::object::{Objects, Ring};
 
 pub(crate) use access::object_url;
 pub(crate) use archive::Archive;
-pub(crate) use digest::{Nonces, REALM, Verdict};
 pub(crate) use download::compared_ms;
 pub(crate) use error::FileError;
 pub use history::run as keep_histories;
@@ -79,14 +76,10 @@ pub(crate) struct FileState {
     history: history::HistoryState,
     /// Held by the one archive that may have many files.
     large_archive: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) nonces: Mutex<Nonces>,
-    /// A change of a file's properties holds one of these, which its name selects.
-    pub(crate) amendments: [tokio::sync::Mutex<()>; 16],
     /// The last request to this board with each S3 key.
     pub(crate) key_uses: Mutex<BTreeMap<String, Time>>,
     /// The S3 key that accepts [`Fallback::Degraded`], with its access key.
     pub(crate) restore_key: Mutex<Option<(String, S3Key)>>,
-    pub(crate) locks: Mutex<lock::LocalLocks>,
 }
 
 /// The board of a service, as the procedures on files see it.
@@ -149,11 +142,15 @@ impl Service {
     /// # Errors
     /// [`FileError::ReadOnly`] or [`FileError::Copied`].
     pub(crate) fn check_writable(&self, bucket: &BucketName) -> Result<(), FileError> {
-        match self.sites().copied_site(bucket) {
+        match self.copied_site(bucket) {
             _ if bucket.as_str() == CHUNK_BUCKET => Err(FileError::ReadOnly),
             Some(site) => Err(FileError::Copied(site)),
             None => Ok(()),
         }
+    }
+
+    fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
+        self.site_links()?.copied_site(bucket)
     }
 
     fn own_time_ms(&self) -> u64 {

@@ -189,7 +189,9 @@ impl<'a> Health<'a> {
         network::add_alerts(&mut report, &self.state().arrivals, service.now().time);
         report.alerts.extend(self.clock_alert());
         add_room(&mut report, service.histories().room_advice());
-        service.sites().add_alerts(&mut report);
+        for front_end in service.front_ends().iter() {
+            front_end.add_alerts(service, &mut report);
+        }
         service.notifier().add_alerts(&mut report);
         service.histories().add_alerts(&mut report);
         service
@@ -228,9 +230,9 @@ impl<'a> Health<'a> {
                 text,
             )
         });
-        let council = self.service.council().problems().into_iter();
-        let council = council.map(|it| Alert::of_sentence(AlertKind::Site, Subject::Ring, "", it));
-        let mut alerts = Vec::from_iter(own.chain(council));
+        let front_ends = self.service.front_ends().iter();
+        let theirs = front_ends.flat_map(|front_end| front_end.sentence_alerts(self.service));
+        let mut alerts = Vec::from_iter(own.chain(theirs));
         let keys = &mut self.state().sentence_keys;
         keys.retain(|text, _| alerts.iter().any(|it| it.text == *text));
         for alert in &mut alerts {

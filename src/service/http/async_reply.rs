@@ -103,10 +103,10 @@ impl Service {
         let work = Work::new(Box::pin(async move {
             // Moves the guard as a whole, so that the ticket stays open until the work ends.
             let service = service;
-            let mut body = service.0.answer_body(&request, &principal).await;
+            let mut body = service.answer_body(&request, &principal).await;
             // The refusal fits the overhead that is charged for every post.
             if memory.resize(body.len() + callback.path.len()).is_err() {
-                body = service.0.overloaded(Overload::Posts).body;
+                body = service.overloaded(Overload::Posts).body;
             }
             Post {
                 to: callback.to,

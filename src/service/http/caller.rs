@@ -30,6 +30,7 @@ use super::notation::Notation;
 use super::path::{answer_notation, checks_reach, takes_documents};
 use crate::call::Denial;
 use crate::exchange::{Answer, Fields, Request, Seal, Transport};
+use crate::front::Audience;
 use crate::principal::{Principal, Refusal, TokenLifetime, is_confidential, is_local, refuse};
 use crate::{Environment, Failure, Service};
 
@@ -318,7 +319,10 @@ impl Service {
         token: &str,
     ) -> Result<Principal, Refusal> {
         let caller = self.token_caller(keys, token, is_confidential(request))?;
-        if matches!(caller, Caller::Limited(..)) && !checks_reach(request) {
+        if matches!(caller, Caller::Limited(..))
+            && !checks_reach(request)
+            && self.audience(request) != Audience::LimitedTokens
+        {
             return refuse(401, Denial::Limited.to_string());
         }
         let (id, expires) = Token::lifetime(token);

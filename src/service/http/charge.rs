@@ -61,9 +61,9 @@ impl Service {
         let source = arrival.source;
         let seal = entry.principal.as_ref().ok().and_then(|it| it.seal.clone());
         let service = self.charged(source, Some(arrival.memory), arrival.connection);
-        let answer = match service.0.begin_work(is_heavy(request)).await {
+        let answer = match service.begin_work(is_heavy(request)).await {
             Ok(()) => {
-                let answer = service.0.attend(request, entry).await;
+                let answer = service.attend(request, entry).await;
                 self.charge_answer(answer, path(&request.target), source)
             }
             Err(overload) => Err(overload),

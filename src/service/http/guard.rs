@@ -8,12 +8,11 @@
 
 use std::net::IpAddr;
 
-use roundel_base::object::BucketName;
 use roundel_wire::mdns::LABEL_BYTES_MAX;
 
 use super::notation::Notation;
 use crate::exchange::{Fields, Request};
-use crate::principal::{Refusal, is_forwarded, refuse};
+use crate::principal::{Refusal, refuse};
 use crate::{Environment, Service};
 
 /// Checks target, Host and Origin. Returns the header fields.
@@ -27,50 +26,12 @@ pub(crate) fn check_head<'r>(
 }
 
 /// Returns whether `host` is the ring's address, or a name of the imported certificate.
-fn is_certified(service: &Service, host: &str) -> bool {
+pub fn is_certified(service: &Service, host: &str) -> bool {
     let (imported, host) = (service.imported_certificate(), without_port(host));
     imported.for_host(host).is_some() || service.failover_state().is_ring_address(host)
 }
 
-/// As [`check_head`], for an S3 request, whose Host may be `BUCKET.NAME`. Returns that bucket,
-/// and the reason to refuse a foreign Host or Origin, which applies only without a secret key.
-pub(super) fn check_s3_head(
-    service: &Service,
-    request: &Request,
-) -> Result<(Option<BucketName>, Option<String>), Refusal> {
-    let is_own = |host: &str| is_own_host(service.env(), request.local.ip(), host);
-    let bucket_of = |host: &str| {
-        let host = without_port(host).to_ascii_lowercase();
-        let host = host.strip_suffix('.').unwrap_or(&host);
-        let mut splits = host
-            .match_indices('.')
-            .map(|(at, _)| (&host[..at], &host[at + 1..]));
-        // A name of one label may be a top-level domain, in which anybody can register a name.
-        let (bucket, _) = splits.find(|(_, name)| {
-            let is_domain = name.contains('.') && name.parse::<IpAddr>().is_err();
-            (is_domain || *name == "localhost") && is_own(name)
-        })?;
-        BucketName::new(bucket).ok()
-    };
-    let is_known =
-        |host: &str| is_own(host) || bucket_of(host).is_some() || is_certified(service, host);
-    let foreign = match check_head_for(request, &is_known) {
-        Err(malformed) if malformed.status == 400 => return Err(malformed),
-        _ if is_forwarded(request.from.ip()) => Some(super::proxy::NEEDS_CREDENTIALS.to_owned()),
-        checked => checked.err().map(|refusal| refusal.reason),
-    };
-    let host = request
-        .fields
-        .as_ref()
-        .ok()
-        .and_then(|it| it.host.as_deref());
-    Ok((
-        host.filter(|host| !is_own(host)).and_then(bucket_of),
-        foreign,
-    ))
-}
-
-pub(super) fn check_head_for<'r>(
+pub fn check_head_for<'r>(
     request: &'r Request,
     is_own: &dyn Fn(&str) -> bool,
 ) -> Result<&'r Fields, Refusal> {
@@ -151,7 +112,7 @@ pub(super) fn check_document(fields: &Fields) -> Result<Notation, Refusal> {
 }
 
 /// Checks that the body is declared as XML.
-pub(super) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
+pub fn check_xml(fields: &Fields) -> Result<(), Refusal> {
     const USE_XML: &str = "send Content-Type: text/xml; charset=\"utf-8\"";
     let mut parts = fields.content_type.iter().flat_map(|text| text.split(';'));
     let kind = parts.next().unwrap_or_default().trim();
@@ -200,7 +161,7 @@ fn check_uncompressed(fields: &Fields) -> Result<(), Refusal> {
 /// Returns whether `host` names this board: one of its addresses, `localhost`, a name in its
 /// certificate, or such a name after an mDNS conflict. The port is ignored, since it may be a
 /// tunnel's.
-fn is_own_host(env: &Environment, local: IpAddr, host: &str) -> bool {
+pub fn is_own_host(env: &Environment, local: IpAddr, host: &str) -> bool {
     let name = without_port(host);
     let name = name.strip_suffix('.').unwrap_or(name);
     let literal = name.split('%').next().unwrap_or_default();
@@ -248,7 +209,7 @@ fn is_renumbered(name: &str, known: &str) -> bool {
 }
 
 /// Returns the host part of `host`, `host:port`, `[v6]` or `[v6]:port`.
-pub(super) fn without_port(host: &str) -> &str {
+pub fn without_port(host: &str) -> &str {
     if let Some(rest) = host.strip_prefix('[') {
         return match rest.split_once(']') {
             Some((address, "")) => address,

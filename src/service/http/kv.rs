@@ -266,7 +266,7 @@ impl From<FormError> for Failure {
 }
 
 /// Parses the query of a listing.
-pub(super) fn page_request(query: &str) -> Result<PageRequest, Failure> {
+pub fn page_request(query: &str) -> Result<PageRequest, Failure> {
     let query = Query::parse(query, &["prefix", "after", "limit"])?;
     let prefix = query.get("prefix").unwrap_or_default();
     if !prefix.is_empty() {
@@ -318,7 +318,7 @@ fn is_excluded(fields: &Fields, etag: Option<&str>) -> bool {
 }
 
 /// Keeps browsers from running stored data, from giving it to other sites, and from reusing it.
-pub(super) fn as_data(answer: Answer) -> Answer {
+pub fn as_data(answer: Answer) -> Answer {
     answer
         .with("Content-Security-Policy", "sandbox")
         .with("X-Content-Type-Options", "nosniff")

@@ -11,7 +11,6 @@
 //! | `notation` | JSON or BSON |
 //! | `async_reply` | responses that are posted to a client's callback URL |
 //! | `kv` | keys as HTTP resources |
-//! | `delta` | the deltas of foreign peers as an HTTP resource |
 //! | [`streamed`] | routes the requests whose bodies are streamed |
 //! | `file`, `chunk` | files and content-addressed chunks as HTTP resources |
 //! | `webhook` | requests from devices that can only call a URL |
@@ -24,16 +23,15 @@ pub mod caller;
 pub mod charge;
 mod chord;
 mod chunk;
-mod dav;
-mod delta;
+pub mod dav;
 mod file;
 pub(crate) mod guard;
 mod health;
-mod kv;
+pub mod kv;
 mod login_probe;
 mod metrics;
 mod notation;
-mod path;
+pub mod path;
 mod privacy;
 #[doc(hidden)]
 pub mod proxy;

@@ -12,8 +12,6 @@ pub(super) const JSON_RPC: &str = "/jsonrpc";
 pub(super) const CHORD: &str = "/chord";
 /// The endpoint at which clients with the cluster key request a challenge.
 pub(super) const CHALLENGE: &str = "/rnd1";
-/// The endpoint at which foreign peers exchange deltas.
-pub(super) const DELTAS: &str = "/crdt/delta";
 /// The start of every webhook's path.
 pub(super) const HOOK: &str = "/hook/";
 /// The path below which files are served.
@@ -66,7 +64,7 @@ pub(super) fn is_page(path: &str) -> bool {
 /// Returns whether a request's handler keeps a limited token to its keys and its bucket.
 pub(super) fn checks_reach(request: &Request) -> bool {
     let path = path(&request.target);
-    matches!(path, RPC | JSON_RPC | DELTAS | CHALLENGE | "/healthz")
+    matches!(path, RPC | JSON_RPC | CHALLENGE | "/healthz")
         || kv_key(path).is_some()
         || is_file_path(path)
 }

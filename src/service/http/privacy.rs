@@ -6,6 +6,7 @@
 //! all transports when the caller is identified, so a new route is closed unless it is listed here.
 
 use crate::call::ExecuteError;
+use crate::front::Audience;
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message};
 
@@ -14,7 +15,6 @@ use super::proxy::{self, is_outsider};
 use crate::exchange::{Request, Transport};
 use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
-use crate::upnp::media::MEDIA;
 use crate::{Failure, Service};
 
 pub(super) const FEED: &str = "/presentation/events";
@@ -29,13 +29,11 @@ impl Service {
     /// # Errors
     /// 401 with the next step.
     pub(super) fn enforce_privacy(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
-        if is_outsider(request, caller)
-            && (!is_public(request) || request.target.starts_with(MEDIA))
-        {
+        if is_outsider(request, caller) && !is_public(request) {
             return refuse(401, proxy::NEEDS_CREDENTIALS);
         }
         match self.check_privacy(caller, is_confidential(request)) {
-            Err(_) if is_public(request) => Ok(()),
+            Err(_) if self.is_open_to_lan(request) => Ok(()),
             Err(_) if request.target.starts_with("/service/") => refuse(401, UPNP_REFUSED),
             Err(denial) => refuse(401, denial.to_string()),
             Ok(()) => Ok(()),
@@ -50,10 +48,15 @@ impl Service {
     pub(super) fn recheck_privacy(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
         let may_see =
             self.may_see_result(caller, is_confidential(request), || sets_privacy(request));
-        match may_see || is_public(request) {
+        match may_see || self.is_open_to_lan(request) {
             true => Ok(()),
             false => refuse(503, ExecuteError::Withheld.to_string()),
         }
+    }
+
+    fn is_open_to_lan(&self, request: &Request) -> bool {
+        is_public(request)
+            || request.transport != Transport::Zmq && self.audience(request) == Audience::Lan
     }
 
     /// Returns whether this caller may see only what is public.
@@ -90,8 +93,6 @@ fn is_public(request: &Request) -> bool {
     request.transport != Transport::Zmq
         && (matches!(path, "/description.xml" | "/healthz" | CHALLENGE)
             || path.starts_with(HOOK)
-            // The media server shows only public buckets.
-            || path.starts_with(MEDIA)
             || part == Some("description.xml")
             || device::icon(path).is_some()
             || is_page(path) && path != FEED)

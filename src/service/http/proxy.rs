@@ -7,7 +7,7 @@ use roundel_base::access::Caller;
 
 use crate::Service;
 use crate::exchange::Request;
-pub(super) use crate::principal::NEEDS_CREDENTIALS;
+pub use crate::principal::NEEDS_CREDENTIALS;
 use crate::principal::behind_proxy;
 pub use crate::principal::{is_forwarded, is_proxy_field};
 use crate::setting::ProxyTrust;

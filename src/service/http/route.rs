@@ -10,14 +10,14 @@ use roundel_wire::jsonrpc::{Code, Message, Query};
 use super::caller::Entry;
 use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, DELTAS, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
+use super::path::{CHALLENGE, CHORD, HOOK, JSON_RPC, RPC, is_file_path, is_page, kv_key};
 use crate::exchange::{Answer, Fields, Request, Transport};
+use crate::front::Audience;
 use crate::principal::{Principal, Refusal, is_confidential, refuse};
 use crate::quota::has_credentials;
 use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
-use crate::upnp::media::MEDIA;
 use crate::{Failure, Service, race};
 
 /// The port that browsers use when a URL names none.
@@ -132,9 +132,14 @@ impl Service {
         if let Some(rest) = path.strip_prefix(HOOK) {
             return Box::pin(self.handle_webhook(request, fields, rest)).await;
         }
-        let options = super::dav::root_options(method, path);
-        if let Some(answer) = options.or_else(|| self.redirect_port_80(request, fields)) {
-            return Ok(answer);
+        let route = self.front_ends().route(method, path);
+        if let Some(redirect) = self.redirect_port_80(request, fields)
+            && !route.is_some_and(|route| route.serves_port_80)
+        {
+            return Ok(redirect);
+        }
+        if let Some(route) = route {
+            return (route.handle)(self, request, fields, principal).await;
         }
         if let Some(key) = kv_key(path) {
             return Box::pin(self.handle_kv(request, fields, key, principal)).await;
@@ -156,7 +161,6 @@ impl Service {
                 Ok(Box::pin(self.handle_ring_message(request, caller)).await)
             }
             CHORD => Ok(self.not_allowed("POST, PUT")),
-            DELTAS => Box::pin(self.handle_deltas(request, fields, query, principal)).await,
             CHALLENGE if reads => Ok(self.challenge(request)),
             "/healthz" if reads => Ok(Box::pin(self.handle_health()).await),
             "/metrics" if reads => Ok(Box::pin(self.handle_metrics()).await),
@@ -179,6 +183,14 @@ impl Service {
                 answer.unwrap_or_else(|| refuse(404, UNKNOWN_PATH))
             }
         }
+    }
+
+    /// Returns the callers that a front end admits to a request.
+    pub(super) fn audience(&self, request: &Request) -> Audience {
+        let route = self
+            .front_ends()
+            .route(&request.method, super::path::path(&request.target));
+        route.map_or(Audience::Standard, |route| route.audience)
     }
 
     /// Handles a request at `/rpc`.
@@ -232,7 +244,7 @@ impl Service {
 
     /// Redirects requests at port 80 to the board's own port, since users type a name without a
     /// port.
-    pub(super) fn redirect_port_80(&self, request: &Request, fields: &Fields) -> Option<Answer> {
+    pub fn redirect_port_80(&self, request: &Request, fields: &Fields) -> Option<Answer> {
         let port = self.env().endpoint.port();
         let is_own = request.local.port() != HTTP_PORT_DEFAULT || port == HTTP_PORT_DEFAULT;
         if is_own || request.transport == Transport::Udp {
@@ -248,7 +260,7 @@ impl Service {
         Some(Answer::silent(307).with("Location", location))
     }
 
-    /// Handles UPnP paths: icons, service descriptions, SOAP, GENA and the media server. Returns
+    /// Handles UPnP paths: icons, service descriptions, SOAP and GENA. Returns
     /// `None` for any other path.
     async fn handle_upnp(
         &self,
@@ -264,12 +276,6 @@ impl Service {
                 true => Answer::new(200, "image/png", icon),
                 false => self.not_allowed("GET, HEAD"),
             }));
-        }
-        if let Some(rest) = path.strip_prefix(MEDIA) {
-            if let ("POST", Err(refusal)) = (method, check_xml(fields)) {
-                return Some(Err(refusal));
-            }
-            return Some(Box::pin(self.handle_media(request, fields, rest)).await);
         }
         let (name, part) = path.strip_prefix("/service/")?.split_once('/')?;
         let (topic, service) = device::Service::at(name)?;
@@ -327,7 +333,7 @@ impl Service {
         self.refuse_with(405, &reason).with("Allow", allow)
     }
 
-    pub(super) fn fail(&self, failure: Failure) -> Answer {
+    pub fn fail(&self, failure: Failure) -> Answer {
         http_answer(RpcResponse::from_failure(
             &failure,
             self.clock().now(),

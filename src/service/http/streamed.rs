@@ -1,21 +1,19 @@
-//! Authenticates and routes the requests whose bodies are streamed: files, chunks, WebDAV, S3 and
-//! etcd's gateway.
+//! Authenticates and routes the requests whose bodies are streamed: files, chunks, and the streamed
+//! routes of front ends.
 
 use roundel_proto::object::ObjectError;
 use roundel_security::rnd1::SCHEME;
-use roundel_wire::dav::ROOT;
 
 use super::file::Rejection;
-use super::guard::{check_head, check_s3_head};
+use super::guard::check_head;
 use super::path::{CHUNKS, FILES, below, is_file_path, path};
 use super::proxy::{self, is_outsider};
 use super::revocation::{REVOKED, Revocable, grant_of};
-use crate::etcd::transport::is_gateway_path;
-use crate::exchange::Request;
+use crate::Service;
 use crate::file::FileError;
+use crate::front::FrontEnds;
 use crate::principal::{Refusal, refuse};
 use crate::stream::{AnswerBody, StreamAnswer, StreamRequest};
-use crate::{Service, s3};
 
 const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not accepted for \
     files; create a token with `roundel key token` and send it over https://, or use \
@@ -23,44 +21,32 @@ const SIGNED_FILE: &str = "an RND1 signature covers the whole body, so it is not
 
 /// Returns whether a request must be passed to [`Service::handle_stream`], and not to
 /// [`Service::handle`]. `authorization` is the value of that header field.
-pub fn is_streamed(authorization: Option<&str>, target: &str) -> bool {
-    let path = path(target);
-    is_file_path(path)
-        || is_gateway_path(path)
-        || below(ROOT, path).is_some()
-        || s3::is_s3(authorization, target)
-}
-
-/// Returns whether a request may change a whole folder, and should run to its end even if the
-/// client disconnects.
-#[doc(hidden)]
-pub fn outlives_client(head: &Request) -> bool {
-    matches!(head.method.as_str(), "COPY" | "MOVE" | "DELETE")
-        && below(ROOT, path(&head.target)).is_some()
-}
-
-/// Returns whether a request is for S3. The arguments are those of [`is_streamed`].
-pub fn is_s3(authorization: Option<&str>, target: &str) -> bool {
-    s3::is_s3(authorization, target)
+pub fn is_streamed(front_ends: &FrontEnds, authorization: Option<&str>, target: &str) -> bool {
+    is_file_path(path(target)) || front_ends.stream_route(authorization, target).is_some()
 }
 
 impl Service {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
     pub async fn handle_stream(&self, mut request: StreamRequest) -> StreamAnswer {
         super::login_probe::classify(&mut request);
-        let target = &request.head.target;
-        if is_gateway_path(path(target)) && !s3::is_s3(request.header("authorization"), target) {
-            return self.route_gateway(request).await;
-        }
-        let is_s3 = s3::is_s3(request.header("authorization"), target);
+        let route = self
+            .front_ends()
+            .stream_route(request.header("authorization"), &request.head.target);
         let (account, may_be_probe) = (request.account.clone(), request.may_be_login_probe);
-        let routed = self.route_stream(request).await;
+        let routed = match route {
+            Some(route) => (route.handle)(self, request).await,
+            None => self.route_file(request).await,
+        };
         let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
+        if route.is_some_and(|route| route.guards_response) {
+            return answer;
+        }
+        let has_own_errors = route.is_some_and(|route| route.has_own_errors);
         if may_be_probe {
             super::login_probe::challenge(&mut answer);
         }
         answer.body = match (answer.body, account.grant()) {
-            (_, Some(grant)) if answer.status == 400 && !is_s3 && !grant() => {
+            (_, Some(grant)) if answer.status == 400 && !has_own_errors && !grant() => {
                 return self.refuse_with(403, REVOKED).into();
             }
             (AnswerBody::Pieces(pieces), Some(grant)) => {
@@ -80,24 +66,7 @@ impl Service {
         answer
     }
 
-    async fn route_gateway(&self, request: StreamRequest) -> StreamAnswer {
-        let checked = check_head(self, &request.head);
-        match checked.map(|fields| self.redirect_port_80(&request.head, fields)) {
-            Err(refusal) => self.refuse(&refusal).into(),
-            Ok(Some(redirect)) => redirect.into(),
-            Ok(None) => Box::pin(self.handle_gateway(request)).await,
-        }
-    }
-
-    async fn route_stream(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
-        if s3::is_s3(request.header("authorization"), &request.head.target) {
-            let foreign;
-            (request.host_bucket, foreign) = check_s3_head(self, &request.head)?;
-            return Ok(Box::pin(self.handle_s3(request, foreign)).await);
-        }
-        if below(ROOT, path(&request.head.target)).is_some() {
-            return Box::pin(super::dav::handle(self, request)).await;
-        }
+    async fn route_file(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
         let fields = check_head(self, &request.head)?;
         if let Some(redirect) = self.redirect_port_80(&request.head, fields) {
             return Ok(redirect.into());

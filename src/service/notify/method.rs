@@ -39,14 +39,19 @@ impl<'a> Notifier<'a> {
                 NotifyMethod::Test => self.test(&self.find(args)?, context).await?,
                 NotifyMethod::Remove => {
                     let name = self.find(args)?.name;
-                    self.host
+                    self.service
                         .settings()
                         .remove::<Target>(&name, context.dry.is_some())
                         .await?;
                     json!({"name": name})
                 }
                 NotifyMethod::ExpectWrites => self.expect_writes(args, context).await?,
-                NotifyMethod::Health => self.host.health().report(context.caller).await?.to_json(),
+                NotifyMethod::Health => self
+                    .service
+                    .health()
+                    .report(context.caller)
+                    .await?
+                    .to_json(),
             })
         })
     }
@@ -70,15 +75,15 @@ impl<'a> Notifier<'a> {
             time_max: PROBE_TIME_MAX,
         };
         let response = self
-            .host
-            .without_permit(self.host.env().devices.post(post))
+            .service
+            .without_permit(self.service.env().devices.post(post))
             .await
             .ok()?;
         Some(response.body.replace(char::is_whitespace, "") == r#"{"healthy":true}"#)
     }
 
     async fn add(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
-        self.host.check_confirmed()?;
+        self.service.check_confirmed()?;
         let (url, mut service) = parse_url(args)?;
         let certificate = args
             .text_of("certificate")?
@@ -107,7 +112,7 @@ impl<'a> Notifier<'a> {
         }
         let target = Target {
             name,
-            id: hex::encode(&self.host.random_secret()[..8]),
+            id: hex::encode(&self.service.random_secret()[..8]),
             url,
             service,
             after_s: args
@@ -115,7 +120,7 @@ impl<'a> Notifier<'a> {
                 .unwrap_or(AFTER_S_DEFAULT),
             certificate,
         };
-        self.host
+        self.service
             .settings()
             .set(&target.name, &target, context)
             .await?;
@@ -138,14 +143,14 @@ impl<'a> Notifier<'a> {
     }
 
     async fn test(&self, target: &Target, context: &CallContext) -> Result<Value, Failure> {
-        let board = &self.host.env().name;
+        let board = &self.service.env().name;
         let text = format!("This is a test from {board}. Problems of your ring will appear here.");
         if context.dry.is_none() {
             let sent = self.send(target, Event::Test, (&text, None), TEST_TIME_MAX);
-            let sent = self.host.without_permit(sent).await;
+            let sent = self.service.without_permit(sent).await;
             let error = sent.err().map(|it| it.reason);
             self.ledger()
-                .note_test(&target.id, self.host.now().wall.0, error.clone());
+                .note_test(&target.id, self.service.now().wall.0, error.clone());
             self.state.changed.notify_one();
             error.map_or(Ok(()), |it| Err(Failure::new(Code::Unavailable, it)))?;
         }
@@ -166,14 +171,14 @@ impl<'a> Notifier<'a> {
     ) -> Result<Value, Failure> {
         let bucket = args.bucket_required("bucket")?;
         let every_s = args.number("every_s", 0, 400 * DAY_S)?.unwrap_or(0);
-        let (settings, name) = (self.host.settings(), bucket.as_str());
+        let (settings, name) = (self.service.settings(), bucket.as_str());
         if every_s == 0 {
             settings
                 .remove::<Expectation>(name, context.dry.is_some())
                 .await?;
         } else {
-            self.host.objects().check_bucket(&bucket).await?;
-            let (bucket, time_ms) = (name.to_owned(), self.host.write_time_ms().await);
+            self.service.objects().check_bucket(&bucket).await?;
+            let (bucket, time_ms) = (name.to_owned(), self.service.write_time_ms().await);
             settings
                 .set(
                     name,

@@ -32,7 +32,6 @@ use roundel_base::call::Overview;
 use roundel_base::sync::lock;
 use roundel_script::BoxFuture;
 
-use crate::host::Host;
 use crate::{Service, race};
 use definition::{Definitions, Target};
 use ledger::Ledger;
@@ -64,13 +63,13 @@ pub(crate) struct NotifyState {
 
 /// The notifications of a service.
 pub(crate) struct Notifier<'a> {
-    host: Host<'a>,
+    service: &'a Service,
     state: &'a NotifyState,
 }
 
 impl<'a> Notifier<'a> {
-    pub(crate) fn new(host: Host<'a>, state: &'a NotifyState) -> Self {
-        Notifier { host, state }
+    pub(crate) fn new(service: &'a Service, state: &'a NotifyState) -> Self {
+        Notifier { service, state }
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -78,7 +77,7 @@ impl<'a> Notifier<'a> {
     }
 
     fn definitions(&self) -> Definitions {
-        let settings = self.host.settings();
+        let settings = self.service.settings();
         Definitions {
             targets: settings.list(),
             expectations: settings.list(),

@@ -164,12 +164,12 @@ impl Notifier<'_> {
         // After a restart, this board does not know when the outage began.
         let has_seen = member.for_time.as_secs() + 10 < overview.uptime.as_secs();
         let began_ms = self
-            .host
+            .service
             .now()
             .wall
             .0
             .saturating_sub(member.for_time.as_millis() as u64);
-        text += &match has_seen && (self.host.env().entrance.is_clock_set)() {
+        text += &match has_seen && (self.service.env().entrance.is_clock_set)() {
             true => format!(" has been offline since {}.", self.local_time(began_ms)),
             false => " is offline.".to_owned(),
         };
@@ -202,14 +202,15 @@ impl Notifier<'_> {
     /// Returns the owner's label for a board, followed by the name that commands take.
     fn label(&self, overview: &Overview, name: &str) -> String {
         let member = overview.members.iter().find(|it| name_of(it) == name);
-        let label = member.and_then(|it| labels(&self.host.env().program.borrow()).remove(&it.id));
+        let label =
+            member.and_then(|it| labels(&self.service.env().program.borrow()).remove(&it.id));
         let name = name.rsplit_once(" (").map_or(name, |it| it.0);
         label.map_or(name.to_owned(), |label| format!("{label} ({name})"))
     }
 
     /// Formats a time in the ring's zone, with its date: a message may be delivered days later.
     fn local_time(&self, ms: u64) -> String {
-        let zone = ring_zone(&self.host.env().program.borrow());
+        let zone = ring_zone(&self.service.env().program.borrow());
         match zone.and_then(|it| zone::to_local(&it, WallTime(ms))) {
             Some(local) => format!("{:.16}", local.to_string()),
             None => format!("{:.16} UTC", WallTime(ms).to_string()),

@@ -48,13 +48,13 @@ struct Answer {
 impl Notifier<'_> {
     /// Runs rounds until there is nothing left to watch.
     pub(super) async fn run_rounds(&self, fallback: &FallbackTargets) {
-        let mut last = self.host.now().time;
+        let mut last = self.service.now().time;
         let mut pause = Duration::ZERO;
         loop {
-            self.host.sleep(pause).await;
+            self.service.sleep(pause).await;
             let mut definitions = self.definitions();
             pause = definitions.period();
-            let Ok(report) = self.host.health().report(Caller::Owner).await else {
+            let Ok(report) = self.service.health().report(Caller::Owner).await else {
                 continue;
             };
             let overview = &report.overview;
@@ -72,7 +72,7 @@ impl Notifier<'_> {
                 .state
                 .is_sender
                 .swap(surveyed.is_some(), Ordering::Relaxed);
-            let now = self.host.now().time;
+            let now = self.service.now().time;
             let elapsed = now.since(std::mem::replace(&mut last, now));
             // A new sender waits for one round, in which its predecessor may still deliver.
             if let Some((problems, peers)) = surveyed.filter(|_| was_sender) {
@@ -156,11 +156,11 @@ impl Notifier<'_> {
     async fn ask(&self, dest: Id, wants_problems: bool) -> Option<Problems> {
         let mut request = Topic::Notifications.request(&[]);
         serde_json::to_writer(&mut request, &(&*self.ledger(), wants_problems)).ok()?;
-        let call = self.host.call(Call::Relay {
+        let call = self.service.board().call(Call::Relay {
             dest,
             request: request.into(),
         });
-        let reply = race(call, self.host.sleep(limit::RELAY_TIME_MAX)).await?;
+        let reply = race(call, self.service.sleep(limit::RELAY_TIME_MAX)).await?;
         let Ok(Reply::Relayed(Some(answer))) = reply else {
             return None;
         };
@@ -182,7 +182,7 @@ impl Notifier<'_> {
         let (mut problems, mut written) = Default::default();
         if wants_problems {
             problems = self.collect(
-                &Box::pin(self.host.health().report(Caller::Owner))
+                &Box::pin(self.service.health().report(Caller::Owner))
                     .await
                     .ok()?,
             );
@@ -240,7 +240,7 @@ impl Notifier<'_> {
         problems: &Problems,
         period: Duration,
     ) -> bool {
-        let (now_s, began) = (self.ledger().now_s(), self.host.now().time);
+        let (now_s, began) = (self.ledger().now_s(), self.service.now().time);
         let outbox = self.ledger().outbox(&target.id).clone();
         let message = outbox.message(now_s, |key| self.ending(report, key));
         let is_heartbeat = target.service == Format::Heartbeat;
@@ -257,7 +257,7 @@ impl Notifier<'_> {
         let sent = self
             .send(target, message.event, content, DELIVERY_TIME_MAX)
             .await;
-        let (now, mut ledger) = (self.host.now(), self.ledger());
+        let (now, mut ledger) = (self.service.now(), self.ledger());
         let outbox = ledger.outbox(&target.id);
         if let Err(failure) = sent {
             let now_s = now_s.saturating_add(now.time.since(began).as_secs());
@@ -265,7 +265,7 @@ impl Notifier<'_> {
             return true;
         }
         outbox.note_delivered(now_s, &message);
-        outbox.delivered_ms = (self.host.env().entrance.is_clock_set)().then_some(now.wall.0);
+        outbox.delivered_ms = (self.service.env().entrance.is_clock_set)().then_some(now.wall.0);
         match is_heartbeat {
             true => outbox.next_s = now_s.saturating_add(HEARTBEAT_S),
             false => ledger.deliveries = ledger.deliveries.saturating_add(1),
@@ -290,7 +290,7 @@ impl Notifier<'_> {
         };
         target
             .service
-            .check(&self.host.env().devices.post(post).await?)
+            .check(&self.service.env().devices.post(post).await?)
     }
 }
 

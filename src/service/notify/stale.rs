@@ -32,7 +32,7 @@ impl Notifier<'_> {
 
     /// Has the sender list a bucket again, if it is watched.
     pub(crate) fn judge_again(&self, bucket: &str) {
-        if self.host.settings().has::<Expectation>(bucket) {
+        if self.service.settings().has::<Expectation>(bucket) {
             lock(&self.state.written).insert(bucket.to_owned());
         }
     }
@@ -46,7 +46,7 @@ impl Notifier<'_> {
         // The next listing of each definition.
         let mut due = BTreeMap::<(String, u64), Time>::new();
         loop {
-            self.host.sleep(self.definitions().period()).await;
+            self.service.sleep(self.definitions().period()).await;
             if !self.state.is_sender.load(Ordering::Relaxed) {
                 continue;
             }
@@ -60,7 +60,7 @@ impl Notifier<'_> {
             for expectation in all {
                 let key = (expectation.bucket.clone(), expectation.time_ms);
                 let is_written = lock(&self.state.written).remove(&key.0);
-                let now = self.host.now().time;
+                let now = self.service.now().time;
                 let next = match before.get(&key) {
                     Some(next) if now < *next && !is_written => *next,
                     _ => now + self.judge(&expectation).await.unwrap_or(RETRY_DELAY),
@@ -74,7 +74,7 @@ impl Notifier<'_> {
     /// backup if later ones do not count.
     async fn judge_report(&self, bucket: &BucketName) -> Result<Option<u64>, ObjectError> {
         let name = ObjectName::new(bucket.clone(), JOB_REPORT).expect("the key is short");
-        let fault = match self.host.objects().get(&name).await.map(|it| it.content) {
+        let fault = match self.service.objects().get(&name).await.map(|it| it.content) {
             Ok(Content::Inline(report)) => super::job::fault_of(&report),
             Ok(_) | Err(ObjectError::NoSuchKey | ObjectError::NoSuchBucket) => None,
             Err(error) => return Err(error),
@@ -95,10 +95,10 @@ impl Notifier<'_> {
     async fn judge(&self, expectation: &Expectation) -> Option<Duration> {
         let (bucket, objects) = (
             BucketName::new(&expectation.bucket).ok()?,
-            self.host.objects(),
+            self.service.objects(),
         );
         let good_ms = self.judge_report(&bucket).await.ok()?;
-        let (now_ms, mut total) = (self.host.ring_time_ms().await?, Total::default());
+        let (now_ms, mut total) = (self.service.ring_time_ms().await?, Total::default());
         while total.add_page(&objects, &bucket, "", now_ms).await.ok()? {}
         let written_ms = match objects.bucket(&bucket).await {
             Err(ObjectError::NoSuchBucket) => now_ms,

@@ -187,7 +187,7 @@ impl Service {
             granted: Some(Scope::Admin),
             ..Request::default()
         };
-        let mut others = self.sites().online_boards().await;
+        let mut others = self.online_boards().await;
         others.remove(&self.env().id);
         for dest in others {
             let request = request.emit().into();

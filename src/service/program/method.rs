@@ -370,6 +370,23 @@ impl Service {
         to_json(&report)
     }
 
+    /// Returns the change of the program that stores `members` in a slot.
+    pub(crate) fn definition_change(
+        &self,
+        (kind, slot): (Kind, Slot),
+        members: &impl Serialize,
+        context: &CallContext,
+    ) -> Result<(Slot, Option<Definition>), Failure> {
+        self.check_confirmed()?;
+        let definition = Definition {
+            kind,
+            author: self.author(context)?,
+            text: to_json(members)?.get().to_owned(),
+            duty: None,
+        };
+        Ok((slot, Some(definition)))
+    }
+
     async fn remove_definition(
         &self,
         kind: Kind,

@@ -37,7 +37,9 @@ use crate::call::wait::may_wait;
 use crate::call::watches::Watch;
 use crate::context::CallContext;
 use crate::method::Outcome;
+use crate::method::not_served;
 use crate::program::params_of;
+use crate::quota::Source;
 use crate::{Failure, Service, race};
 
 /// The largest forwarded request. It leaves room for the envelope in a frame.
@@ -117,9 +119,23 @@ impl Service {
             }
             Dest::All => Box::pin(self.run_on_all(request, context)).await,
             Dest::Site(name, boards) => {
-                Box::pin(self.sites().call_site((name, boards), request, context)).await
+                let sites = self.site_links().ok_or_else(not_served)?;
+                sites.call((name, boards), request, context).await
             }
         }
+    }
+
+    /// Runs a request of `bytes` bytes within the limits of its source.
+    pub async fn run_charged(
+        &self,
+        (source, bytes): (Source, usize),
+        request: &Request<'_>,
+        context: &CallContext,
+    ) -> Outcome {
+        let service = self.charged(source, None, None);
+        service.retain_bytes(bytes);
+        service.begin_work(false).await?;
+        service.run_on_boards(request, context).await
     }
 
     /// As [`Service::dispatch`], boxed for recursive callers.

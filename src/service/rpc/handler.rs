@@ -11,12 +11,15 @@ pub(super) fn start<'a>(
     service: &'a Service,
     method: &Method,
     args: &'a Args<'a>,
-    _context: &'a CallContext,
+    context: &'a CallContext,
 ) -> Option<BoxFuture<'a, Outcome>> {
     match method.name {
         "get_failover" => Some(Box::pin(async { service.failover().describe().await })),
         "set_failover" => Some(Box::pin(async { service.failover().change(args).await })),
         "set_proxy_trust" => Some(Box::pin(service.set_proxy_trust(args))),
-        _ => None,
+        _ => service
+            .front_ends()
+            .iter()
+            .find_map(|front_end| front_end.start_method(service, method, args, context)),
     }
 }

@@ -45,6 +45,7 @@ use super::method::{
 };
 use super::principal::Principal;
 use super::{Failure, Service};
+use crate::method::not_served;
 
 impl Service {
     /// Handles a client's document. `is_confidential` means that nobody on the LAN can read the
@@ -221,7 +222,11 @@ impl Service {
     ///
     /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
     pub async fn handle_relayed(&self, request: Bytes) -> Option<Bytes> {
-        if let Some(answer) = self.council().answer_council_request(&request) {
+        if let Some(answer) = self
+            .front_ends()
+            .iter()
+            .find_map(|front_end| front_end.answer_board(self, &request))
+        {
             return Some(answer);
         }
         if let Some(answer) = self.failover().answer(&request) {
@@ -235,7 +240,7 @@ impl Service {
         }
         let service = self.charged_as_forwarded(request.len());
         let done = match parse_message(&request) {
-            Ok(Message::Single(request)) => service.0.run_forwarded_request(request).await,
+            Ok(Message::Single(request)) => service.run_forwarded_request(request).await,
             Ok(Message::Batch(_)) => {
                 let reason = "a batch cannot be relayed; send its requests one by one";
                 return Some(self.refusal(Code::InvalidRequest, reason));
@@ -469,9 +474,12 @@ impl Service {
         match method.run {
             Run::Program(op) => self.run_program_method(op, args, context).await,
             Run::File(op) => self.run_file_method(method, op, args, context).await,
-            Run::Site(op) => self.sites().run_method(op, args, context).await,
             Run::Notify(op) => self.notifier().run_method(op, args, context).await,
-            Run::Council(op) => self.council().run_method(op, args, context).await,
+            Run::Site(_) | Run::Council(_) => {
+                handler::start(self, method, args, context)
+                    .ok_or_else(not_served)?
+                    .await
+            }
             Run::Here(answer) => match handler::start(self, method, args, context) {
                 Some(outcome) => outcome.await,
                 None => answer(self.env(), args),

@@ -1,5 +1,6 @@
 //! The state of one S3 request. The other modules add its operations as methods.
 
+use roundel_base::object::BucketName;
 use roundel_proto::object::{Condition, Objects};
 use roundel_security::sigv4::Chain;
 use roundel_wire::s3::{Error, Head, Payload, WriteCondition};
@@ -13,6 +14,8 @@ pub(super) type Outcome = Result<StreamAnswer, Error>;
 
 /// A request whose signature is valid.
 pub(super) struct S3Call {
+    /// The bucket in a Host of the form `BUCKET.NAME`.
+    pub(super) host_bucket: Option<BucketName>,
     pub(super) service: Service,
     pub(super) request: StreamRequest,
     pub(super) head: Head,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `call` | the state of one request |
 //! | `access` | signatures, dates, and the rights of a key |
+//! | `host` | the bucket in the Host, and foreign hosts |
 //! | `cors` | presigned URLs in pages of other sites |
 //! | `body` | decodes and verifies bodies |
 //! | `bucket`, `list`, `object`, `multipart` | the operations |
@@ -25,6 +26,7 @@ mod bucket;
 mod call;
 mod cors;
 mod error;
+mod host;
 mod list;
 mod multipart;
 mod object;
@@ -41,88 +43,100 @@ use roundel_wire::s3::{
 };
 
 use crate::Service;
+use crate::front::{FrontEnd, StreamRoute};
 use crate::stream::{StreamAnswer, StreamRequest};
 use call::{Outcome, S3Call};
+use host::Host;
 
-/// Returns whether a request has an AWS signature. `authorization` is that header field's value.
-pub(crate) fn is_s3(authorization: Option<&str>, target: &str) -> bool {
-    s3::is_signed(authorization, target)
+/// The S3 API. It has no state of its own.
+#[derive(Default)]
+pub struct S3FrontEnd;
+
+impl FrontEnd for S3FrontEnd {
+    fn stream_routes(&self) -> &'static [StreamRoute] {
+        const SIGNED: StreamRoute = StreamRoute {
+            has_own_errors: true,
+            // boto3 and the AWS CLI take the names of an object's metadata from them as they are.
+            has_lowercase_fields: true,
+            ..StreamRoute::new(s3::is_signed, |service, request| {
+                Box::pin(async {
+                    let host = Host::check(service, &request.head)?;
+                    Ok(handle(service, request, host).await)
+                })
+            })
+        };
+        &[SIGNED]
+    }
 }
 
-impl Service {
-    /// Handles an S3 request. `foreign` says what is wrong with its Host or Origin.
-    pub(crate) async fn handle_s3(
-        &self,
-        request: StreamRequest,
-        foreign: Option<String>,
-    ) -> StreamAnswer {
-        if let Some(answer) = cors::preflight(&request) {
-            return answer;
-        }
-        let mut is_presigned = false;
-        let id = format!("{:016X}", self.rng().random::<u64>());
-        let mut time_ms = self.ring_time_ms().await;
-        let admitted = self.admit_s3(request, foreign, &mut time_ms, &mut is_presigned);
-        let answer = match admitted.await {
-            Ok((call, operation)) => call.answer(operation, &id).await,
-            Err(error) => {
-                error::count("s3_refused", Some(&error));
-                error::answer(&error, &id)
-            }
-        };
-        let mut answer = answer.with("x-amz-request-id", id);
-        if is_presigned {
-            answer = cors::allow(answer);
-        }
-        match time_ms {
-            Some(time_ms) => answer.with("date", format_date(time_ms)),
-            None => answer,
-        }
+async fn handle(service: &Service, request: StreamRequest, host: Host) -> StreamAnswer {
+    if let Some(answer) = cors::preflight(&request) {
+        return answer;
     }
+    let mut is_presigned = false;
+    let id = format!("{:016X}", service.rng().random::<u64>());
+    let mut time_ms = service.ring_time_ms().await;
+    let admitted = admit(service, request, host, &mut time_ms, &mut is_presigned);
+    let answer = match admitted.await {
+        Ok((call, operation)) => call.answer(operation, &id).await,
+        Err(error) => {
+            error::count("s3_refused", Some(&error));
+            error::answer(&error, &id)
+        }
+    };
+    let mut answer = answer.with("x-amz-request-id", id);
+    if is_presigned {
+        answer = cors::allow(answer);
+    }
+    match time_ms {
+        Some(time_ms) => answer.with("date", format_date(time_ms)),
+        None => answer,
+    }
+}
 
-    /// Authenticates and parses a request. If no board has a clock, `time_ms` becomes the date of
-    /// the request, because clients adjust their clocks to the date of the response. `is_presigned`
-    /// is set if the URL has a valid signature by a secret key.
-    async fn admit_s3(
-        &self,
-        request: StreamRequest,
-        foreign: Option<String>,
-        time_ms: &mut Option<u64>,
-        is_presigned: &mut bool,
-    ) -> Result<(Box<S3Call>, Operation), Error> {
-        let (method, target) = (&request.head.method, &request.head.target);
-        let head = Head::parse(method, target, &request.headers.0)?;
-        let authorization = Authorization::parse(&head)?;
-        let chain = access::verify_signature(self, &head, &authorization)?;
-        // Any page can sign with a fixed pair, so only Host and Origin keep other sites out.
-        let is_secret = !access::is_fixed(&authorization.access_key);
-        if let Some(reason) = foreign.filter(|_| !is_secret) {
-            let message = format!("{reason}. An S3 key of a confirmed ring has no such limit");
-            return Err(Error::new(Code::AccessDenied, message));
-        }
-        *is_presigned = is_secret && authorization.expires_s.is_some();
-        // A guessed clock is behind, so a link that has expired by it has expired for certain.
-        let guess_ms = authorization.expires_s.map_or(0, |_| self.now().wall.0);
-        let time_ms = *time_ms.get_or_insert(authorization.time_ms.max(guess_ms));
-        access::check_date(&authorization, time_ms)?;
-        self.note_s3_use(&authorization.access_key);
-        if is_secret {
-            request.account.set_credential(&authorization.access_key);
-        }
-        let is_authenticated = access::is_authenticated(self, &request, &authorization.access_key);
-        self.admit(&request, is_authenticated).await?;
-        let operation = Operation::parse(&head, request.host_bucket.as_ref())?;
-        let call = S3Call {
-            service: self.clone(),
-            payload: Payload::parse(&head)?,
-            access_key: authorization.access_key,
-            request,
-            head,
-            chain,
-            time_ms,
-        };
-        Ok((Box::new(call), operation))
+/// Authenticates and parses a request. If no board has a clock, `time_ms` becomes the date of
+/// the request, because clients adjust their clocks to the date of the response. `is_presigned`
+/// is set if the URL has a valid signature by a secret key.
+async fn admit(
+    service: &Service,
+    request: StreamRequest,
+    host: Host,
+    time_ms: &mut Option<u64>,
+    is_presigned: &mut bool,
+) -> Result<(Box<S3Call>, Operation), Error> {
+    let (method, target) = (&request.head.method, &request.head.target);
+    let head = Head::parse(method, target, &request.headers.0)?;
+    let authorization = Authorization::parse(&head)?;
+    let chain = access::verify_signature(service, &head, &authorization)?;
+    // Any page can sign with a fixed pair, so only Host and Origin keep other sites out.
+    let is_secret = !access::is_fixed(&authorization.access_key);
+    if let Some(reason) = host.foreign.filter(|_| !is_secret) {
+        let message = format!("{reason}. An S3 key of a confirmed ring has no such limit");
+        return Err(Error::new(Code::AccessDenied, message));
     }
+    *is_presigned = is_secret && authorization.expires_s.is_some();
+    // A guessed clock is behind, so a link that has expired by it has expired for certain.
+    let guess_ms = authorization.expires_s.map_or(0, |_| service.now().wall.0);
+    let time_ms = *time_ms.get_or_insert(authorization.time_ms.max(guess_ms));
+    access::check_date(&authorization, time_ms)?;
+    service.note_s3_use(&authorization.access_key);
+    if is_secret {
+        request.account.set_credential(&authorization.access_key);
+    }
+    let is_authenticated = access::is_authenticated(service, &request, &authorization.access_key);
+    service.admit(&request, is_authenticated).await?;
+    let operation = Operation::parse(&head, host.bucket.as_ref())?;
+    let call = S3Call {
+        service: service.clone(),
+        payload: Payload::parse(&head)?,
+        access_key: authorization.access_key,
+        host_bucket: host.bucket,
+        request,
+        head,
+        chain,
+        time_ms,
+    };
+    Ok((Box::new(call), operation))
 }
 
 impl S3Call {

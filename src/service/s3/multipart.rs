@@ -172,7 +172,7 @@ impl S3Call {
         let mut xml = start("CompleteMultipartUploadResult", name);
         let scheme = if self.request.head.secure { "s" } else { "" };
         let host = self.head.field("host").unwrap_or_default();
-        let path = match self.request.host_bucket {
+        let path = match self.host_bucket {
             Some(_) => form::encode(name.key()),
             None => form::encode(&name.to_string()),
         };

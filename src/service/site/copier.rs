@@ -23,7 +23,7 @@ use roundel_wire::site::{Comparison, Hello, Refusal, Request, VERSION_HISTORY};
 use super::Sites;
 use super::definition::SiteCopy;
 use super::link::SiteLink;
-use super::session::wait;
+use crate::wait;
 use crate::{Failure, race};
 
 /// The interval between the passes of a copy.
@@ -102,7 +102,7 @@ impl Host for PassHost<'_> {
     }
 
     fn now(&self) -> Now {
-        self.sites.host.now()
+        self.sites.service.now()
     }
 
     fn has_history(&self) -> bool {
@@ -112,7 +112,7 @@ impl Host for PassHost<'_> {
     }
 
     fn warn(&self, bucket: &BucketName, warning: &Warning) {
-        self.sites.host.histories().note_warning(bucket, warning);
+        self.sites.service.histories().note_warning(bucket, warning);
     }
 
     fn report(&self, status: &CopyStatus) {
@@ -131,11 +131,11 @@ impl Drop for PassHost<'_> {
 
 impl Sites<'_> {
     /// Runs passes for as long as the link exists.
-    pub(super) async fn copy_from_site(&self, link: &SiteLink) {
-        let (mut program, mut news) = (self.host.env().program.clone(), link.news.subscribe());
+    pub async fn copy_from_site(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
         let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
         loop {
-            let (all, now) = (self.pass_inputs(link), self.host.now().time);
+            let (all, now) = (self.pass_inputs(link), self.service.now().time);
             passes.retain(|_, last| all.contains(&last.inputs));
             let due = |it: &Inputs| passes.get(&it.copy.id).map_or(Time::ZERO, |last| last.next);
             let next = all
@@ -148,7 +148,7 @@ impl Sites<'_> {
                     let pause = next.map_or(PASS_INTERVAL, |(at, _)| at.since(now));
                     race(
                         race(program.changed(), wait(&mut news)),
-                        self.host.sleep(pause),
+                        self.service.sleep(pause),
                     )
                     .await;
                     continue;
@@ -166,7 +166,7 @@ impl Sites<'_> {
                 Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
                 Some(Outcome::More) | None => (Duration::ZERO, 0),
             };
-            let next = self.host.now().time + pause;
+            let next = self.service.now().time + pause;
             passes.insert(
                 inputs.copy.id,
                 LastPass {
@@ -175,7 +175,7 @@ impl Sites<'_> {
                     failures,
                 },
             );
-            self.host.sleep(PAUSE_MIN).await;
+            self.service.sleep(PAUSE_MIN).await;
         }
     }
 
@@ -205,7 +205,7 @@ impl Sites<'_> {
             is_public: Arc::default(),
         };
         let outcome = copy::run(
-            &self.host.objects(),
+            &self.service.objects(),
             &host,
             &inputs.plan(),
             status,
@@ -241,7 +241,7 @@ impl Sites<'_> {
                 && copy.target == *copy.origin.share()
                 && copy.origin.part().0.is_empty()
             {
-                self.host.mark_bucket(bucket, true, context).await?;
+                self.service.mark_bucket(bucket, true, context).await?;
             }
         }
         match new == *copy {

@@ -60,7 +60,7 @@ impl Sites<'_> {
         let reason = "a new copy needs a size limit; give 'max_bytes', or --max SIZE";
         let renewed = |is_renewed: bool, old: Option<u64>| {
             old.filter(|_| !is_renewed)
-                .unwrap_or_else(|| self.host.rng().random())
+                .unwrap_or_else(|| self.service.rng().random())
         };
         if accepts && !self.is_held(&copy) {
             let reason = "this copy has no removals that wait; see `roundel site list`";
@@ -75,7 +75,7 @@ impl Sites<'_> {
                 old.map(|it| it.binding),
             ),
             acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
-            requested: self.host.rng().random(),
+            requested: self.service.rng().random(),
         });
         if is_new {
             self.claim_buckets(&copy, context).await?;
@@ -84,7 +84,7 @@ impl Sites<'_> {
             self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
                 .await?;
             if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
-                set_normal(&self.host.objects(), bucket, is_normal).await?;
+                set_normal(&self.service.objects(), bucket, is_normal).await?;
             }
         }
         self.store_copy(&copy, context).await?;
@@ -99,7 +99,7 @@ impl Sites<'_> {
         has_days: bool,
     ) -> Result<(), Failure> {
         let (objects, Some((bucket, wanted))) = (
-            self.host.objects(),
+            self.service.objects(),
             copy.bucket().zip(copy.settings.as_ref()),
         ) else {
             return Ok(());
@@ -178,9 +178,9 @@ impl Sites<'_> {
                 "a ring may have {COPIES_MAX} copies and restores; stop one first"
             )));
         }
-        let time_ms = self.host.write_time_ms().await;
+        let time_ms = self.service.write_time_ms().await;
         Ok(SiteCopy {
-            id: self.host.rng().random(),
+            id: self.service.rng().random(),
             site: site.name.clone(),
             origin,
             target,
@@ -198,13 +198,13 @@ impl Sites<'_> {
             return Ok(());
         };
         let (objects, source) = (
-            self.host.objects(),
+            self.service.objects(),
             format!("{}/{}", copy.site, copy.origin.share()),
         );
         let mut state = CopyState::read(&objects, &bucket).await?;
         for name in [&bucket, &old] {
             let share = Share::Bucket(name.clone());
-            let is_taken = self.host.check_writable(name).is_err()
+            let is_taken = self.service.check_writable(name).is_err()
                 || self
                     .definitions()
                     .copies
@@ -233,7 +233,7 @@ impl Sites<'_> {
     }
 
     async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
-        let (objects, [after, until]) = (&self.host.objects(), bounds(prefix));
+        let (objects, [after, until]) = (&self.service.objects(), bounds(prefix));
         let (heads, _) = Collection { objects, share }
             .heads(after.as_deref(), until.as_deref())
             .await?;
@@ -253,7 +253,9 @@ impl Sites<'_> {
         let reason = format!("there is no such {kind}; see `roundel site list`");
         let copy = sites.copy(&site.name, share, is_restore);
         let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
-        self.host.define(vec![(copy.slot(), None)], context).await?;
+        self.service
+            .define(vec![(copy.slot(), None)], context)
+            .await?;
         self.release_copy(copy, context).await;
         Ok(describe(copy))
     }
@@ -265,7 +267,7 @@ impl Sites<'_> {
             .filter(|_| context.dry.is_none() && !copy.done)
         {
             // After a failure, the next copy into this bucket releases them.
-            let _ = self.host.objects().discard_partial(bucket).await;
+            let _ = self.service.objects().discard_partial(bucket).await;
         }
     }
 
@@ -302,7 +304,7 @@ impl Sites<'_> {
         }
         let files = self.files_of_copy(&site, &share)?;
         if let Share::Bucket(bucket) = &target {
-            let writable = self.host.check_writable(bucket);
+            let writable = self.service.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
         }
         if !self.is_empty(&target, origin.part().0).await? {
@@ -315,7 +317,7 @@ impl Sites<'_> {
         let mut restore = self.new_definition(&site, origin, target).await?;
         restore.missing = if is_whole { files } else { 0 };
         if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
-            self.host
+            self.service
                 .objects()
                 .create_bucket(bucket, restore.time_ms)
                 .await?;
@@ -332,7 +334,7 @@ impl Sites<'_> {
         args: &Args<'_>,
     ) -> Result<Origin, Failure> {
         let (share, prefix) = (share.clone(), args.prefix()?);
-        let time_ms = self.host.histories().time(args, "as_of").await?;
+        let time_ms = self.service.histories().time(args, "as_of").await?;
         let is_older = |hello: Hello| !hello.versions.contains(&VERSION_HISTORY);
         let reason = match (flag(args, "old")?, prefix.is_empty() && time_ms.is_none()) {
             (true, true) => return Ok(Origin::Old(share)),
@@ -343,7 +345,7 @@ impl Sites<'_> {
             _ if prefix.contains(['\0', '\u{1}']) => {
                 "the prefix has a control character; shorten it".to_owned()
             }
-            _ if time_ms > Some(self.host.write_time_ms().await) => {
+            _ if time_ms > Some(self.service.write_time_ms().await) => {
                 "this time is in the future; choose an earlier one".to_owned()
             }
             _ if time_ms.is_some() && self.current_hello(site).is_some_and(is_older) => {
@@ -388,8 +390,10 @@ impl Sites<'_> {
         copy: &SiteCopy,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        let change = self.change((Kind::Copy, copy.slot()), copy, context)?;
-        self.host.define(vec![change], context).await
+        let change = self
+            .service
+            .definition_change((Kind::Copy, copy.slot()), copy, context)?;
+        self.service.define(vec![change], context).await
     }
 }
 

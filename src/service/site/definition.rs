@@ -16,6 +16,7 @@ use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
 use roundel_wire::site::{Address, Origin};
 
 use crate::Failure;
+use crate::front::site::Membership;
 use crate::method::Args;
 use crate::program::slot;
 
@@ -69,7 +70,7 @@ pub(super) enum Route {
 
 impl Site {
     /// Returns the outside ports that the router is asked to forward for this site.
-    pub(super) fn mapped_ports(&self) -> impl Iterator<Item = u16> {
+    pub fn mapped_ports(&self) -> impl Iterator<Item = u16> {
         let is_asked = self.map_port && matches!(self.route, Route::Invited { through: None, .. });
         self.addresses()
             .iter()
@@ -206,17 +207,6 @@ impl SiteCopy {
 /// Returns the name of the bucket of a copy's old objects, unless it would be too long.
 pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
     BucketName::new(&format!("{bucket}.old")).ok()
-}
-
-/// The ring's membership of a council, as the program stores it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Membership {
-    /// The time of founding or joining. Of two memberships, after rings have merged, the older
-    /// one counts.
-    pub(crate) time_ms: u64,
-    pub(crate) id: Id,
-    /// The boards that sign for the ring, or that it has applied with.
-    pub(crate) boards: Vec<Id>,
 }
 
 /// All sites and copies of a ring.

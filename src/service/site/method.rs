@@ -1,6 +1,5 @@
 //! Runs the methods of `method/site`, and implements those that list, change and remove sites.
 
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use roundel_base::access::Scope;
@@ -17,6 +16,7 @@ use super::Sites;
 use super::definition::{Route, Site};
 use crate::Failure;
 use crate::context::CallContext;
+use crate::front::site::required_site_name;
 use crate::method::{Args, Outcome, SiteMethod};
 use crate::program::{flag, slot, to_json};
 
@@ -28,7 +28,7 @@ impl Sites<'_> {
         args: &'a Args<'a>,
         context: &'a CallContext,
     ) -> BoxFuture<'a, Outcome> {
-        Box::pin(self.host.without_permit(async move {
+        Box::pin(self.service.without_permit(async move {
             let _editing = match op {
                 SiteMethod::GetSites => None,
                 _ => Some(self.state.editing.lock().await),
@@ -48,11 +48,11 @@ impl Sites<'_> {
 
     async fn get_sites(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
         if flag(args, "local")? {
-            self.host.authorize(context.caller, Scope::Write)?;
+            self.service.authorize(context.caller, Scope::Write)?;
             return to_json(&self.board_report());
         }
         // Private buckets, and so the names of shares, need the scope write.
-        let is_restricted = self.host.granted_scope(context.caller) < Scope::Write;
+        let is_restricted = self.service.granted_scope(context.caller) < Scope::Write;
         if !is_restricted {
             self.refresh().await;
         }
@@ -79,7 +79,7 @@ impl Sites<'_> {
         }
         if let Some(share) = share(args, "share")?.filter(|it| !site.shares.contains(it)) {
             if let Share::Bucket(bucket) = &share {
-                self.host.objects().bucket(bucket).await?;
+                self.service.objects().bucket(bucket).await?;
             }
             site.shares.push(share);
         }
@@ -104,7 +104,7 @@ impl Sites<'_> {
         }
         site.set_map_port(args)?;
         check_settings(&site)?;
-        self.host
+        self.service
             .define(vec![self.site_change(&site, context)?], context)
             .await?;
         Ok(json!({"name": site.name}))
@@ -115,7 +115,7 @@ impl Sites<'_> {
         let slots = [Kind::Site, Kind::SiteBoards].map(|kind| slot(kind, site.name.as_str()));
         let copies = sites.copies_of(&site.name).map(|copy| copy.slot());
         let changes = slots.into_iter().chain(copies).map(|slot| (slot, None));
-        self.host.define(changes.collect(), context).await?;
+        self.service.define(changes.collect(), context).await?;
         for copy in sites.copies_of(&site.name) {
             self.release_copy(copy, context).await;
         }
@@ -124,9 +124,7 @@ impl Sites<'_> {
 
     /// Returns the site that a parameter names.
     pub(crate) fn site_named(&self, args: &Args<'_>, parameter: &str) -> Result<Site, Failure> {
-        let name = site_name(args, parameter)?;
-        let reason = format!("parameter '{parameter}' is null; name a site");
-        self.known_site(&name.ok_or_else(|| Failure::params(reason))?)
+        self.known_site(&required_site_name(args, parameter)?)
     }
 
     /// Returns a site's settings, or an error that lists the known names.
@@ -152,29 +150,12 @@ impl Sites<'_> {
             .map(|copy| copy.site.clone())
     }
 
-    /// Returns the change of the program that stores `members` in a slot.
-    pub(crate) fn change(
-        &self,
-        (kind, slot): (Kind, Slot),
-        members: &impl Serialize,
-        context: &CallContext,
-    ) -> Result<(Slot, Option<Definition>), Failure> {
-        self.host.check_confirmed()?;
-        let definition = Definition {
-            kind,
-            author: self.host.author(context)?,
-            text: to_json(members)?.get().to_owned(),
-            duty: None,
-        };
-        Ok((slot, Some(definition)))
-    }
-
     pub(super) fn site_change(
         &self,
         site: &Site,
         context: &CallContext,
     ) -> Result<(Slot, Option<Definition>), Failure> {
-        self.change(
+        self.service.definition_change(
             (Kind::Site, slot(Kind::Site, site.name.as_str())),
             site,
             context,
@@ -194,12 +175,6 @@ fn check_settings(site: &Site) -> Result<(), Failure> {
         )),
         false => Ok(()),
     }
-}
-
-pub(crate) fn site_name(args: &Args<'_>, parameter: &str) -> Result<Option<SiteName>, Failure> {
-    let name = args.text_of(parameter)?.map(|text| SiteName::new(&text));
-    name.transpose()
-        .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
 }
 
 pub(super) fn share(args: &Args<'_>, parameter: &str) -> Result<Option<Share>, Failure> {

@@ -16,10 +16,11 @@ use roundel_wire::site::{Greeting, Invitation, Verdict};
 
 use super::Sites;
 use super::definition::{Route, Site, SiteBoards};
-use super::method::{addresses, site_name};
+use super::method::addresses;
 use super::state::Destination;
 use crate::Failure;
 use crate::context::CallContext;
+use crate::front::site::site_name;
 use crate::method::Args;
 use crate::program::slot;
 
@@ -55,7 +56,7 @@ impl Sites<'_> {
                 let mut server = self.server(server).await?;
                 let key = server
                     .ticket_key
-                    .unwrap_or_else(|| Id::from_bytes(self.host.random_secret()));
+                    .unwrap_or_else(|| Id::from_bytes(self.service.random_secret()));
                 server.ticket_key = Some(key);
                 changes.push(self.site_change(&server, context)?);
                 (server.addresses().to_vec(), Some(Id::of(key.as_bytes())))
@@ -67,7 +68,7 @@ impl Sites<'_> {
                 ));
             }
         };
-        let own_port = self.host.env().endpoint.port();
+        let own_port = self.service.env().endpoint.port();
         if through.is_none() && addresses.iter().any(|it| it.port == own_port) {
             return Err(Failure::params(format!(
                 "that is the board's own port, which must never be open to the internet; forward \
@@ -78,9 +79,9 @@ impl Sites<'_> {
         self.prepare_pairing(&name, context).await?;
         let reason = "no board's clock is set, so an invitation could not expire; connect the \
                       ring to the internet, and try again";
-        let time_ms = self.host.ring_time_ms().await;
+        let time_ms = self.service.ring_time_ms().await;
         let time_ms = time_ms.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
-        let random = self.host.random_secret();
+        let random = self.service.random_secret();
         let invitation = Invitation {
             secret: *random.first_chunk().expect("it has 32 bytes"),
             name: own_name,
@@ -97,9 +98,9 @@ impl Sites<'_> {
         let mut site = Site::paired(name, Id::of(&invitation.secret), route, old.as_ref());
         site.set_map_port(args)?;
         changes.push(self.site_change(&site, context)?);
-        self.host.define(changes, context).await?;
+        self.service.define(changes, context).await?;
         if ticket.is_some() {
-            self.host.sleep(TICKET_DELAY).await;
+            self.service.sleep(TICKET_DELAY).await;
         }
         Ok(
             json!({"name": site.name, "invitation": invitation.to_text(),
@@ -109,7 +110,7 @@ impl Sites<'_> {
 
     pub(crate) fn suggested_name(&self) -> SiteName {
         let cluster =
-            Some(self.host.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
+            Some(self.service.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
         let name = cluster.and_then(|name| SiteName::new(name).ok());
         name.unwrap_or_else(|| SiteName::new(NAME_DEFAULT).expect("the default name is valid"))
     }
@@ -136,7 +137,7 @@ impl Sites<'_> {
 
     /// Checks that the ring can have this site, and raises it.
     async fn prepare_pairing(&self, name: &SiteName, context: &CallContext) -> Result<(), Failure> {
-        self.host.check_confirmed()?;
+        self.service.check_confirmed()?;
         let sites = self.definitions();
         if sites.sites.len() >= SITES_MAX && !sites.sites.contains_key(name) {
             return Err(Failure::params(format!(
@@ -144,7 +145,7 @@ impl Sites<'_> {
             )));
         }
         if context.dry.is_none() {
-            self.host.objects().raise().await?;
+            self.service.objects().raise().await?;
         }
         Ok(())
     }
@@ -190,7 +191,7 @@ impl Sites<'_> {
         };
         let (site, count) = (Site::paired(name, pairing, route, old), to.boards.len());
         let boards = self.boards_change(&site, to.boards, context)?;
-        self.host
+        self.service
             .define(vec![self.site_change(&site, context)?, boards], context)
             .await?;
         Ok(json!({"name": site.name, "boards": count}))
@@ -201,10 +202,12 @@ impl Sites<'_> {
         let dialer = self.dialer();
         let dialer =
             dialer.ok_or_else(|| unavailable("the board is starting; try again".into()))?;
-        let deadline = self.host.now().time + JOIN_RETRY_TIME;
+        let deadline = self.service.now().time + JOIN_RETRY_TIME;
         let verdict = loop {
             match dialer.greet(to.clone(), greeting.clone()).await {
-                Err(_) if self.host.now().time < deadline => self.host.sleep(JOIN_PAUSE).await,
+                Err(_) if self.service.now().time < deadline => {
+                    self.service.sleep(JOIN_PAUSE).await
+                }
                 verdict => break verdict,
             }
         };
@@ -235,7 +238,7 @@ impl Sites<'_> {
     }
 
     /// Judges the greeting of the board with this id. Also returns the pairing if a link follows.
-    pub(super) async fn greet_site(&self, board: Id, greeting: Greeting) -> (Verdict, Option<Id>) {
+    pub async fn greet_site(&self, board: Id, greeting: Greeting) -> (Verdict, Option<Id>) {
         match greeting {
             Greeting::Join { secret, boards } => {
                 (self.admit_site(board, secret, boards).await, None)
@@ -260,7 +263,7 @@ impl Sites<'_> {
         let Some(site) = self.site(pairing) else {
             return Verdict::Unknown;
         };
-        let verdict = judge_join(&site, board, self.host.ring_time_ms().await);
+        let verdict = judge_join(&site, board, self.service.ring_time_ms().await);
         if verdict != Verdict::Accepted || site.is_paired() {
             return verdict;
         }
@@ -275,7 +278,7 @@ impl Sites<'_> {
         boards: Vec<Id>,
         context: &CallContext,
     ) -> Result<(), Failure> {
-        self.host
+        self.service
             .define(vec![self.boards_change(site, boards, context)?], context)
             .await
     }
@@ -287,7 +290,7 @@ impl Sites<'_> {
         context: &CallContext,
     ) -> Result<(Slot, Option<Definition>), Failure> {
         let (pairing, slot) = (site.pairing, slot(Kind::SiteBoards, site.name.as_str()));
-        self.change(
+        self.service.definition_change(
             (Kind::SiteBoards, slot),
             &SiteBoards { pairing, boards },
             context,

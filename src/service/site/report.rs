@@ -37,7 +37,7 @@ struct SiteView<'a> {
 
 impl Sites<'_> {
     fn with_site_views<T>(&self, mut describe: impl FnMut(SiteView<'_>) -> T) -> Vec<T> {
-        let (sites, now, port) = (self.definitions(), self.host.now(), self.site_port());
+        let (sites, now, port) = (self.definitions(), self.service.now(), self.site_port());
         let mut tables = self.tables();
         let views = sites.sites.values().map(|site| {
             tables.pairing(site.pairing, now.time);
@@ -55,7 +55,7 @@ impl Sites<'_> {
 
     /// Returns the result of `get_sites`.
     pub(super) fn describe_sites(&self, is_restricted: bool) -> Value {
-        let me = self.host.env().name.as_str();
+        let me = self.service.env().name.as_str();
         let sites = self.with_site_views(|view| match is_restricted {
             true => view.summary(),
             false => view.details(me),

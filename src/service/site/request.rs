@@ -39,15 +39,15 @@ impl Sites<'_> {
             let reason = "neither a site nor a script may call a site; call it from a client";
             return Err(Failure::new(Code::Unauthorized, reason));
         }
-        self.host.authorize(context.caller, Scope::Write)?;
-        self.host.refuse_secret(&request.method)?;
+        self.service.authorize(context.caller, Scope::Write)?;
+        self.service.refuse_secret(&request.method)?;
         if request.is_for_several() || context.dry.is_some() {
             let reason = "a call at a site takes neither a quorum nor a dry run; leave it out";
             return Err(Failure::params(reason));
         }
         let (site, scope) = (
             self.known_site(name)?,
-            self.host.granted_scope(context.caller),
+            self.service.granted_scope(context.caller),
         );
         let request = RpcRequest {
             method: request.method.clone(),
@@ -64,7 +64,7 @@ impl Sites<'_> {
                 None => Err(self.no_link(&site)),
             }
         };
-        self.host.without_permit(call).await
+        self.service.without_permit(call).await
     }
 
     async fn call_over(
@@ -78,7 +78,7 @@ impl Sites<'_> {
         let response = link.request(Request::Call { scope, text });
         let unavailable =
             |what: &str| Failure::new(Code::Unavailable, format!("site {name} {what}"));
-        let response = match race(response, self.host.sleep(CALL_TIME_MAX)).await {
+        let response = match race(response, self.service.sleep(CALL_TIME_MAX)).await {
             Some(Ok(response)) => response,
             Some(Err(Refusal::TooLarge)) => {
                 let reason = "a call at a site and its result may each have 1 MiB; request less";
@@ -125,7 +125,12 @@ impl Sites<'_> {
             ..request
         };
         let request = request.emit().into();
-        let outcome = match self.host.call(Call::RelayToSite { dest, request }).await {
+        let outcome = match self
+            .service
+            .board()
+            .call(Call::RelayToSite { dest, request })
+            .await
+        {
             Ok(Reply::Relayed(Some(response))) => match Response::parse(&response) {
                 Ok(it) => (it.outcome.map(Json::to_raw)).map_err(|it| Failure::relayed(&it)),
                 Err(error) => Err(Failure::new(Code::InternalError, error.to_string())),
@@ -144,7 +149,7 @@ impl Sites<'_> {
     }
 
     pub(crate) fn no_link(&self, site: &Site) -> Failure {
-        let now = self.host.now().time;
+        let now = self.service.now().time;
         let seen = self.with_pairing(site.pairing, |it| it.seen);
         let data = serde_json::json!({
             "reason": format!("there is no link to site {}; see `roundel site list`", site.name),
@@ -155,7 +160,7 @@ impl Sites<'_> {
     }
 
     /// Serves a request of a site, and passes the response to its link.
-    pub(super) async fn answer_site(&self, link: Arc<SiteLink>, number: u32, request: Request) {
+    pub async fn answer_site(&self, link: Arc<SiteLink>, number: u32, request: Request) {
         let response = match (self.site(link.pairing), &request) {
             (None, _) => Err(Refusal::NotShared),
             (Some(site), Request::Call { scope, text }) => {
@@ -200,21 +205,21 @@ impl Sites<'_> {
                 let reason = "the share is being restored, and is copied again afterwards";
                 return Err(Refusal::Unavailable(reason.into()));
             }
-            Origin::Share(Share::Bucket(bucket)) => self.host.is_bucket_marked(bucket),
+            Origin::Share(Share::Bucket(bucket)) => self.service.is_bucket_marked(bucket),
             Origin::Copy(it) => sites
                 .copy(&site.name, it, false)
                 .is_some_and(|it| it.public),
             _ => false,
         };
         let collection = Collection {
-            objects: &self.host.objects(),
+            objects: &self.service.objects(),
             share: &share.ok_or(Refusal::NotShared)?,
         };
         let is_stale =
             async || collection.objects.pair_state().await == PairState::Marked(MarkCause::Owner);
         let is_listing = matches!(request, Request::Compare { .. });
-        let (began, was_stale) = (self.host.now().time, is_listing && is_stale().await);
-        let now_ms = self.host.write_time_ms().await;
+        let (began, was_stale) = (self.service.now().time, is_listing && is_stale().await);
+        let now_ms = self.service.write_time_ms().await;
         let response = match (origin, buckets()) {
             (Origin::Old(_), Some([copy, _])) => {
                 Box::pin(collection.respond_old(&copy, request, now_ms)).await
@@ -225,7 +230,9 @@ impl Sites<'_> {
             .as_ref()
             .is_ok_and(|it| it.len() >= PACED_BYTES_MIN)
         {
-            self.host.sleep(self.host.now().time.since(began)).await;
+            self.service
+                .sleep(self.service.now().time.since(began))
+                .await;
         }
         match is_listing {
             true if was_stale || is_stale().await => {
@@ -252,7 +259,7 @@ impl Sites<'_> {
             Ok(_) => return Err(Failure::new(Code::InvalidRequest, "send one valid request")),
             Err(fault) => return Err(Failure::new(fault.code(), reason(&fault))),
         };
-        self.host.refuse_secret(&request.method)?;
+        self.service.refuse_secret(&request.method)?;
         let request = RpcRequest {
             method: request.method,
             params: request.params,
@@ -269,11 +276,11 @@ impl Sites<'_> {
         };
         let context = CallContext::of_client(Caller::Site(scope.min(allowed)), link.address);
         let run = self
-            .host
-            .run_request((source, text.len()), &request, &context);
+            .service
+            .run_charged((source, text.len()), &request, &context);
         let reason = "the call took longer than 10 s, and may have run; use a shorter wait";
         let timeout = || Err(Failure::new(Code::Unavailable, reason));
-        race(run, self.host.sleep(CALL_TIME_MAX))
+        race(run, self.service.sleep(CALL_TIME_MAX))
             .await
             .unwrap_or_else(timeout)
     }

@@ -18,6 +18,7 @@ use roundel_wire::site::{Address, Hello, VERSION, VERSION_HISTORY};
 use super::Sites;
 use super::definition::{Route, Site};
 use super::link::SiteLink;
+use crate::wait;
 use crate::zre::ZreRequest;
 use crate::{Failure, race};
 
@@ -30,23 +31,23 @@ const LEARN_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Sites<'_> {
     /// Returns the settings of a pairing, if it still exists.
-    pub(super) fn site(&self, pairing: Id) -> Option<Site> {
+    pub fn site(&self, pairing: Id) -> Option<Site> {
         self.definitions().by_pairing(pairing).cloned()
     }
 
     /// Returns whether the ring has any site.
-    pub(super) fn has_sites(&self) -> bool {
+    pub fn has_sites(&self) -> bool {
         !self.definitions().sites.is_empty()
     }
 
     /// Returns whether a site is expected to dial this ring's boards.
-    pub(super) fn expects_sites(&self) -> bool {
+    pub fn expects_sites(&self) -> bool {
         let listens = |site: &Site| matches!(site.route, Route::Invited { through: None, .. });
         self.definitions().sites.values().any(listens)
     }
 
     /// Records why this board cannot listen for sites, or that it can.
-    pub(super) fn report_site_port(&self, error: Option<String>) {
+    pub fn report_site_port(&self, error: Option<String>) {
         self.tables().listen_error = error;
     }
 
@@ -55,14 +56,14 @@ impl Sites<'_> {
     ///
     /// # Errors
     /// If the pairing has ended, or the board is in no ring.
-    pub(super) async fn open_site_link(
+    pub async fn open_site_link(
         &self,
         pairing: Id,
         from: (Id, IpAddr),
     ) -> Result<Arc<SiteLink>, Failure> {
         let site = self.site(pairing);
         let site = site.ok_or_else(|| Failure::new(Code::NotFound, "the site was removed"))?;
-        let (hello, now) = (self.hello(&site).await?, self.host.now().time);
+        let (hello, now) = (self.hello(&site).await?, self.service.now().time);
         let machine = Link::new(now, matches!(site.route, Route::Dialled { .. }), hello);
         let link = Arc::new(SiteLink::new(pairing, from, machine, now));
         if let Some(old) = self.with_pairing(pairing, |it| it.link.replace(link.clone())) {
@@ -72,9 +73,9 @@ impl Sites<'_> {
     }
 
     /// Closes a link, and records that it has ended.
-    pub(super) fn close_site_link(&self, link: &Arc<SiteLink>) {
+    pub fn close_site_link(&self, link: &Arc<SiteLink>) {
         link.close();
-        let (now, hello) = (self.host.now().time, link.peer());
+        let (now, hello) = (self.service.now().time, link.peer());
         self.with_pairing(link.pairing, |pairing| {
             if pairing.link.take_if(|it| Arc::ptr_eq(it, link)).is_some() && hello.is_some() {
                 (pairing.seen, pairing.hello) = (Some(now), hello);
@@ -83,13 +84,13 @@ impl Sites<'_> {
     }
 
     /// Records why an attempt to link with a site failed, or why its link ended.
-    pub(super) fn report_site_error(&self, pairing: Id, error: String) {
+    pub fn report_site_error(&self, pairing: Id, error: String) {
         self.with_pairing(pairing, |it| it.error = Some(error));
     }
 
     /// Sends changed hellos and stores the site's boards. Returns when the pairing has ended.
-    pub(super) async fn maintain_site_link(&self, link: &SiteLink) {
-        let (mut program, mut news) = (self.host.env().program.clone(), link.news.subscribe());
+    pub async fn maintain_site_link(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
         let mut sent = None;
         while let Some(site) = self.site(link.pairing).filter(Site::is_paired) {
             if let Ok(hello) = self.hello(&site).await
@@ -100,15 +101,15 @@ impl Sites<'_> {
             if let Some(peer) = link.peer() {
                 self.learn(&site, link, peer).await;
             }
-            self.host.sleep(HELLO_PAUSE_MIN).await;
+            self.service.sleep(HELLO_PAUSE_MIN).await;
             let changed = race(program.changed(), wait(&mut news));
-            race(changed, self.host.sleep(HELLO_INTERVAL)).await;
+            race(changed, self.service.sleep(HELLO_INTERVAL)).await;
         }
         link.close();
     }
 
     async fn learn(&self, site: &Site, link: &SiteLink, peer: Hello) {
-        let (now, boards) = (self.host.now().time, peer.boards.clone());
+        let (now, boards) = (self.service.now().time, peer.boards.clone());
         let is_news = boards != site.boards && boards.contains(&link.board);
         let is_due = self.with_pairing(site.pairing, |pairing| {
             (pairing.hello, pairing.error) = (Some(peer), None);
@@ -128,7 +129,7 @@ impl Sites<'_> {
 
     /// Returns this ring's id and its boards, which always include this one.
     pub(crate) async fn own_ring(&self) -> Result<(ClusterId, Vec<Id>), Failure> {
-        let (overview, me) = (self.host.overview().await?, self.host.env().id);
+        let (overview, me) = (self.service.overview().await?, self.service.env().id);
         let reason = "this board is in no ring yet; try again in a moment";
         let cluster = overview.cluster.as_ref();
         let cluster = cluster.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
@@ -149,7 +150,7 @@ impl Sites<'_> {
             let mut status: CopyStatus = status.unwrap_or_default();
             let warning = copy
                 .bucket()
-                .and_then(|it| self.host.histories().warning(it));
+                .and_then(|it| self.service.histories().warning(it));
             let changed = warning
                 .filter(|_| takes_warnings)
                 .map(|it| CopyProblem::changed(it.time_ms));
@@ -176,7 +177,7 @@ impl Sites<'_> {
     }
 
     /// Returns the link to the site that this ring serves under a ticket.
-    pub(super) fn served_link(&self, ticket: Id) -> Option<Arc<SiteLink>> {
+    pub fn served_link(&self, ticket: Id) -> Option<Arc<SiteLink>> {
         self.links().into_iter().find(|link| {
             let key = link.with_machine(|machine| machine.peer()?.ticket_key);
             key.is_some_and(|key| Id::of(key.as_bytes()) == ticket)
@@ -185,14 +186,14 @@ impl Sites<'_> {
     }
 
     /// Returns the limit in bytes per second on the streams of a site that this ring serves.
-    pub(super) fn served_rate(&self, pairing: Id) -> Option<u64> {
+    pub fn served_rate(&self, pairing: Id) -> Option<u64> {
         let sites = self.definitions();
         let site = sites.by_pairing(pairing).filter(|site| site.serve)?;
         Some(u64::from(site.rate_kib) * 1_024)
     }
 
     /// Returns the addresses of a site, if this ring has invited others through it.
-    pub(super) fn server_addresses(&self, pairing: Id) -> Option<Vec<Address>> {
+    pub fn server_addresses(&self, pairing: Id) -> Option<Vec<Address>> {
         let site = self
             .site(pairing)
             .filter(|site| site.ticket_key.is_some())?;
@@ -200,7 +201,7 @@ impl Sites<'_> {
     }
 
     /// Returns the ZRE groups whose shouts are carried to any site.
-    pub(super) fn carried_groups(&self) -> BTreeSet<String> {
+    pub fn carried_groups(&self) -> BTreeSet<String> {
         let sites = self.definitions();
         (sites.sites.values().flat_map(|site| site.carry.clone())).collect()
     }
@@ -216,7 +217,7 @@ impl Sites<'_> {
     }
 
     /// Sends a shout of this LAN to the sites that this board is linked with.
-    pub(super) fn carry_shout(&self, group: &str, content: &Bytes) {
+    pub fn carry_shout(&self, group: &str, content: &Bytes) {
         for link in self.links() {
             if self.is_carried(&link, group) {
                 link.update(|machine| machine.shout(group, content.clone()));
@@ -225,15 +226,10 @@ impl Sites<'_> {
     }
 
     /// Repeats a site's shout on this LAN.
-    pub(super) async fn repeat_shout(&self, link: &SiteLink, group: String, content: Bytes) {
+    pub async fn repeat_shout(&self, link: &SiteLink, group: String, content: Bytes) {
         if self.is_carried(link, &group) {
             // ZRE may be off, and a shout has no reply.
-            let _ = (self.host.env().peers)(ZreRequest::Shout(group, content)).await;
+            let _ = (self.service.env().peers)(ZreRequest::Shout(group, content)).await;
         }
     }
-}
-
-/// Waits for a signal of a sender that outlives the receiver.
-pub(crate) async fn wait(signals: &mut tokio::sync::watch::Receiver<()>) {
-    let _ = signals.changed().await;
 }

@@ -41,8 +41,9 @@ pub trait Dialer: Send + Sync {
     fn greet(&self, to: Destination, greeting: Greeting) -> BoxFuture<'_, Result<Verdict, String>>;
 }
 
+/// The links and copies of one board.
 #[derive(Default)]
-pub(crate) struct SiteState {
+pub struct SiteFrontEnd {
     /// The most recently parsed program, and its sites.
     parsed: Mutex<(Arc<Program>, Arc<Definitions>)>,
     tables: Mutex<Tables>,
@@ -121,7 +122,7 @@ impl Pairing {
 
 impl Sites<'_> {
     /// Gives the service the means to reach other sites. Only the first call counts.
-    pub(super) fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
+    pub fn reach_sites_with(&self, dialer: Arc<dyn Dialer>) {
         let _ = self.state.dialer.set(dialer);
     }
 
@@ -130,13 +131,18 @@ impl Sites<'_> {
     }
 
     pub(super) fn site_port(&self) -> u16 {
-        let default = self.host.env().endpoint.port().saturating_add(PORT_OFFSET);
+        let default = self
+            .service
+            .env()
+            .endpoint
+            .port()
+            .saturating_add(PORT_OFFSET);
         self.dialer().map_or(default, Dialer::port)
     }
 
     /// Returns the sites and copies of the current program.
     pub(crate) fn definitions(&self) -> Arc<Definitions> {
-        let program = self.host.env().program.borrow();
+        let program = self.service.env().program.borrow();
         let mut parsed = lock(&self.state.parsed);
         if !Arc::ptr_eq(&parsed.0, &program) {
             *parsed = (program.clone(), Arc::new(Definitions::read(&program)));
@@ -150,7 +156,7 @@ impl Sites<'_> {
 
     /// Calls `work` with this board's knowledge of a pairing.
     pub(super) fn with_pairing<T>(&self, id: Id, work: impl FnOnce(&mut Pairing) -> T) -> T {
-        let now = self.host.now().time;
+        let now = self.service.now().time;
         work(self.tables().pairing(id, now))
     }
 }

@@ -48,7 +48,7 @@ struct LinkReport {
 
 impl Sites<'_> {
     pub(super) fn board_report(&self) -> BoardReport {
-        let (tables, now) = (self.tables(), self.host.now().time);
+        let (tables, now) = (self.tables(), self.service.now().time);
         let links = tables.pairings.iter().map(|(pairing, it)| LinkReport {
             pairing: *pairing,
             age: it.open_link().map(|link| now.since(link.opened)),
@@ -60,19 +60,11 @@ impl Sites<'_> {
             error: it.error.clone(),
         });
         BoardReport {
-            id: self.host.env().id,
-            name: self.host.env().name.to_string(),
+            id: self.service.env().id,
+            name: self.service.env().name.to_string(),
             links: links.collect(),
             statuses: tables.statuses.clone().into_iter().collect(),
         }
-    }
-
-    /// Returns the online boards of the ring, including this one.
-    pub(crate) async fn online_boards(&self) -> BTreeSet<Id> {
-        let overview = self.host.overview().await.ok();
-        let members = overview.iter().flat_map(|overview| &overview.members);
-        let online = members.filter(|it| it.alive && it.standing.belongs());
-        online.map(|it| it.id).chain([self.host.env().id]).collect()
     }
 
     async fn ask_for_report(&self, dest: Id) -> Option<BoardReport> {
@@ -84,8 +76,11 @@ impl Sites<'_> {
             ..Request::default()
         };
         let request = request.emit().into();
-        let Ok(Reply::Relayed(Some(response))) =
-            self.host.call(Call::Relay { dest, request }).await
+        let Ok(Reply::Relayed(Some(response))) = self
+            .service
+            .board()
+            .call(Call::Relay { dest, request })
+            .await
         else {
             return None;
         };
@@ -94,15 +89,15 @@ impl Sites<'_> {
 
     /// Asks the other boards for their links and copies.
     pub(crate) async fn refresh(&self) {
-        let (sites, me) = (self.definitions(), self.host.env().id);
-        let mut others = self.online_boards().await;
+        let (sites, me) = (self.definitions(), self.service.env().id);
+        let mut others = self.service.online_boards().await;
         others.retain(|id| *id != me && !sites.sites.is_empty());
         let reports = join_all(others.into_iter().map(|id| self.ask_for_report(id))).await;
         let reports: Vec<BoardReport> = reports.into_iter().flatten().collect();
         for copy in &sites.copies {
             if !self.tables().statuses.contains_key(&copy.id)
                 && let Some([bucket, _]) = copy.buckets()
-                && let Ok(state) = CopyState::read(&self.host.objects(), &bucket).await
+                && let Ok(state) = CopyState::read(&self.service.objects(), &bucket).await
             {
                 self.tables()
                     .statuses
@@ -110,7 +105,7 @@ impl Sites<'_> {
                     .or_insert(state.status);
             }
         }
-        let (sites, now) = (self.definitions(), self.host.now().time);
+        let (sites, now) = (self.definitions(), self.service.now().time);
         let mut tables = self.tables();
         tables
             .pairings
@@ -124,7 +119,7 @@ impl Sites<'_> {
         }
     }
 
-    pub(super) fn mapped_ports(&self) -> BTreeSet<u16> {
+    pub fn mapped_ports(&self) -> BTreeSet<u16> {
         self.definitions()
             .sites
             .values()
@@ -132,39 +127,39 @@ impl Sites<'_> {
             .collect()
     }
 
-    pub(super) fn report_port_mapping(&self, port: u16, error: Option<String>) {
+    pub fn report_port_mapping(&self, port: u16, error: Option<String>) {
         self.tables().mapping_errors.insert(port, error);
     }
 
-    pub(super) async fn online_ring(&self) -> Option<(String, BTreeSet<Id>)> {
+    pub async fn online_ring(&self) -> Option<(String, BTreeSet<Id>)> {
         let ring = (
             self.own_ring().await.ok()?.0.to_string(),
-            self.online_boards().await,
+            self.service.online_boards().await,
         );
         self.tables().listen_error.is_none().then_some(ring)
     }
 
     /// Keeps this board's knowledge current, and raises the event `site` for each new problem.
     /// Runs while the ring has sites.
-    pub(super) async fn monitor_sites(&self) {
+    pub async fn monitor_sites(&self) {
         let mut known = BTreeSet::new();
         loop {
             self.refresh().await;
-            let (boards, problems) = (self.online_boards().await, self.problems());
-            let is_first = boards.first() == Some(&self.host.env().id);
+            let (boards, problems) = (self.service.online_boards().await, self.problems());
+            let is_first = boards.first() == Some(&self.service.env().id);
             for problem in &problems {
                 if is_first && !known.contains(&problem.key) {
-                    self.host.raise_text_event("site", &problem.text).await;
+                    self.service.raise_text_event("site", &problem.text).await;
                 }
             }
             known = problems.into_iter().map(|it| it.key).collect();
             let factor = boards.len().div_ceil(3) as u32;
-            self.host.sleep(REFRESH_INTERVAL * factor).await;
+            self.service.sleep(REFRESH_INTERVAL * factor).await;
         }
     }
 
     /// Returns the pairings that this ring dials, each with its addresses as text.
-    pub(super) fn dialled_sites(&self) -> BTreeSet<(Id, Vec<String>)> {
+    pub fn dialled_sites(&self) -> BTreeSet<(Id, Vec<String>)> {
         let sites = self.definitions();
         let dialled = (sites.sites.values()).filter(|it| matches!(it.route, Route::Dialled { .. }));
         let texts = |site: &Site| site.addresses().iter().map(ToString::to_string).collect();
@@ -173,15 +168,15 @@ impl Sites<'_> {
 
     /// Returns where to dial a site, if it is this board's turn and no other board has a link. The
     /// online boards take turns in the order of the SHA-256 of the site's name and their ids.
-    pub(super) async fn turn_to_dial(&self, pairing: Id) -> Option<Destination> {
-        let (site, boards) = (self.site(pairing)?, self.online_boards().await);
+    pub async fn turn_to_dial(&self, pairing: Id) -> Option<Destination> {
+        let (site, boards) = (self.site(pairing)?, self.service.online_boards().await);
         let order = |id: &Id| Id::of(&[site.name.as_str().as_bytes(), id.as_bytes()].concat());
         let ahead = boards
             .iter()
-            .filter(|id| order(id) < order(&self.host.env().id));
+            .filter(|id| order(id) < order(&self.service.env().id));
         let delay = TAKEOVER_DELAY * ahead.count() as u32;
         let is_due = || {
-            let now = self.host.now().time;
+            let now = self.service.now().time;
             self.with_pairing(pairing, |it| {
                 let is_held = it
                     .holder

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use roundel_wire::etcd::{Code, Framed, Message, Method, Unary, decode, parse_timeout};
 
 use super::inbox::{Inbox, Timer};
+use crate::etcd::EtcdServer;
 use crate::etcd::error::RpcError;
 use crate::etcd::session::Session;
 use crate::etcd::watch::WatchStream;
@@ -46,16 +47,16 @@ pub(super) struct Responses {
     watch: Option<WatchStream>,
 }
 
-impl Service {
+impl EtcdServer<'_> {
     /// Turns etcd's API off, for the setting `etcd = false`. Its calls are then refused.
     pub fn disable_etcd(&self) {
-        self.shared.is_etcd_disabled.store(true, Ordering::Relaxed);
+        self.state.is_disabled.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn check_etcd_enabled(&self) -> Result<(), RpcError> {
         let reason = "etcd's API is turned off on this board; remove `etcd = false` from its \
             configuration, or use another board";
-        match self.shared.is_etcd_disabled.load(Ordering::Relaxed) {
+        match self.state.is_disabled.load(Ordering::Relaxed) {
             true => Err(RpcError::new(Code::Unimplemented, reason)),
             false => Ok(()),
         }
@@ -74,7 +75,7 @@ impl Service {
         // Clients send their expired token along when they ask for a new one.
         let token = token.filter(|_| method != Method::Unary(Unary::Authenticate));
         let requires_leader = request.header(names.has_leader) == Some("true");
-        let session = Session::open(self, &request.head, token, requires_leader)?;
+        let session = Session::open(self.service, &request.head, token, requires_leader)?;
         if session.is_authenticated() {
             request.account.carrier.authenticate();
         } else if is_forwarded(request.head.from.ip())
@@ -93,7 +94,7 @@ impl Service {
         };
         Ok(AdmittedCall {
             method,
-            service: self.clone(),
+            service: self.service.clone(),
             session,
             deadline,
         })
@@ -101,7 +102,7 @@ impl Service {
 
     /// Returns a timeout that starts when it is first polled.
     fn timer(&self, duration: Duration) -> Timer {
-        let board = self.board.clone();
+        let board = self.service.board().clone();
         Box::pin(async move { board.sleep(duration).await })
     }
 }
@@ -130,7 +131,9 @@ impl AdmittedCall {
     /// Opens a stream of watches or of lease renewals.
     pub fn into_responses(self, mut inbox: Inbox) -> Result<Responses, RpcError> {
         let service = self.service.clone();
-        inbox.limit_time(Box::new(move || service.timer(MESSAGE_TIME_MAX)));
+        inbox.limit_time(Box::new(move || {
+            EtcdServer::of(&service).timer(MESSAGE_TIME_MAX)
+        }));
         let watch = (self.method == Method::Watch).then(|| self.session.watch());
         Ok(Responses {
             watch: watch.transpose()?,

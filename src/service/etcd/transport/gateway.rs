@@ -23,7 +23,7 @@ use roundel_wire::etcd::{
 
 use super::dispatch::{AdmittedCall, MetadataNames, Responses};
 use super::inbox::Inbox;
-use crate::Service;
+use crate::etcd::EtcdServer;
 use crate::etcd::error::RpcError;
 use crate::etcd::session::Session;
 use crate::etcd::status::ETCD_VERSION;
@@ -56,7 +56,7 @@ pub(crate) fn is_gateway_path(path: &str) -> bool {
     matches!(path, VERSION | HEALTH) || below_gateway(path).is_some() || path.starts_with("/v2/")
 }
 
-impl Service {
+impl EtcdServer<'_> {
     /// Handles a request for which [`is_gateway_path`] holds, and whose Host and Origin have been
     /// checked. The response is charged to its source.
     pub(crate) async fn handle_gateway(&self, request: StreamRequest) -> StreamAnswer {
@@ -101,7 +101,7 @@ impl Service {
     async fn etcd_health(&self, request: &StreamRequest) -> StreamAnswer {
         let token = request.header("authorization");
         let checked = async {
-            let session = Session::open(self, &request.head, token, false)?;
+            let session = Session::open(self.service, &request.head, token, false)?;
             session.check_health().await
         };
         let (status, reason) = match checked.await {

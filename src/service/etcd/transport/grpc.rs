@@ -12,8 +12,8 @@ use roundel_wire::etcd::{Code, Method, encode_status_message, is_grpc_content_ty
 use super::dispatch::{MetadataNames, Responses};
 use super::health::Health;
 use super::inbox::Inbox;
-use crate::Service;
 use crate::duplex::{DuplexAnswer, DuplexBody, FieldList, Frame, FrameFuture, Frames};
+use crate::etcd::EtcdServer;
 use crate::etcd::error::RpcError;
 use crate::stream::StreamRequest;
 
@@ -29,9 +29,9 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 const NOT_GRPC: &str = "a board serves only etcd's gRPC calls over HTTP/2; use HTTP/1.1 for \
     everything else\n";
 
-impl Service {
+impl EtcdServer<'_> {
     /// Handles a request that arrived over HTTP/2. No request makes this panic.
-    pub async fn handle_grpc(&self, request: StreamRequest) -> DuplexAnswer {
+    pub(crate) async fn handle_grpc(&self, request: StreamRequest) -> DuplexAnswer {
         let content_type = request.header("content-type").unwrap_or_default();
         if !is_grpc_content_type(content_type) {
             return not_grpc(415, Vec::new());

@@ -45,6 +45,7 @@ use self::host::{Host, ReadError, ReadFuture};
 use super::error::RpcError;
 use super::session::{Session, etcd_reply};
 use crate::call::ExecuteError;
+use crate::etcd::EtcdServer;
 use crate::quota::Charge;
 
 impl Session {
@@ -54,14 +55,17 @@ impl Session {
     /// If the client may not read.
     pub(crate) fn watch(&self) -> Result<WatchStream, RpcError> {
         self.check_access(Scope::Read)?;
-        let (host, hub) = (Box::new(self.clone()), &self.service.shared.etcd_watches);
+        let (host, hub) = (
+            Box::new(self.clone()),
+            &EtcdServer::of(&self.service).state.watches,
+        );
         Ok(WatchStream::new(host, hub.clone(), self.requires_leader))
     }
 }
 
 impl Host for Session {
     fn read_shared(&self, query: EventQuery, delay: Duration) -> ReadFuture {
-        let board = self.service.board.clone();
+        let board = self.service.board().clone();
         Box::pin(async move {
             if !delay.is_zero() {
                 board.sleep(delay).await;
@@ -88,7 +92,7 @@ impl Host for Session {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        let board = self.service.board.clone();
+        let board = self.service.board().clone();
         Box::pin(async move { board.sleep(duration).await })
     }
 

@@ -128,7 +128,7 @@ impl Histories<'_> {
             format!(", by {}", authors.join(" and "))
         };
         let (files, time) = (counted(warning.files, "file"), exact_time(warning.time_ms));
-        let remedy = match self.service.sites().copied_site(bucket) {
+        let remedy = match self.service.copied_site(bucket) {
             Some(site) => format!(
                 "Ask the owner of site {site} whether that was meant. `roundel site restore` with \
                  `--as-of {time}` brings them back there."

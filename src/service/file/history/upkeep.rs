@@ -106,7 +106,7 @@ impl Histories<'_> {
     ) -> Result<(), ObjectError> {
         let (objects, now) = (self.service.objects(), || self.service.now().time);
         let role = objects.role(bucket).await?;
-        let is_copy = self.service.sites().copied_site(bucket).is_some();
+        let is_copy = self.service.copied_site(bucket).is_some();
         let is_responsible = role.is_first && !is_copy;
         match is_responsible
             && history

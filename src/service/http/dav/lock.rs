@@ -13,8 +13,9 @@ use roundel_wire::dav::header::{IfList, Place, State, parse_if, parse_timeout};
 use roundel_wire::dav::request;
 use roundel_wire::dav::response::ActiveLock;
 
+use super::WebDavFrontEnd;
 use super::call::{DavCall, Outcome, refused, xml};
-use crate::file::lock::LocalLocks;
+use super::local_lock::LocalLocks;
 use crate::http::file::Rejection;
 use crate::race;
 use crate::stream::StreamAnswer;
@@ -80,7 +81,7 @@ impl DavCall {
     }
 
     fn local(&self) -> std::sync::MutexGuard<'_, LocalLocks> {
-        roundel_base::sync::lock(&self.service.shared.files.locks)
+        roundel_base::sync::lock(&self.service.front_ends().get::<WebDavFrontEnd>().locks)
     }
 
     pub(super) fn local_locks(&self, bucket: &str, key: &str, is_deep: bool) -> Vec<Lock> {

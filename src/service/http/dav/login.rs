@@ -7,10 +7,11 @@ use roundel_security::hmac;
 use roundel_wire::dav::credentials::Credentials;
 use roundel_wire::dav::header::Place;
 
+use super::WebDavFrontEnd;
 use super::call::text;
+use super::digest::{REALM, Verdict};
 use crate::Service;
 use crate::call::Denial;
-use crate::file::{REALM, Verdict};
 use crate::http::proxy;
 use crate::stream::{StreamAnswer, StreamRequest};
 
@@ -39,7 +40,7 @@ pub(super) fn log_in(
     let key = credentials
         .as_ref()
         .and_then(|it| service.s3_key(it.user()));
-    let nonces = &service.shared.files.nonces;
+    let nonces = &service.front_ends().get::<WebDavFrontEnd>().nonces;
     let place = |url| Place::parse(url).map(|it| it.1);
     let verdict = match (&credentials, key) {
         (Some(Credentials::Basic(..)), _) if !request.is_confidential() => {

@@ -5,16 +5,19 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `call` | the state of one request, its rights, and its body |
-//! | `login` | Basic and Digest authentication |
+//! | `login`, `digest` | Basic and Digest authentication |
 //! | `spelling` | finds a name in its other Unicode form |
 //! | `content` | GET, PUT and MKCOL |
 //! | `tree` | COPY, MOVE and DELETE |
 //! | `find`, `patch`, `property` | PROPFIND and a folder's index; PROPPATCH; the properties |
 //! | `lock` | LOCK and UNLOCK; the If header, and the locks that a write must hold |
+//! | `local_lock` | the locks that only this board knows |
 
 mod call;
 mod content;
+mod digest;
 mod find;
+mod local_lock;
 mod lock;
 mod login;
 mod patch;
@@ -22,13 +25,18 @@ mod property;
 mod spelling;
 mod tree;
 
-use roundel_proto::object::ObjectError;
+use std::sync::Mutex;
 
-use super::file::Rejection;
-use super::guard::{check_head, check_head_for};
+use roundel_proto::object::ObjectError;
+use roundel_wire::dav::ROOT;
+
 use crate::Service;
 use crate::exchange::Answer;
 use crate::file::FileError;
+use crate::front::{Audience, FrontEnd, Route, StreamRoute};
+use crate::http::file::Rejection;
+use crate::http::guard::{check_head, check_head_for};
+use crate::http::path::{below, path};
 use crate::principal::Refusal;
 use crate::stream::{StreamAnswer, StreamRequest};
 use call::{DavCall, Outcome, refused};
@@ -36,9 +44,37 @@ use call::{DavCall, Outcome, refused};
 const METHODS: &str =
     "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
 
-/// Answers `OPTIONS /`, which Windows sends before it opens a drive.
-pub(super) fn root_options(method: &str, path: &str) -> Option<Answer> {
-    (method == "OPTIONS" && path == "/").then(|| options("OPTIONS, GET, HEAD"))
+/// The state of the drive on one board.
+#[derive(Default)]
+pub struct WebDavFrontEnd {
+    nonces: Mutex<digest::Nonces>,
+    /// A change of a file's properties holds one of these, which its name selects.
+    amendments: [tokio::sync::Mutex<()>; 16],
+    locks: Mutex<local_lock::LocalLocks>,
+}
+
+impl FrontEnd for WebDavFrontEnd {
+    fn routes(&self) -> &'static [Route] {
+        // Windows sends this before it opens a drive.
+        &[Route {
+            matches: |method, path| method == "OPTIONS" && path == "/",
+            handle: |_, _, _, _| Box::pin(async { Ok(options("OPTIONS, GET, HEAD")) }),
+            audience: Audience::Standard,
+            serves_port_80: true,
+        }]
+    }
+
+    fn stream_routes(&self) -> &'static [StreamRoute] {
+        const DRIVE: StreamRoute = StreamRoute {
+            // These may change a whole folder.
+            outlives_client: |head| matches!(head.method.as_str(), "COPY" | "MOVE" | "DELETE"),
+            ..StreamRoute::new(
+                |_, target| below(ROOT, path(target)).is_some(),
+                |service, request| Box::pin(handle(service, request)),
+            )
+        };
+        &[DRIVE]
+    }
 }
 
 /// Answers OPTIONS, which needs no credentials.
@@ -54,10 +90,7 @@ fn is_app_origin(origin: &str) -> bool {
 }
 
 /// Handles a request below `/dav`.
-pub(super) async fn handle(
-    service: &Service,
-    mut request: StreamRequest,
-) -> Result<StreamAnswer, Refusal> {
+async fn handle(service: &Service, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
     // A key works under any host name, but never from a page of another site.
     let fields = request.head.fields.as_mut();
     let is_app = fields.is_ok_and(|it| it.origin.take_if(|it| is_app_origin(it)).is_some());

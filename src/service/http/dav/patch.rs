@@ -10,6 +10,7 @@ use roundel_wire::dav::request::{self, decode_stored, encode_stored, fragment, i
 use roundel_wire::dav::response::{MULTISTATUS_END, MULTISTATUS_START, push_properties};
 use roundel_wire::xml::Element;
 
+use super::WebDavFrontEnd;
 use super::call::{DavCall, Outcome, xml};
 use super::lock::Write;
 use super::property::{COMPUTED, STORED};
@@ -89,7 +90,7 @@ impl DavCall {
             424
         } else {
             let (turns, time_ms) = (
-                &self.service.shared.files.amendments,
+                &self.service.front_ends().get::<WebDavFrontEnd>().amendments,
                 self.service.write_time_ms().await,
             );
             self.request.account.release_permit();

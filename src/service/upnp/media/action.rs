@@ -14,10 +14,10 @@ use roundel_base::sync::lock;
 use roundel_proto::object::{ListRequest, ObjectError};
 use roundel_wire::soap::{self, Call};
 
+use super::MediaServer;
 use super::description::{MediaService, Operation};
 use super::didl::{self, Document, Entry, Path};
 use super::folder::{Folder, Window};
-use crate::Service;
 use crate::exchange::{Answer, Fields, Request};
 use crate::principal::Refusal;
 use crate::quota::Overload;
@@ -67,7 +67,7 @@ impl From<ObjectError> for ActionError {
     }
 }
 
-impl Service {
+impl MediaServer<'_> {
     /// Handles a control request.
     ///
     /// # Errors
@@ -80,12 +80,14 @@ impl Service {
     ) -> Result<Answer, Refusal> {
         let call = match Call::parse(fields.soap_action.as_deref(), &request.body) {
             Ok(call) => call,
-            Err(error) => return self.refuse_envelope(error),
+            Err(error) => return self.service.refuse_envelope(error),
         };
         let result = self.run_media_action(service, &call, request.local).await;
         Ok(match result {
-            Ok(text) => self.soap_answer(200, text),
-            Err(error) => self.soap_answer(500, soap::fault(error.code(), &error.to_string())),
+            Ok(text) => self.service.soap_answer(200, text),
+            Err(error) => self
+                .service
+                .soap_answer(500, soap::fault(error.code(), &error.to_string())),
         })
     }
 
@@ -100,7 +102,7 @@ impl Service {
         let action = action.ok_or(ActionError::Unknown)?;
         let values = match action.operation {
             Operation::Browse => self.browse(call, local).await?,
-            Operation::UpdateId => vec![self.media().update_id.get().to_string()],
+            Operation::UpdateId => vec![self.state.update_id.get().to_string()],
             Operation::ProtocolInfo => vec![didl::source_protocols(), String::new()],
             Operation::ConnectionInfo if argument(call, "ConnectionID") == "0" => {
                 CONNECTION_INFO.map(str::to_owned).to_vec()
@@ -124,7 +126,7 @@ impl Service {
         };
         let path = Path::from_id(argument(call, "ObjectID")).ok_or(ActionError::NoSuchObject)?;
         self.check_public(&path)?;
-        let update_id = self.media().update_id.get();
+        let update_id = self.state.update_id.get();
         let mut document = Document::new(local);
         let total = match (path.file_name(), lists_children) {
             (None, true) => {
@@ -138,7 +140,7 @@ impl Service {
                 1
             }
             (Some(name), _) => {
-                let object = self.objects().get(&name).await?;
+                let object = self.service.objects().get(&name).await?;
                 if !lists_children {
                     document.push_file(&path, object.size(), object.modified_ms());
                 }
@@ -159,7 +161,9 @@ impl Service {
 
     fn check_public(&self, path: &Path) -> Result<(), ActionError> {
         match path.split() {
-            Some((bucket, _)) if !self.is_bucket_public(&bucket) => Err(ActionError::NoSuchObject),
+            Some((bucket, _)) if !self.service.is_bucket_public(&bucket) => {
+                Err(ActionError::NoSuchObject)
+            }
             _ => Ok(()),
         }
     }
@@ -171,7 +175,8 @@ impl Service {
         window: Window,
     ) -> Result<(Vec<Entry>, usize), ActionError> {
         let Some((bucket, prefix)) = path.split() else {
-            self.begin_heavy_work()
+            self.service
+                .begin_heavy_work()
                 .await
                 .map_err(ActionError::Overload)?;
             let buckets = self.media_buckets().await?;
@@ -182,7 +187,8 @@ impl Service {
         if let Some(page) = folder.page(window) {
             return Ok((page, folder.total()));
         }
-        self.begin_heavy_work()
+        self.service
+            .begin_heavy_work()
             .await
             .map_err(ActionError::Overload)?;
         let mut page = folder.uncached_page(window);
@@ -199,14 +205,15 @@ impl Service {
         bucket: &BucketName,
         prefix: &str,
     ) -> Result<Arc<Folder>, ActionError> {
-        let now = || (self.env().entrance.now)().time;
-        if let Some(folder) = lock(&self.media().cache).get(path, now()) {
+        let now = || (self.service.env().entrance.now)().time;
+        if let Some(folder) = lock(&self.state.cache).get(path, now()) {
             return Ok(folder);
         }
-        self.begin_heavy_work()
+        self.service
+            .begin_heavy_work()
             .await
             .map_err(ActionError::Overload)?;
-        let update_id = self.media().update_id.get();
+        let update_id = self.state.update_id.get();
         let mut folder = Folder::default();
         let mut push = |entry| {
             folder.push(entry);
@@ -214,12 +221,12 @@ impl Service {
         };
         self.scan_folder(bucket, prefix, None, &mut push).await?;
         if folder.total() == 0 {
-            self.objects().check_bucket(bucket).await?;
+            self.service.objects().check_bucket(bucket).await?;
         }
         let folder = Arc::new(folder);
         // A listing that began before an update must not be served as the result of that update.
-        if update_id == self.media().update_id.get() {
-            lock(&self.media().cache).insert(path.clone(), folder.clone(), now());
+        if update_id == self.state.update_id.get() {
+            lock(&self.state.cache).insert(path.clone(), folder.clone(), now());
         }
         Ok(folder)
     }
@@ -240,6 +247,7 @@ impl Service {
         };
         loop {
             let mut listing = self
+                .service
                 .objects()
                 .list_with(bucket, &request, Entry::file)
                 .await?;

@@ -25,23 +25,54 @@ use std::sync::{Arc, Mutex, OnceLock};
 use roundel_base::sync::lock;
 use roundel_wire::description::Description;
 
-use super::control::XML;
 use crate::exchange::{Answer, Fields, Request, Transport};
+use crate::front::{Audience, FrontEnd, Route};
+use crate::http::guard::check_xml;
+use crate::http::path::path;
 use crate::principal::{Refusal, refuse};
+use crate::upnp::control::XML;
 use crate::{Publisher, Service};
 use description::{DEVICE_CLASS, SERVICES};
 
 /// The start of every path of the media server.
-pub(crate) const MEDIA: &str = "/media/";
+const MEDIA: &str = "/media/";
 
 /// The state of the media server on one board.
 #[derive(Default)]
-pub(crate) struct MediaServer {
+pub struct MediaFrontEnd {
     /// The device description; `None` while no bucket is public.
     description: Mutex<Option<Description>>,
     update_id: UpdateId,
     cache: Mutex<folder::Cache>,
     publisher: OnceLock<Publisher>,
+}
+
+impl FrontEnd for MediaFrontEnd {
+    fn routes(&self) -> &'static [Route] {
+        &[Route {
+            matches: |_, path| path.starts_with(MEDIA),
+            handle: |service, request, fields, _| {
+                Box::pin(async { MediaServer::of(service).handle_media(request, fields).await })
+            },
+            // The server shows only public buckets.
+            audience: Audience::Lan,
+            serves_port_80: false,
+        }]
+    }
+}
+
+/// The media server of one board.
+pub struct MediaServer<'a> {
+    service: &'a Service,
+    state: &'a MediaFrontEnd,
+}
+
+impl<'a> MediaServer<'a> {
+    /// Returns the part of a service that has the [`MediaFrontEnd`].
+    pub fn of(service: &'a Service) -> Self {
+        let state = service.front_ends().get();
+        MediaServer { service, state }
+    }
 }
 
 /// The state variable SystemUpdateID, which changes when the content may have changed.
@@ -74,14 +105,13 @@ pub fn topics() -> Vec<Vec<&'static str>> {
     SERVICES.iter().map(names).collect()
 }
 
-impl Service {
+impl MediaServer<'_> {
     /// Returns the media server's SystemUpdateID, for the publisher of its events.
     pub fn media_update_id(&self) -> UpdateId {
-        self.media().update_id.clone()
+        self.state.update_id.clone()
     }
 
-    /// Handles a request for `path`, which is relative to [`MEDIA`]. The caller has checked that
-    /// the body of a POST is declared as XML.
+    /// Handles a request below [`MEDIA`].
     ///
     /// # Errors
     /// 404 while no bucket is public, or if the request is neither SOAP nor GENA.
@@ -89,11 +119,13 @@ impl Service {
         &self,
         request: &Request,
         fields: &Fields,
-        path: &str,
     ) -> Result<Answer, Refusal> {
-        let description = lock(&self.media().description).clone();
-        let (Some(description), Some(publisher)) = (description, self.media().publisher.get())
-        else {
+        if request.method == "POST" {
+            check_xml(fields)?;
+        }
+        let path = &path(&request.target)[MEDIA.len()..];
+        let description = lock(&self.state.description).clone();
+        let (Some(description), Some(publisher)) = (description, self.state.publisher.get()) else {
             let reason = "there is no media server while no bucket is public; run `roundel share \
                           ring:BUCKET --public`";
             return refuse(404, reason);
@@ -103,7 +135,7 @@ impl Service {
         let method = request.method.as_str();
         match (service, part) {
             (_, "description.xml") if !matches!(method, "GET" | "HEAD") => {
-                Ok(self.not_allowed("GET, HEAD"))
+                Ok(self.service.not_allowed("GET, HEAD"))
             }
             (None, "description.xml") if name.is_empty() => {
                 Ok(self.media_document(description.emit_dlna(DEVICE_CLASS)))
@@ -118,11 +150,14 @@ impl Service {
             (Some((_, service)), "control") if method == "POST" => {
                 self.handle_media_control(service, request, fields).await
             }
-            (Some(_), "control") => Ok(self.not_allowed("POST")),
+            (Some(_), "control") => Ok(self.service.not_allowed("POST")),
             (Some((topic, _)), "event") if matches!(method, "SUBSCRIBE" | "UNSUBSCRIBE") => {
-                Ok(self.subscribe(publisher, topic, request, fields).await)
+                Ok(self
+                    .service
+                    .subscribe(publisher, topic, request, fields)
+                    .await)
             }
-            (Some(_), "event") => Ok(self.not_allowed("SUBSCRIBE, UNSUBSCRIBE")),
+            (Some(_), "event") => Ok(self.service.not_allowed("SUBSCRIBE, UNSUBSCRIBE")),
             _ => refuse(
                 404,
                 "the media server has no such path; see /media/description.xml",
@@ -131,10 +166,6 @@ impl Service {
     }
 
     fn media_document(&self, document: Vec<u8>) -> Answer {
-        Answer::new(200, XML, document).with("Server", &self.env().server)
-    }
-
-    fn media(&self) -> &MediaServer {
-        &self.shared.media
+        Answer::new(200, XML, document).with("Server", &self.service.env().server)
     }
 }

@@ -19,9 +19,10 @@ use roundel_base::time::Time;
 use roundel_proto::object::ObjectError;
 use roundel_proto::ssdp::SharedDevice;
 
+use super::MediaServer;
 use super::description::{PATH, describe, udn};
 use super::folder::CACHE_TIME;
-use crate::{Publisher, Service, race};
+use crate::{Publisher, race};
 
 /// Changes within this time are handled together. It also lets the `ssdp:byebye` of a board that
 /// stops precede the announcements of the next one.
@@ -43,7 +44,7 @@ struct Presence {
     must_poll: bool,
 }
 
-impl Service {
+impl MediaServer<'_> {
     /// Runs the media server until the board stops. It is started once the ring is raised.
     ///
     /// `changes` signals that the board has stored something or that its ring has changed.
@@ -56,11 +57,13 @@ impl Service {
         updated: watch::Sender<()>,
         announce: &(dyn Fn(&SharedDevice) + Send + Sync),
     ) {
-        self.media().publisher.get_or_init(|| publisher);
+        self.state.publisher.get_or_init(|| publisher);
         // A player must not mistake the content after a restart for the one that it has cached.
-        self.media().update_id.set(self.rng().random());
-        let (mut program, mut keys) =
-            (self.env().program.clone(), self.env().entrance.keys.clone());
+        self.state.update_id.set(self.service.rng().random());
+        let (mut program, mut keys) = (
+            self.service.env().program.clone(),
+            self.service.env().entrance.keys.clone(),
+        );
         let mut presence = Presence::default();
         loop {
             changes.mark_unchanged();
@@ -80,13 +83,13 @@ impl Service {
             };
             let timer = async {
                 match update_delay.or(presence.must_poll.then_some(CACHE_TIME)) {
-                    Some(delay) => self.sleep(delay).await,
+                    Some(delay) => self.service.sleep(delay).await,
                     None => pending().await,
                 }
             };
             let has_changed = race(race(stored, rules), timer).await.is_some();
             presence.is_stale |= has_changed || presence.must_poll;
-            self.sleep(REFRESH_DELAY).await;
+            self.service.sleep(REFRESH_DELAY).await;
             if changes.has_changed().is_err() {
                 return;
             }
@@ -96,16 +99,19 @@ impl Service {
     /// Returns the public buckets that exist.
     pub(super) async fn media_buckets(&self) -> Result<Vec<BucketName>, ObjectError> {
         let buckets = self
+            .service
             .objects()
             .buckets()
             .await?
             .into_iter()
             .map(|(name, _)| name);
-        Ok(buckets.filter(|name| self.is_bucket_public(name)).collect())
+        Ok(buckets
+            .filter(|name| self.service.is_bucket_public(name))
+            .collect())
     }
 
     fn can_have_public_buckets(&self) -> bool {
-        self.keys().access == Access::Open || !self.public_buckets().is_empty()
+        self.service.keys().access == Access::Open || !self.service.public_buckets().is_empty()
     }
 
     async fn refresh_presence(
@@ -113,12 +119,14 @@ impl Service {
         presence: &mut Presence,
         announce: &(dyn Fn(&SharedDevice) + Send + Sync),
     ) {
-        presence.bucket.take_if(|name| !self.is_bucket_public(name));
+        presence
+            .bucket
+            .take_if(|name| !self.service.is_bucket_public(name));
         presence.must_poll = false;
         let mut overview = None;
         if self.can_have_public_buckets() {
             self.find_public_bucket(presence).await;
-            let Ok(current) = self.overview().await else {
+            let Ok(current) = self.service.overview().await else {
                 presence.must_poll = true;
                 return;
             };
@@ -130,7 +138,7 @@ impl Service {
         let cluster = overview.as_ref().and_then(|it| it.cluster.as_ref());
         let cluster = cluster.filter(|_| presence.bucket.is_some());
         let udn = cluster.map(udn);
-        let mut description = lock(&self.media().description);
+        let mut description = lock(&self.state.description);
         if description.as_ref().map(|it| &it.device.udn) != udn.as_ref() {
             *description = cluster.map(describe);
         }
@@ -152,7 +160,7 @@ impl Service {
 
     /// Updates [`Presence::bucket`], and keeps it if the ring cannot be asked.
     async fn find_public_bucket(&self, presence: &mut Presence) {
-        let objects = self.objects();
+        let objects = self.service.objects();
 
         if let Some(name) = &presence.bucket
             && objects.check_bucket(name).await != Err(ObjectError::NoSuchBucket)
@@ -172,22 +180,22 @@ impl Service {
         updated: &watch::Sender<()>,
     ) -> Option<Duration> {
         if presence.bucket.is_none() {
-            lock(&self.media().cache).clear();
+            lock(&self.state.cache).clear();
             presence.updated_at = None;
             return None;
         }
         if !presence.is_stale {
             return None;
         }
-        let now = (self.env().entrance.now)().time;
+        let now = (self.service.env().entrance.now)().time;
         let due = presence.updated_at.map_or(now, |at| at + CACHE_TIME);
         if now < due {
             return Some(due.since(now));
         }
         (presence.updated_at, presence.is_stale) = (Some(now), false);
-        let update_id = &self.media().update_id;
+        let update_id = &self.state.update_id;
         update_id.set(update_id.get() + 1);
-        lock(&self.media().cache).clear();
+        lock(&self.state.cache).clear();
         updated.send_replace(());
         None
     }

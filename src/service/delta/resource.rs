@@ -2,27 +2,32 @@
 
 use roundel_wire::form;
 
-use super::guard::check_json;
-use super::kv::{as_data, page_request};
+use super::Deltas;
+use crate::Failure;
 use crate::context::CallContext;
 use crate::exchange::{Answer, Fields, Request, Transport};
+use crate::http::guard::check_json;
+use crate::http::kv::{as_data, page_request};
 use crate::principal::{Principal, Refusal, refuse};
-use crate::{Failure, Service};
 
-impl Service {
+impl Deltas<'_> {
     /// Handles a request for `/crdt/delta`.
     pub(super) async fn handle_deltas(
         &self,
         request: &Request,
         fields: &Fields,
-        query: Option<&str>,
+
         principal: &Principal,
     ) -> Result<Answer, Refusal> {
         // A forged datagram must not make the board sign a page that nobody receives.
         if request.transport == Transport::Udp {
             return refuse(400, "deltas need a connection; use HTTP over TCP");
         }
-        let (context, query) = (&CallContext::from(principal), query.unwrap_or_default());
+        let context = &CallContext::from(principal);
+        let query = request
+            .target
+            .split_once('?')
+            .map_or("", |(_, query)| query);
         let answer = match request.method.as_str() {
             "GET" | "HEAD" => self.list_deltas(query, context).await,
             "POST" if !query.is_empty() => Err(Failure::params(
@@ -33,14 +38,14 @@ impl Service {
                 let applied = self.apply_all(&request.body, context).await;
                 applied.map(|applied| Answer::json(200, format!("{{\"applied\":{applied}}}\n")))
             }
-            _ => return Ok(self.not_allowed("GET, HEAD, POST")),
+            _ => return Ok(self.service.not_allowed("GET, HEAD, POST")),
         };
-        Ok(answer.unwrap_or_else(|failure| self.fail(failure)))
+        Ok(answer.unwrap_or_else(|failure| self.service.fail(failure)))
     }
 
     async fn list_deltas(&self, query: &str, context: &CallContext) -> Result<Answer, Failure> {
         let request = page_request(query)?;
-        self.begin_heavy_work().await?;
+        self.service.begin_heavy_work().await?;
         let page = self.delta_page(request, context).await?;
         let mut answer = as_data(Answer::json(200, page.deltas));
         if let Some(next) = page.next {
