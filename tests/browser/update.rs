@@ -59,10 +59,21 @@ fn signed_update(key: &Identity, model: &str) -> Vec<u8> {
 }
 
 /// Selects a file in the page's file input, as the file dialog would, and confirms the upload.
+/// The network then loses one request or answer of each step.
 fn upload(browser: &Browser, file: &[u8]) {
     let text = STANDARD.encode(file);
     browser.run(&format!(
-        "const bytes = Uint8Array.from(atob('{text}'), (it) => it.charCodeAt(0));
+        "window.plainFetch ??= window.fetch;
+         const lost = new Set(['write_update']);
+         const dropped = new Set(['begin_update', 'finish_update']);
+         window.fetch = async (path, options) => {{
+             const method = /[a-z]+_update/.exec(options?.body)?.[0];
+             if (dropped.delete(method)) throw new TypeError('the request is lost');
+             const response = await window.plainFetch(path, options);
+             if (lost.delete(method)) throw new TypeError('the answer is lost');
+             return response;
+         }};
+         const bytes = Uint8Array.from(atob('{text}'), (it) => it.charCodeAt(0));
          const all = new DataTransfer();
          all.items.add(new File([bytes], 'roundel-rpi4-0.2.0.update'));
          const input = document.getElementById('image-file');

@@ -12,10 +12,30 @@ import { called } from './word.js';
 
 const HEAD_BYTES = 4096;
 const PART_BYTES = 512 * 1024;
+const PART_BYTES_MIN = 32 * 1024;
+/** These take longer than a board keeps an abandoned upload. */
+const ATTEMPTS_MAX = 45;
 const UPDATES_MAX = 256;
 const POLL_MS = 2000;
 /** Covers the copy, a restart, a trial of ten minutes and another restart. */
 const WAIT_MS_MAX = 20 * 60000;
+
+const pause = () => new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
+
+/** @param {any} error Transient if a board is busy or has not answered. */
+const isTransient = (error) => [0, -32003].includes(error.code);
+
+/** @type {(method: string, params: object, dest?: string) => Promise<any>} Repeats a call after transient failures. */
+async function insist(method, params, dest) {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await call(method, params, dest);
+    } catch (error) {
+      if (!isTransient(error) || attempt === ATTEMPTS_MAX) throw error;
+    }
+    await pause();
+  }
+}
 
 /**
  * Splits a file into its updates; `src/wire/update.rs` has the format.
@@ -47,18 +67,20 @@ async function updatesOf(file) {
 export async function plan(file, own) {
   const updates = await updatesOf(file);
   /** @type {Board[]} */
-  const boards = (await call('get_cluster_state', {})).cluster.nodes;
+  const boards = (await insist('get_cluster_state', {})).cluster.nodes;
   boards.sort((a, b) => Number(a.hash === own) - Number(b.hash === own) || called(a).localeCompare(called(b)));
   const steps = [];
   for (const board of boards) {
     if (!board.alive) throw new Failure(`${called(board)} is offline, so a restart would stop your backups. Get it running or remove it, and update then.`);
-    const { image } = await call('get_node_state', {}, board.hash);
+    const { image } = await insist('get_node_state', {}, board.hash);
     if (isChanging(image)) throw new Failure(`${called(board)} is still trying an update. Choose the file again in a few minutes.`);
     const update = updates.find((it) => it.board === image?.board && it.kernel === image.kernel);
     if (!image) steps.push({ board, state: 'skipped, because it runs no SD card image' });
     else if (!update) steps.push({ board, state: `skipped, because this file has nothing for ${image.board} with Linux ${image.kernel}` });
     else if (update.commit === image.commit) steps.push({ board, state: 'up to date' });
-    else steps.push({ board, update, state: `gets version ${update.version}` });
+    else if ((await poll('_get_machine', board.hash))?.software?.has_update_key === false) {
+      throw new Failure(`${called(board)} has no update key yet. Choose Allow updates below its name, and then the file again.`);
+    } else steps.push({ board, update, state: `gets version ${update.version}` });
   }
   return steps;
 }
@@ -96,7 +118,7 @@ async function until(failure, isDone) {
   // Counts polls and not time, since the computer may sleep.
   for (let left = WAIT_MS_MAX / POLL_MS; !await isDone(); left -= 1) {
     if (left === 0) throw new Failure(failure);
-    await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
+    await pause();
   }
 }
 
@@ -109,15 +131,34 @@ const untilSafe = (board, tell) => until('The other boards cannot stand in for i
 
 /** @type {(board: Board, content: Blob, tell: (state: string) => void) => Promise<void>} */
 async function send({ hash }, content, tell) {
-  await call('begin_update', { head_base64: await base64(content.slice(0, HEAD_BYTES)) }, hash);
-  for (let at = HEAD_BYTES; at < content.size; at += PART_BYTES) {
-    tell(`${Math.floor((100 * at) / content.size)} % sent`);
-    await call('write_update', { offset: at - HEAD_BYTES, bytes_base64: await base64(content.slice(at, at + PART_BYTES)) }, hash);
+  tell('prepares the upload');
+  await insist('begin_update', { head_base64: await base64(content.slice(0, HEAD_BYTES)) }, hash);
+  const root = content.slice(HEAD_BYTES);
+  let [offset, length, failures] = [0, PART_BYTES, 0];
+  while (offset < root.size) {
+    tell(`${Math.floor((100 * offset) / root.size)} % sent`);
+    try {
+      await call('write_update', { offset, bytes_base64: await base64(root.slice(offset, offset + length)) }, hash);
+      [offset, failures] = [offset + length, 0];
+    } catch (error) {
+      // A part whose answer was lost may have arrived. Released boards say so only in their message.
+      const next = /next part begins at byte (\d+)/.exec(String(error));
+      failures += 1;
+      if (!(next || isTransient(error)) || failures === ATTEMPTS_MAX) throw error;
+      if (next) offset = Number(next[1]);
+      else {
+        length = Math.max(PART_BYTES_MIN, length / 2);
+        await pause();
+      }
+    }
   }
   // A slow SD card may take longer than a forwarded call waits.
   await call('finish_update', {}, hash).catch(async (error) => {
     if (error.code === -32602) throw error;
-    await until(error.message, async () => isChanging((await poll('get_node_state', hash))?.image));
+    await until(error.message, async () => {
+      if (isChanging((await poll('get_node_state', hash))?.image)) return true;
+      return call('finish_update', {}, hash).then(() => true, () => false);
+    });
   });
 }
 
