@@ -115,13 +115,13 @@
 //! | the list of problems, and the verdict | `service/health/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
-//! | etcd's API: messages; gRPC, gateway, watches | `wire/etcd/`; `service/etcd/` |
-//! | DeCube peers: deltas, syncs, frames | `wire/decube/`, `service/delta/`, `runtime/decube` |
+//! | etcd's API: messages; gRPC, gateway, watches | `front/etcd/wire/`; `front/etcd/` |
+//! | DeCube peers: deltas, syncs, frames | `front/decube/wire/`, `front/decube/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: history, undo | `{base,proto}/object/history`, `service/file/history/` |
 //! | files: transfers, media server | `service/{file,upnp/media}/` |
 //! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
-//! | the council | `wire/council/`; `council/`; `service/council/` |
+//! | the council | `front/council/wire/`; `council/`; `front/council/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
@@ -130,8 +130,8 @@
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
 //! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
 //! | JSON-RPC and its table of methods | `service/rpc/`, `service/method/` |
-//! | WebDAV | `wire/dav/`, `proto/object/folder/`, `service/http/dav/` |
-//! | S3 | `wire/s3/`, `security/sigv4`, `service/s3/` |
+//! | WebDAV | `front/webdav/wire/`, `proto/object/folder/`, `front/webdav/` |
+//! | S3 | `front/s3/wire/`, `security/sigv4`, `front/s3/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |
 //! | listeners and connection limits | `runtime/{door,reception,http,tls,udp}` |

@@ -17,8 +17,8 @@ use super::wrapper::Service;
 
 pub use roundel_runtime::{
     alarm, allocator, certificate, client, counters, datadir, device, discovery, driver,
-    executable, gena, identity, interface, keyring, mdns, memorydir, opening, owner, privilege,
-    probe, program, reception, store, stream, tls, udp, update, worker,
+    executable, identity, interface, keyring, mdns, memorydir, opening, owner, privilege, probe,
+    program, reception, store, stream, tls, udp, update, worker,
 };
 
 /// The listener.
@@ -38,6 +38,12 @@ pub mod door {
         roundel_runtime::door::serve(listener, service.core, frames, posts, options, shutdown)
             .await;
     }
+}
+
+/// UPnP eventing.
+pub mod gena {
+    pub use roundel_media::start_publisher as start_media;
+    pub use roundel_runtime::gena::start;
 }
 
 /// HTTP in datagrams.
@@ -128,11 +134,15 @@ pub mod relay {
 /// The connections to other sites.
 pub mod site {
     use super::*;
-    pub use roundel_runtime::site::Settings;
+    pub use roundel_site::net::Settings;
 
     /// Starts the links to sites, and the council. Aborting the task closes the port and all links.
     pub fn start<B: Backend>(service: Service<B>, settings: Settings) -> JoinHandle<()> {
-        roundel_runtime::site::start(service.core, settings)
+        let council = roundel_council::upkeep(service.core.clone());
+        let links = roundel_site::net::supervisor(service.core, settings);
+        tokio::spawn(async {
+            tokio::join!(council, links);
+        })
     }
 }
 

@@ -14,14 +14,15 @@ use roundel_base::call::{Call, Event, Reply};
 use roundel_base::id::Id;
 use roundel_base::program::{Firing, Misfire};
 use roundel_base::time::Now;
+use roundel_council::CouncilDriver;
+use roundel_decube::Deltas;
+use roundel_etcd::EtcdServer;
+use roundel_media::{MediaServer, UpdateId};
 use roundel_proto::ssdp::SharedDevice;
 use roundel_security::identity::Signer;
 use roundel_service::call::{CallOptions, Client, ExecuteError};
 use roundel_service::certificate::Imported;
-use roundel_service::council::CouncilDriver;
-use roundel_service::delta::Deltas;
 use roundel_service::duplex::DuplexAnswer;
-use roundel_service::etcd::EtcdServer;
 use roundel_service::exchange::{Answer, Fields, Request};
 use roundel_service::failover::FailoverState;
 use roundel_service::front::frame::{FrameAnswer, FrameRequest};
@@ -29,12 +30,11 @@ use roundel_service::http::caller::Entry;
 use roundel_service::http::charge::Arrival;
 use roundel_service::method::Table;
 use roundel_service::quota::Quota;
-use roundel_service::site::{Destination, Dialer, Site, SiteLink, Sites};
 use roundel_service::stream::{StreamAnswer, StreamRequest};
-use roundel_service::upnp::media::{MediaServer, UpdateId};
 use roundel_service::web::feed::Subscription;
 use roundel_service::{Backend, BoardHandle, Environment, Failure, Publisher};
-use roundel_wire::site::{Address, Greeting, Request as SiteRequest, Verdict};
+use roundel_site::wire::{Address, Greeting, Request as SiteRequest, Verdict};
+use roundel_site::{Destination, Dialer, Site, SiteLink, Sites};
 
 /// Defines methods that each call the method of the same name on `$part(&self.core)`.
 macro_rules! delegate {

@@ -1,13 +1,13 @@
 //! The one list of front ends.
 
-use roundel_service::council::CouncilFrontEnd;
-use roundel_service::delta::DeCubeFrontEnd;
-use roundel_service::etcd::EtcdFrontEnd;
+use roundel_council::CouncilFrontEnd;
+use roundel_decube::DeCubeFrontEnd;
+use roundel_etcd::EtcdFrontEnd;
+use roundel_media::MediaFrontEnd;
+use roundel_s3::S3FrontEnd;
 use roundel_service::front::FrontEnds;
-use roundel_service::http::dav::WebDavFrontEnd;
-use roundel_service::s3::S3FrontEnd;
-use roundel_service::site::SiteFrontEnd;
-use roundel_service::upnp::media::MediaFrontEnd;
+use roundel_site::SiteFrontEnd;
+use roundel_webdav::WebDavFrontEnd;
 
 /// Returns every front end. S3 is the first, because a request with its signature may have any
 /// path.

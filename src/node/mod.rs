@@ -17,7 +17,6 @@ mod failure;
 mod front;
 pub mod key_file;
 pub mod key_import;
-mod media;
 mod members;
 mod notify;
 mod part;
@@ -51,6 +50,7 @@ use roundel_base::rng::seeded;
 use roundel_base::site::PORT_OFFSET;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_config::{Config, default_name};
+use roundel_etcd::EtcdServer;
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
 use roundel_proto::session;
@@ -74,7 +74,6 @@ use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
 use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
-use roundel_service::etcd::EtcdServer;
 use roundel_service::front::Resources;
 use roundel_service::method::Table;
 use roundel_service::update::Installer;
@@ -377,7 +376,6 @@ impl Node {
             service: &service,
             handle: &handle,
             directory: start.directory.path(),
-            document: &start.document,
         };
         let optional = OptionalParts::start(dependencies, channels)?;
         let (notices_in, notices) = mpsc::channel(NOTICES_WAITING);
@@ -427,11 +425,15 @@ impl Node {
         );
         let ledger = notify::LedgerFile(start.directory.path().join("notifications"));
         node.start_discovery(start.directory, notices_in)?;
-        let upkeeps: JoinSet<()> = upkeeps.into_iter().collect();
-        let media_server = node.start_media_server();
+        // These tasks hold the service, so they must end before the store can close.
+        let mut upkeeps: JoinSet<()> = upkeeps.into_iter().collect();
+
         let (service, targets) = (node.service.clone(), process.targets.clone());
-        let notifier = tokio::spawn(roundel_service::notify::run(service, ledger, targets));
-        let histories = tokio::spawn(node.keep_histories());
+        upkeeps.spawn(roundel_service::notify::run(service, ledger, targets));
+        upkeeps.spawn(task::keep_histories(
+            node.service.clone(),
+            node.handle.history(),
+        ));
         let host = failover::Host {
             address_file: process.options.address_file.clone(),
             has_mdns: node.config.mdns,
@@ -441,9 +443,7 @@ impl Node {
         let result = node.serve(process, signals).await;
         host.stop(&upkeep);
         drop(upkeeps);
-        media_server.abort();
-        histories.abort();
-        notifier.abort();
+
         health.set(None);
         // The identity lives on in the clone, so it neither hands over nor says goodbye.
         if !matches!(result, Err(RunError::ClonedCard { .. })) {

@@ -1,18 +1,14 @@
-//! The optional parts of a board, ZRE, the message log and sites. A part that is not configured is
-//! not even constructed; that of sites waits until the ring has one.
+//! The optional parts of a board that its configuration switches on: ZRE and the message log.
 
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-
-use super::{NodeInfo, RunError, bind, system};
-use roundel_base::site::PORT_OFFSET;
+use super::{NodeInfo, RunError, system};
 use roundel_config::Config;
 use roundel_proto::zre::Settings as Peer;
 use roundel_proto::zre::once::Roles;
 use roundel_runtime::driver::Handle;
-use roundel_runtime::{relay, site, zre};
+use roundel_runtime::{relay, zre};
 use roundel_service::{BoardHandle, Environment, Service};
 use roundel_wire::zre::Uuid;
 
@@ -26,7 +22,6 @@ const BRIDGE_HEADER: &str = "X-Bridge-Peer";
 pub(super) struct Parts {
     zre: Option<zre::Running>,
     relay: Option<relay::Running>,
-    sites: Option<JoinHandle<()>>,
 }
 
 /// The channels of the configured parts, created before the parts start.
@@ -62,8 +57,6 @@ pub(super) struct Dependencies<'a> {
     pub(super) handle: &'a Handle,
     /// The data directory.
     pub(super) directory: &'a Path,
-    /// The board's identity key, as a PKCS#8 document.
-    pub(super) document: &'a [u8],
 }
 
 impl Parts {
@@ -90,27 +83,14 @@ impl Parts {
             let started = zre::start(node.service.clone(), settings, channels);
             started.map_err(system("cannot open a ZRE beacon port"))
         });
-        let default_port = node.info.endpoint.port().saturating_add(PORT_OFFSET);
-        let settings = site::Settings {
-            listen: (
-                bind::address(node.config),
-                node.config.site_port.unwrap_or(default_port),
-            )
-                .into(),
-            document: node.document.to_vec().into(),
-        };
         Ok(Parts {
             zre: zre.transpose()?,
             relay: relay.transpose()?,
-            sites: Some(site::start(node.service.clone(), settings)),
         })
     }
 
     /// Stops the parts gracefully, and waits at most `time_max` for each.
     pub(super) async fn stop(self, time_max: Duration) {
-        if let Some(sites) = self.sites {
-            sites.abort();
-        }
         if let Some(zre) = self.zre {
             let _ = tokio::time::timeout(time_max, zre.stop()).await;
         }

@@ -18,6 +18,7 @@ use roundel_runtime::http;
 use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
 use roundel_service as service;
+use roundel_service::Service;
 use roundel_service::http::caller::Keys;
 use roundel_service::update::Installer;
 
@@ -114,5 +115,12 @@ pub(super) async fn sleep_until(time: Option<tokio::time::Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,
         None => std::future::pending().await,
+    }
+}
+
+/// Runs the upkeep of file history, which a ring without it never wakes.
+pub(super) async fn keep_histories(service: Service, mut history: watch::Receiver<bool>) {
+    if history.wait_for(|has_history| *has_history).await.is_ok() {
+        Box::pin(roundel_service::keep_histories(service)).await;
     }
 }

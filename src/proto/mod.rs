@@ -25,7 +25,6 @@ pub mod ring;
 pub mod roster;
 pub mod schedule;
 pub mod session;
-pub mod site;
 pub mod ssdp;
 pub mod zmtp;
 pub mod zre;

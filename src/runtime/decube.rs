@@ -18,7 +18,7 @@ use roundel_service::Failure;
 use roundel_service::front::frame::{FrameRequest, error_frame};
 use roundel_service::http::charge::Arrival;
 use roundel_service::quota::RequestMemory;
-use roundel_wire::decube::frame::{Frame, Header, Version};
+use roundel_wire::foreign::{Frame, Header, Version};
 use roundel_wire::frame::HEADER_BYTES;
 use roundel_wire::jsonrpc::Code;
 

@@ -35,7 +35,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_service::Service;
 use roundel_service::exchange::Post;
 use roundel_telemetry as telemetry;
-use roundel_wire::decube::frame::{is_foreign, is_version};
+use roundel_wire::foreign::{is_foreign, is_version};
 use roundel_wire::zmtp;
 
 use super::reception::{Client, Connections, Full, Options, Queued, Slot, canonical, stopped};

@@ -22,7 +22,7 @@ use roundel_base::rng::Rng;
 use roundel_base::time::Time;
 use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
 use roundel_script::BoxFuture;
-use roundel_service::upnp::{device, media};
+use roundel_service::upnp::device;
 use roundel_service::{self as service, Backend};
 use roundel_wire::gena::Sid;
 
@@ -66,20 +66,22 @@ pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> se
     spawn(Publisher::new(device::topics(), rng), source, changes)
 }
 
-/// As [`start`], for the media server. Its subscriptions have limits of their own, so televisions
-/// cannot use up those of the board's services.
-pub fn start_media(
-    update_id: media::UpdateId,
+/// As [`start`], for a second device, whose values are public. Its subscriptions have limits of
+/// their own, so televisions cannot use up those of the board's services.
+#[doc(hidden)]
+pub fn start_public(
+    topics: Vec<Vec<&'static str>>,
+    values: impl Fn() -> Vec<Vec<String>> + Send + 'static,
     changes: watch::Receiver<()>,
     rng: Rng,
 ) -> service::Publisher {
     let source: ValueSource = Box::new(move || {
         Box::pin(std::future::ready(Some(Values {
-            topics: update_id.evented_values(),
+            topics: values(),
             are_private: false,
         })))
     });
-    spawn(Publisher::new(media::topics(), rng), source, changes)
+    spawn(Publisher::new(topics, rng), source, changes)
 }
 
 fn spawn(

@@ -37,7 +37,6 @@ pub mod reception;
 pub mod relay;
 mod router;
 mod share;
-pub mod site;
 mod small_heap;
 pub mod store;
 pub mod stream;

@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use roundel_base::limit;
-use roundel_wire::decube::frame::is_version;
+use roundel_wire::foreign::is_version;
 
 /// Initial buffer size of a connection. Most request heads are smaller.
 const INITIAL_BUFFER_BYTES: usize = 512;
@@ -44,7 +44,7 @@ impl<S> Opened<S> {
     }
 
     /// Returns the underlying stream.
-    pub(crate) fn get_ref(&self) -> &S {
+    pub fn get_ref(&self) -> &S {
         &self.stream
     }
 }

@@ -187,7 +187,7 @@ fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig
 }
 
 /// Returns the crypto provider, with its cipher suites in order of preference.
-pub(crate) fn provider(has_aes: bool) -> CryptoProvider {
+pub fn provider(has_aes: bool) -> CryptoProvider {
     let mut provider = ring::default_provider();
     if !has_aes {
         let chacha = ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256;

@@ -1,6 +1,6 @@
 //! AWS Signature Version 4: the signatures of requests, of chunks and of trailers.
 //!
-//! `wire/s3` builds the canonical request. Signatures are compared in constant time.
+//! `front/s3/wire` builds the canonical request. Signatures are compared in constant time.
 //!
 //! Source: the Amazon S3 API Reference, "Authenticating Requests (AWS Signature Version 4)".
 

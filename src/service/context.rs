@@ -18,9 +18,9 @@ use roundel_wire::jsonrpc::Code;
 
 /// The origin of a call: a client or a script run, with the limits and mode that it inherits.
 #[derive(Clone, Debug)]
-pub(super) struct CallContext {
+pub struct CallContext {
     /// The caller, which determines the access rights.
-    pub(super) caller: Caller,
+    pub caller: Caller,
     /// The client's address; `None` for a forwarded call, a timer or a trigger.
     pub(super) from: Option<IpAddr>,
     /// The client's token, which a share link must not outlive.
@@ -32,7 +32,7 @@ pub(super) struct CallContext {
     /// The definitions on this board that are waiting for the result, outermost first.
     pub(super) waiting: Vec<Arc<str>>,
     /// Set in a dry run: changes are recorded here and not applied.
-    pub(super) dry: Option<Arc<DryRunState>>,
+    pub dry: Option<Arc<DryRunState>>,
     /// The timer, trigger, route or event behind a run that no client has called.
     pub(super) event: Option<Arc<RunEvent>>,
     /// Whether a caller is waiting for the result.
@@ -91,7 +91,7 @@ impl From<Caller> for CallContext {
 
 impl CallContext {
     /// A client at this address that waits for its answer.
-    pub(super) fn of_client(caller: Caller, address: IpAddr) -> Self {
+    pub fn of_client(caller: Caller, address: IpAddr) -> Self {
         let is_authenticated = !matches!(caller, Caller::Stranger { .. });
         CallContext {
             from: Some(address.to_canonical()),

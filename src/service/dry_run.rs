@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 1_000_000;
 
 /// The state of a dry run: the changes that it would have made.
 #[derive(Debug, Default)]
-pub(super) struct DryRunState {
+pub struct DryRunState {
     changes: Mutex<ChangeList>,
     pub(super) keys: Mutex<DryRun>,
     /// The merged values that the run has changed. `keys` has their JSON, as plain values.

@@ -19,7 +19,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
-use roundel_wire::etcd::Code;
+use roundel_wire::grpc::Code;
 
 use crate::quota::StreamRefusal;
 

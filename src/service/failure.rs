@@ -123,7 +123,7 @@ impl Failure {
     }
 
     /// Prefixes the reason with the name of its subject.
-    pub(crate) fn about(self, subject: &str) -> Self {
+    pub fn about(self, subject: &str) -> Self {
         let reason = format!("{subject}: {}", self.reason());
         Failure {
             data: to_raw_value(&Reason { reason: &reason }).ok(),

@@ -11,6 +11,9 @@
 //! runs it) → `method/` (the table) → `call/`. A front end for another protocol enters at
 //! [`Service::execute`] instead, with typed values.
 //!
+//! The entry points return boxed futures. The body of an `async fn` would be compiled again in each
+//! crate that awaits it.
+//!
 //! | Module | Purpose |
 //! |---|---|
 //! | [`http`] | authentication, checks and routing of requests; health and metrics |
@@ -18,14 +21,9 @@
 //! | [`method`] | the table of JSON-RPC methods |
 //! | [`call`] | the typed entry: authorisation, request counter, audit log, triggers |
 //! | [`quota`] | limits on memory and work, for each source address and in total |
-//! | `s3` | the S3 API: signatures, rights, buckets, objects and multipart uploads |
-//! | `etcd` | etcd's v3 API over the strong keys |
-//! | [`delta`] | the deltas and syncs of foreign peers, in DeCube's wire format |
-//! | [`site`] | other rings: pairing, rights, calls and copies |
-//! | `council` | the keys on which several sites agree |
 //! | `notify` | notifications of problems |
-//! | `host` | the part of the service that those three may use |
-//! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions, the media server |
+//! | [`front`] | what a front end registers |
+//! | [`upnp`] | UPnP: the table of actions, SOAP control, GENA subscriptions |
 //! | [`web`] | the web page and its event feed |
 //! | [`owner`] | claiming the board, and the owner's password and sessions |
 //! | `failover` | the address, certificate and sessions that move between boards |
@@ -56,19 +54,16 @@ pub mod call;
 mod cause;
 #[doc(hidden)]
 pub mod certificate;
-mod context;
-pub mod council;
-pub mod delta;
+pub mod context;
 mod dry_run;
 pub mod duplex;
-pub mod etcd;
 pub mod exchange;
 #[doc(hidden)]
 pub mod failover;
 mod failure;
-mod file;
+pub mod file;
 pub mod front;
-mod health;
+pub mod health;
 pub mod http;
 pub mod journal;
 pub mod machine;
@@ -76,15 +71,13 @@ pub mod method;
 #[doc(hidden)]
 pub mod notify;
 pub mod owner;
-mod principal;
+pub mod principal;
 pub mod program;
 pub mod quota;
 mod registry;
 pub mod relay;
-mod rpc;
-pub mod s3;
+pub mod rpc;
 mod setting;
-pub mod site;
 pub mod stream;
 pub mod update;
 pub mod upnp;
@@ -316,7 +309,7 @@ impl Service {
     }
 
     /// Returns the state of the board. For its problems, use [`Service::health`].
-    async fn overview(&self) -> Result<Box<Overview>, CallError> {
+    pub async fn overview(&self) -> Result<Box<Overview>, CallError> {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(overview) => Ok(overview),
             _ => Err(CallError::Internal("the board returned no overview".into())),
@@ -324,7 +317,7 @@ impl Service {
     }
 
     /// Returns the online boards of the ring, including this one.
-    pub(crate) async fn online_boards(&self) -> BTreeSet<Id> {
+    pub async fn online_boards(&self) -> BTreeSet<Id> {
         let overview = self.overview().await.ok();
         let members = overview.iter().flat_map(|overview| &overview.members);
         let online = members.filter(|it| it.alive && it.standing.belongs());
@@ -372,13 +365,16 @@ impl Service {
         max.mul_f64(self.rng().random())
     }
 
-    fn rng(&self) -> MutexGuard<'_, Rng> {
+    pub fn rng(&self) -> MutexGuard<'_, Rng> {
         lock(&self.shared.rng)
     }
 }
 
 /// Returns the output of `work`, or `None` if `timeout` completes first.
-async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()>) -> Option<T> {
+pub async fn race<T>(
+    work: impl Future<Output = T>,
+    timeout: impl Future<Output = ()>,
+) -> Option<T> {
     let (mut work, mut timeout) = (pin!(work), pin!(timeout));
     poll_fn(|context| match work.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
@@ -388,6 +384,6 @@ async fn race<T>(work: impl Future<Output = T>, timeout: impl Future<Output = ()
 }
 
 /// Waits for a signal of a sender that outlives the receiver.
-pub(crate) async fn wait(signals: &mut watch::Receiver<()>) {
+pub async fn wait(signals: &mut watch::Receiver<()>) {
     let _ = signals.changed().await;
 }

@@ -12,8 +12,8 @@ use super::exchange::{Request, Seal, Transport};
 
 /// A sender that passed the authentication checks.
 #[derive(Clone, Debug)]
-pub(super) struct Principal {
-    pub(super) caller: Caller,
+pub struct Principal {
+    pub caller: Caller,
     /// Signs the response for a caller that holds the cluster key.
     pub(super) seal: Option<Arc<Seal>>,
     /// Whether the client waits for the response. Otherwise the response is posted to it.
@@ -37,15 +37,15 @@ pub(super) struct TokenLifetime {
 
 /// The refusal of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub struct Refusal {
     /// The HTTP status; 401 is JSON-RPC's -32002.
-    pub(super) status: u16,
+    pub status: u16,
     /// The cause and the remedy, for the user.
-    pub(super) reason: String,
+    pub reason: String,
 }
 
 /// Refuses a request with that status and reason.
-pub(super) fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T, Refusal> {
+pub fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal {
         status,
         reason: reason.into(),
@@ -54,7 +54,7 @@ pub(super) fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T, Ref
 
 /// Returns whether a request comes from a process on this board: from loopback, or from the very
 /// address that it was sent to.
-pub(super) fn is_local(request: &Request) -> bool {
+pub fn is_local(request: &Request) -> bool {
     let local = request.local.ip().to_canonical();
     match request.transport {
         Transport::Tcp | Transport::Zmq => {
@@ -66,7 +66,7 @@ pub(super) fn is_local(request: &Request) -> bool {
 }
 
 /// Returns whether nobody on the LAN can read a request: it came over TLS or from this board.
-pub(super) fn is_confidential(request: &Request) -> bool {
+pub fn is_confidential(request: &Request) -> bool {
     request.secure || is_local(request) || request.from.ip() == Ipv6Addr::from(FORWARDED)
 }
 

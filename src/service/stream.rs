@@ -109,17 +109,17 @@ pub struct StreamRequest {
     /// Content-Length nor Transfer-Encoding has the length 0.
     pub length: Option<u64>,
     /// See `http/login_probe`.
-    pub(crate) may_be_login_probe: bool,
+    pub may_be_login_probe: bool,
     /// The client of a request for `/files` or a chunk.
     pub(crate) author: Option<roundel_proto::object::history::Author>,
-    pub(crate) account: Arc<Account>,
+    pub account: Arc<Account>,
     /// The mutex is never locked. It lets futures hold a shared reference to the request.
     body: Mutex<Box<dyn Pieces>>,
 }
 
 /// The sender of a streamed request, and what the request is charged for.
-pub(crate) struct Account {
-    pub(crate) carrier: Arc<dyn Carrier>,
+pub struct Account {
+    pub carrier: Arc<dyn Carrier>,
     pub(crate) source: Mutex<Source>,
     /// Holds the work permit, until the request waits for its client or for a transfer slot.
     pub(crate) ticket: Mutex<Option<Arc<Ticket>>>,
@@ -208,7 +208,7 @@ impl Account {
         *lock(&self.grant) = Some(Arc::new(grant));
     }
 
-    pub(crate) fn check_grant(&self) -> Result<(), BodyError> {
+    pub fn check_grant(&self) -> Result<(), BodyError> {
         self.grant()
             .is_none_or(|it| it())
             .then_some(())
@@ -216,11 +216,11 @@ impl Account {
     }
 
     /// Returns the grant, for a response that outlives its request.
-    pub(crate) fn grant(&self) -> Option<Grant> {
+    pub fn grant(&self) -> Option<Grant> {
         lock(&self.grant).clone()
     }
 
-    pub(crate) fn set_credential(&self, credential: impl Hash) {
+    pub fn set_credential(&self, credential: impl Hash) {
         let mut hasher = DefaultHasher::new();
         credential.hash(&mut hasher);
         *lock(&self.credential) = hasher.finish();
@@ -230,7 +230,7 @@ impl Account {
         *lock(&self.source)
     }
 
-    pub(crate) fn release_permit(&self) {
+    pub fn release_permit(&self) {
         *lock(&self.ticket) = None;
     }
 }

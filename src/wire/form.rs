@@ -64,7 +64,7 @@ pub fn parameters(text: &str) -> Result<Vec<(String, String)>, FormError> {
 }
 
 /// Like [`parameters`], with another limit on their number.
-pub(crate) fn parameters_up_to(text: &str, max: usize) -> Result<Vec<(String, String)>, FormError> {
+pub fn parameters_up_to(text: &str, max: usize) -> Result<Vec<(String, String)>, FormError> {
     let mut all: Vec<(String, String)> = Vec::new();
     for part in text.split('&').filter(|part| !part.is_empty()) {
         if all.len() == max {

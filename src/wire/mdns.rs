@@ -9,6 +9,9 @@ use simple_dns::rdata::{A, AAAA, NSEC, PTR, RData, SRV, TXT};
 use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
 use simple_dns::{OPCODE, RCODE, ResourceRecord, SimpleDnsError};
 
+/// The path of the network drive, which boards announce.
+#[doc(hidden)]
+pub const DRIVE_PATH: &str = "/dav";
 /// Largest packet, in bytes (RFC 6762 §17).
 pub const PACKET_BYTES_MAX: usize = 9_000;
 /// Longest label of a name, in bytes (RFC 1035 §2.3.4).

@@ -3,25 +3,22 @@
 
 pub mod conditional;
 pub mod control;
-pub mod council;
-#[doc(hidden)]
-pub mod dav;
-pub mod decube;
+pub mod date;
 pub mod description;
 pub mod device;
-pub mod etcd;
+pub mod etcd_value;
+pub mod foreign;
 pub mod form;
 pub mod frame;
 pub mod gena;
+pub mod grpc;
 pub mod httpu;
 pub mod jsonrpc;
 pub mod mdns;
 pub mod peer;
 pub mod percent;
 pub mod relay;
-pub mod s3;
 pub mod scpd;
-pub mod site;
 pub mod soap;
 pub mod ssdp;
 pub mod update;

@@ -2,7 +2,7 @@
 
 /// Encodes each byte for which `is_plain` is false, given the byte and those after it. It must be
 /// false for all that are not ASCII.
-pub(crate) fn encode(text: &str, is_plain: impl Fn(u8, &[u8]) -> bool) -> String {
+pub fn encode(text: &str, is_plain: impl Fn(u8, &[u8]) -> bool) -> String {
     let mut encoded = String::with_capacity(text.len());
     for (at, byte) in text.bytes().enumerate() {
         match is_plain(byte, &text.as_bytes()[at + 1..]) {

@@ -8,9 +8,11 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 use roundel_base::time::Time;
-use roundel_council::{Config, Council, Rows, Submission, Transmit, Verify, Write, verify_proof};
+use roundel_council::machine::{
+    Config, Council, Rows, Submission, Transmit, Verify, Write, verify_proof,
+};
+use roundel_council::wire::{Charter, Message, Proof, SEATS_MAX, SNAPSHOT_BYTES_MAX, Seat, decode};
 use roundel_security::identity::Signer;
-use roundel_wire::council::{Charter, Message, Proof, SEATS_MAX, SNAPSHOT_BYTES_MAX, Seat, decode};
 
 /// The sites to which a machine can have links.
 pub const SITES: u8 = 4;

@@ -1,8 +1,8 @@
 //! Fuzzes the header fields and documents of WebDAV.
 
-use roundel_wire::dav::credentials::Credentials;
-use roundel_wire::dav::header::{Place, parse_if, parse_timeout};
-use roundel_wire::dav::request::{decode_stored, encode_stored, find, lock, patch};
+use roundel_webdav::wire::credentials::Credentials;
+use roundel_webdav::wire::header::{Place, parse_if, parse_timeout};
+use roundel_webdav::wire::request::{decode_stored, encode_stored, find, lock, patch};
 use roundel_wire::xml::Element;
 
 /// The value of any field, or any body. A path and stored properties must survive a round trip.

@@ -10,12 +10,12 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::BLOCK_BYTES;
 use roundel_base::site::Share;
 use roundel_base::time::Time;
-use roundel_proto::site::link::{Event, Link, LinkError};
-use roundel_wire::frame::Frame;
-use roundel_wire::site::{
+use roundel_site::machine::link::{Event, Link, LinkError};
+use roundel_site::wire::{
     Address, Chunk, Comparison, Hello, Invitation, Message, Origin, PIECE_BYTES_MAX, Refusal,
     Request, VERSION,
 };
+use roundel_wire::frame::Frame;
 
 /// Bytes that a link may hold, whatever the other side does.
 pub const BUFFERED_BYTES_MAX: usize = 8 * limit::MESSAGE_BYTES_MAX;

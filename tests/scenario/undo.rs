@@ -11,8 +11,6 @@ use roundel_base::site::Share;
 use roundel_base::version::Stamp;
 use roundel_proto::object::ListRequest;
 use roundel_proto::object::history::{Purge, Selector};
-use roundel_proto::site::collection::Collection;
-use roundel_wire::site::{Chunk, Comparison, Origin, Request};
 
 use crate::SECOND;
 use crate::driver::World;
@@ -218,47 +216,4 @@ fn warning_of_an_older_release_stays_beside_a_new_one() {
         Vec::from_iter(history.warnings().into_iter().map(Warning::from)),
         [old, new]
     );
-}
-
-#[test]
-fn keeper_lists_the_old_versions_from_any_position_and_reads_them() {
-    let mut world = with_files(1, 1);
-    for (id, key) in (1..).zip(["a", "a b", "a.txt", "a/b", "ab"].repeat(3)) {
-        put(&mut world, 0, key, (id, 100 + id as usize)).unwrap();
-    }
-    run(&mut world, 0, async |objects| {
-        let share = &Share::Bucket(BucketName::new("none.old").unwrap());
-        let origin = || Origin::Old(share.clone());
-        let ask = async |request| {
-            Collection { objects, share }
-                .respond_old(&bucket(), &request, 0)
-                .await
-                .unwrap()
-        };
-        let list = async |after| {
-            let response = ask(Request::Compare {
-                origin: origin(),
-                after,
-                until: None,
-                digest: Id::ZERO,
-            })
-            .await;
-            Comparison::decode(&response).unwrap().heads.unwrap()
-        };
-        let all = list(None).await;
-        assert_eq!(all.len(), 10);
-        for (at, head) in all.iter().enumerate() {
-            assert_eq!(list(Some(head.key.clone())).await, all[at + 1..]);
-            let (key, etag) = (head.key.clone(), Some(head.etag.clone()));
-            let chunk = ask(Request::Read {
-                origin: origin(),
-                key,
-                etag,
-                offset: 0,
-                length: 999,
-            })
-            .await;
-            assert_eq!(Chunk::decode(chunk).unwrap().bytes.len() as u64, head.size);
-        }
-    });
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use roundel_base::call::{Call, StrongCall};
-use roundel_wire::council::Message;
+use roundel_council::wire::Message;
 use serde_json::json;
 use tokio::sync::oneshot;
 

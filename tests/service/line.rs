@@ -1,4 +1,4 @@
-//! The connections between sites. Starts the same tasks as `runtime/site`, with channels in place
+//! The connections between sites. Starts the same tasks as `front/site/net`, with channels in place
 //! of TCP and TLS. The port of an address names a ring, whose router picks a running board.
 
 use std::collections::BTreeMap;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use roundel_base::id::Id;
 use roundel_base::time::Time;
-use roundel_proto::site::link::Event;
 use roundel_script::BoxFuture;
 use roundel_security::identity::Identity;
 use roundel_service::Service;
-use roundel_service::site::Sites;
-use roundel_service::site::{Destination, Dialer, SiteLink};
-use roundel_wire::site::{Greeting, Verdict};
+use roundel_site::Sites;
+use roundel_site::machine::link::Event;
+use roundel_site::wire::{Greeting, Verdict};
+use roundel_site::{Destination, Dialer, SiteLink};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -67,7 +67,7 @@ async fn greet(from: Board, to: &Destination, greeting: Greeting) -> Option<(Boa
 /// Starts a board's tasks as its program gains sites and a council.
 pub async fn supervise(board: Board, service: Service) {
     Sites::of(&service).reach_sites_with(Arc::new(board));
-    let _council = spawn(roundel_service::council::upkeep(service.clone()));
+    let _council = spawn(roundel_council::upkeep(service.clone()));
     let (mut program, mut tasks) = (service.env().program.clone(), BTreeMap::new());
     while program.changed().await.is_ok() {
         for (pairing, _) in Sites::of(&service).dialled_sites() {

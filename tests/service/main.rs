@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `executor` | tasks and timers |
 //! | `world` | the rings of `tests/driver`, with a service on each board |
-//! | `line` | the connections between sites, in place of `runtime/site` |
+//! | `line` | the connections between sites, in place of `front/site/net` |
 //! | `client` | HTTP and JSON-RPC requests |
 //! | `health` | a table of all problems, and the readers that must agree on them |
 //! | `council`, `watch`, `copy`, `restore`, `notify` | the workloads, their faults and checks |
@@ -22,6 +22,7 @@ mod executor;
 mod health;
 mod line;
 mod notify;
+mod old_version;
 mod restore;
 mod watch;
 mod world;

@@ -7,7 +7,7 @@ use crate::world::{STEPS_MAX, World, bucket};
 use roundel_base::id::Id;
 use roundel_base::object::{BLOCK_BYTES, KEY_BYTES_MAX, Object, Stored, key};
 use roundel_base::site::CopyProblem;
-use roundel_proto::site::copy::{CopyState, Outcome};
+use roundel_site::machine::copy::{CopyState, Outcome};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -7,9 +7,9 @@ use crate::council_target::{
     self as target, Host, LINK, RESTART, SITES, SUBMIT, Stamp, WAIT, seat,
 };
 use crate::fuzz::run;
-use roundel_council::{Progress, Submission, Verify, verify_proof};
+use roundel_council::machine::{Progress, Submission, Verify, verify_proof};
+use roundel_council::wire::{Action, Proof, Seat, Subject, encode};
 use roundel_security::identity::{self, Identity, Signer};
-use roundel_wire::council::{Action, Proof, Seat, Subject, encode};
 
 /// Sites whose messages arrive at once, and the input that each has had.
 struct Recording {

@@ -11,11 +11,11 @@ use crate::target::{self, call, hello, read};
 use roundel_base::id::Id;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::site::{CopyProblem, CopyStatus, Share, SiteName};
-use roundel_wire::frame::HEADER_BYTES;
-use roundel_wire::site::{
+use roundel_site::wire::{
     Address, Chunk, Comparison, Description, Greeting, Head, Hello, Invitation, Message, Origin,
     Refusal, Request,
 };
+use roundel_wire::frame::HEADER_BYTES;
 
 pub type Inputs = Vec<(&'static str, Vec<u8>)>;
 

@@ -12,10 +12,10 @@ use roundel_base::rng::{Rng, RngExt};
 use roundel_base::site::Share;
 use roundel_base::time::Time;
 use roundel_proto::object::Objects;
-use roundel_proto::site::collection::Collection;
-use roundel_proto::site::copy::Response;
-use roundel_proto::site::link::{Event, Link, LinkError};
-use roundel_wire::site::{Chunk, Comparison, HEADS_MAX, Head, Refusal, Request};
+use roundel_site::machine::collection::Collection;
+use roundel_site::machine::copy::Response;
+use roundel_site::machine::link::{Event, Link, LinkError};
+use roundel_site::wire::{Chunk, Comparison, HEADS_MAX, Head, Refusal, Request};
 
 /// The place at which a response arrives.
 pub type Slot = Shared<Option<Result<Bytes, Refusal>>>;

@@ -9,11 +9,11 @@ use roundel_base::id::Id;
 use roundel_base::limit::MESSAGE_BYTES_MAX;
 use roundel_base::object::BLOCK_BYTES;
 use roundel_base::time::Time;
-use roundel_proto::site::link::{BULK_REQUESTS_MAX, CALLS_MAX, Event, Link, LinkError};
-use roundel_wire::frame::Frame;
-use roundel_wire::site::{
+use roundel_site::machine::link::{BULK_REQUESTS_MAX, CALLS_MAX, Event, Link, LinkError};
+use roundel_site::wire::{
     Greeting, Hello, Message, MessageError, PIECE_BYTES_MAX, Refusal, Verdict,
 };
+use roundel_wire::frame::Frame;
 
 const START: Time = Time(1_000_000_000);
 

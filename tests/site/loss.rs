@@ -7,7 +7,7 @@ use crate::world::{World, bucket};
 use roundel_base::id::Id;
 use roundel_base::object::{Stored, key};
 use roundel_base::site::CopyProblem;
-use roundel_proto::site::copy::{CopyState, HOLD_DAYS, Outcome};
+use roundel_site::machine::copy::{CopyState, HOLD_DAYS, Outcome};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);

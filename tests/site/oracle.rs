@@ -11,7 +11,7 @@ use roundel_base::object::{BucketName, Object, ObjectName, Partial, Stored, key,
 use roundel_base::site::Share;
 use roundel_base::strong::is_strong;
 use roundel_base::time::Time;
-use roundel_proto::site::copy::{Plan, Rules};
+use roundel_site::machine::copy::{Plan, Rules};
 
 /// The oracle's record of a pass.
 pub struct Pass {

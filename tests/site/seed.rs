@@ -13,7 +13,7 @@ use roundel_base::member::ClusterId;
 use roundel_base::object::{BLOCK_BYTES, KEY_BYTES_MAX, ObjectName, PART_BYTES_MIN, key};
 use roundel_base::rng::{RngExt, SeedableRng};
 use roundel_base::site::{CopyProblem, Share};
-use roundel_proto::site::copy::Outcome;
+use roundel_site::machine::copy::Outcome;
 
 const SEEDS_DEFAULT: u64 = 30;
 const SEEDS_LONG: u64 = 5_000;
@@ -429,7 +429,7 @@ fn worlds_keep_their_invariants() {
     let default = if is_long { SEEDS_LONG } else { SEEDS_DEFAULT };
     let seeds = 0..number_from("ROUNDEL_SITE_SEEDS").unwrap_or(default);
     let failures = seeds.filter_map(|seed| {
-        let replay = "cargo test -p roundel-proto --test site worlds_keep -- --nocapture";
+        let replay = "cargo test --test site worlds_keep -- --nocapture";
         violation(seed, None).map(|it| format!("{it:.200}\n    ROUNDEL_SITE_SEED={seed} {replay}"))
     });
     let failures: Vec<String> = failures.take(10).collect();

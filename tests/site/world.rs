@@ -18,9 +18,9 @@ use roundel_base::rng::{Rng, seeded};
 use roundel_base::site::{CopyProblem, CopyStatus, Share};
 use roundel_base::time::{Now, Time};
 use roundel_proto::object::Objects;
-use roundel_proto::site::copy::{self, Host, Memory, Outcome, Plan, Response, Rules};
-use roundel_proto::site::link::LinkError;
-use roundel_wire::site::{Origin, Refusal, Request};
+use roundel_site::machine::copy::{self, Host, Memory, Outcome, Plan, Response, Rules};
+use roundel_site::machine::link::LinkError;
+use roundel_site::wire::{Origin, Refusal, Request};
 
 /// A pass that takes more steps than this counts as endless.
 pub const STEPS_MAX: usize = 1_000_000;

@@ -5,10 +5,10 @@
 //!
 //! 1. Create `src/NAME/mod.rs` and `src/NAME/Cargo.toml`. Copy another layer's manifest, and depend
 //!    only on lower layers.
-//! 2. In the top-level `Cargo.toml`, add the crate to `[dependencies]` and
+//! 2. In the top-level `Cargo.toml`, add the crate to `default-members`, `[dependencies]` and
 //!    `[workspace.dependencies]`. Run `cargo check`, and commit the updated `Cargo.lock`.
-//! 3. In `src/lib.rs`, add it to the table of layers and to the code map, and list any names to
-//!    export.
+//! 3. In `src/lib.rs`, add it to the table of layers and to the code map. List any names to export
+//!    in `src/export/`.
 //! 4. Give the layer a height in `LAYERS`. If it must not use clocks, sockets or files, add it to
 //!    `PURE` in `tests/tidy/rule.rs`.
 //! 5. Add the crate to the `[dependencies]` of each layer that uses it.
@@ -18,17 +18,24 @@ use crate::lexer;
 use crate::rule::finding;
 
 /// The height of each layer. Layers of equal height may not import each other.
-const LAYERS: [(&str, u32); 13] = [
+const LAYERS: [(&str, u32); 19] = [
     ("base", 0),
     ("wire", 10),
     ("security", 10),
     ("telemetry", 10),
     ("config", 10),
     ("proto", 20),
-    ("council", 20),
     ("script", 25),
     ("service", 30),
     ("runtime", 40),
+    // The front ends, in `src/front/`.
+    ("council", 45),
+    ("decube", 45),
+    ("etcd", 45),
+    ("media", 45),
+    ("s3", 45),
+    ("site", 45),
+    ("webdav", 45),
     ("node", 50),
     ("cli", 60),
     ("export", 70),
@@ -38,13 +45,12 @@ const LAYERS: [(&str, u32); 13] = [
 const CRATE_PREFIX: &str = "roundel_";
 
 /// For each module of `proto`, the other modules of `proto` that it may import.
-const MACHINES: [(&str, &[&str]); 7] = [
+const MACHINES: [(&str, &[&str]); 6] = [
     ("ring", &["structure", "roster"]),
     ("placement", &["roster"]),
     ("replication", &["placement", "clock", "bucket"]),
     ("object", &["bucket"]),
     ("consensus", &["clock"]),
-    ("site", &["object"]),
     // `board` composes all the others.
     ("board", &["*"]),
 ];

@@ -55,6 +55,7 @@ impl Source {
         let Some(path) = self.path.strip_prefix("src/") else {
             return Vec::new();
         };
+        let path = path.strip_prefix("front/").unwrap_or(path);
         let path = path.strip_suffix(".rs").expect("a source ends in .rs");
         let path = path.strip_suffix("/mod").unwrap_or(path);
         match path {

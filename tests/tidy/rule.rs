@@ -28,7 +28,7 @@ const PURE: [&str; 9] = [
     "telemetry",
     "config",
     "proto",
-    "council",
+    "front",
     "script",
     "service",
 ];
@@ -167,7 +167,9 @@ pub fn unwrap(source: &Source) -> Vec<String> {
 }
 
 pub fn purity(source: &Source) -> Vec<String> {
-    if !PURE.contains(&source.top()) || source.is_build_script() {
+    // A front end with sockets of its own keeps them in its module `net`.
+    let is_net = source.top() == "front" && source.path.contains("/net/");
+    if !PURE.contains(&source.top()) || is_net || source.is_build_script() {
         return Vec::new();
     }
     let mut findings = Vec::new();
@@ -265,7 +267,7 @@ pub fn dead_files(sources: &[Source]) -> Vec<String> {
             return true;
         }
         let parts: Vec<_> = path.split('/').collect();
-        if let ["src", layer, "mod.rs"] = parts[..] {
+        if let ["src", layer, "mod.rs"] | ["src", "front", layer, "mod.rs"] = parts[..] {
             return layer::is_crate(layer);
         }
         matches!(

@@ -189,7 +189,7 @@ pub(super) async fn put(args: &PutArgs, out: &mut Out) -> Result<(), Failure> {
         string: args.string,
         json: args.json_value,
     };
-    let encoded = value::read_within(&args.value, options, roundel_wire::council::VALUE_BYTES_MAX)?;
+    let encoded = value::read_within(&args.value, options, roundel_council::wire::VALUE_BYTES_MAX)?;
     let params = Params {
         key: Some(&args.key),
         value: Some(PutValue::from(&encoded)),

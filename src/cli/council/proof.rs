@@ -19,8 +19,8 @@ use crate::output::out::{Out, counted, escaped, note};
 use crate::put::PutValue;
 use roundel_base::id::Id;
 use roundel_base::text::{self, TextError};
-use roundel_council::verify_proof;
-use roundel_wire::council::Proof;
+use roundel_council::machine::verify_proof;
+use roundel_council::wire::Proof;
 
 /// The size limit of the input. The largest proof has 1.1 MB, which deep indentation and UTF-16
 /// multiply.

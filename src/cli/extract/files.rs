@@ -20,7 +20,7 @@ use roundel_base::mtime;
 use roundel_base::object::{BLOCK_BYTES, Content, Object, key};
 use roundel_base::time::WallTime;
 use roundel_runtime::store::extract::{Block, Extraction};
-use roundel_wire::s3::date;
+use roundel_wire::date;
 
 /// Returns the name under which a file is listed and written. An old version ends in its time.
 fn shown_name((name, id, _): &Found, selection: Selection) -> String {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use roundel_wire::dav::ROOT;
+use roundel_wire::mdns::DRIVE_PATH;
 use roundel_wire::mdns::{Data, Kind, LABEL_BYTES_MAX, Record, is_same};
 
 use super::{RING_NAME, Settings};
@@ -64,7 +64,7 @@ impl Names {
     pub(super) fn drive_records(&self, needs_tls: bool) -> Vec<Record> {
         let kind = if needs_tls { "_webdavs" } else { "_webdav" };
         let (name, host) = (local(&[RING_NAME, kind, "_tcp"]), local(&[RING_NAME]));
-        self.records_of(name, host, &format!("{ROOT}/"))
+        self.records_of(name, host, &format!("{DRIVE_PATH}/"))
     }
 
     fn records_of(&self, name: Vec<String>, host: Vec<String>, path: &str) -> Vec<Record> {

@@ -295,13 +295,13 @@ impl<R: Ring> Objects<R> {
 }
 
 /// Returns a text that follows all names with this prefix, and precedes all later ones.
-pub(crate) fn after_all(prefix: &str) -> String {
+pub fn after_all(prefix: &str) -> String {
     let padding = std::iter::repeat_n(char::MAX, limit::OWN_KEY_BYTES_MAX / 4);
     prefix.chars().chain(padding).collect()
 }
 
 /// Returns a text that directly precedes this name, which has no NUL.
-pub(crate) fn before(name: &str) -> String {
+pub fn before(name: &str) -> String {
     let mut start = name.to_owned();
     let last = start.pop().map_or(0, u32::from);
     start.extend((0..last).rev().find_map(char::from_u32));

@@ -17,10 +17,10 @@
 //! A write with a [`Condition`] also takes a strong key; see `condition`. In a bucket with
 //! history, every write is logged first; see `history`. `folder` treats keys as a tree.
 
-pub(crate) mod author;
+pub mod author;
 mod bucket;
 mod condition;
-pub(crate) mod detector;
+pub mod detector;
 mod error;
 #[doc(hidden)]
 pub mod folder;
@@ -37,8 +37,7 @@ use std::time::Duration;
 
 pub use condition::Condition;
 pub use error::ObjectError;
-pub use list::{Entry, ListRequest, Listing};
-pub(crate) use list::{after_all, before};
+pub use list::{Entry, ListRequest, Listing, after_all, before};
 pub use multipart::{Assembly, Completion};
 pub use transfer::{Reader, Writer, Written};
 
@@ -183,7 +182,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    pub(crate) fn ring(&self) -> &R {
+    pub fn ring(&self) -> &R {
         &self.ring
     }
 
@@ -345,7 +344,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    pub(crate) async fn commit(
+    pub async fn commit(
         &self,
         name: &ObjectName,
         object: Object,
@@ -393,11 +392,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Writes a value by quorum. Returns its version and the number of boards that have it.
-    pub(crate) async fn write(
-        &self,
-        key: Key,
-        value: Value,
-    ) -> Result<(Version, usize), ObjectError> {
+    pub async fn write(&self, key: Key, value: Value) -> Result<(Version, usize), ObjectError> {
         let put = Call::Put {
             key,
             value,
@@ -406,7 +401,7 @@ impl<R: Ring> Objects<R> {
         version_and_copies(self.ring.call(put).await?)
     }
 
-    pub(crate) async fn read_value(
+    pub async fn read_value(
         &self,
         key: Key,
         consistency: Consistency,
@@ -419,7 +414,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    pub(crate) async fn read<T: Stored>(
+    pub async fn read<T: Stored>(
         &self,
         key: Key,
         consistency: Consistency,
@@ -429,7 +424,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Removes a record. Returns the version of the removal, or `None` if there was no record.
-    pub(crate) async fn remove(&self, key: Key) -> Result<Option<Version>, ObjectError> {
+    pub async fn remove(&self, key: Key) -> Result<Option<Version>, ObjectError> {
         let consistency = Consistency::Quorum;
         match self.ring.call(Call::Remove { key, consistency }).await? {
             Reply::Written {
@@ -455,7 +450,7 @@ impl<R: Ring> Objects<R> {
         let _ = self.ring.call(Call::File(FileCall::NoteGarbage)).await;
     }
 
-    pub(crate) async fn hold(
+    pub async fn hold(
         &self,
         extents: Vec<Extent>,
         last: Option<Hold>,
@@ -466,7 +461,7 @@ impl<R: Ring> Objects<R> {
         }
     }
 
-    pub(crate) async fn file_call(&self, call: FileCall) -> Result<FileReply, ObjectError> {
+    pub async fn file_call(&self, call: FileCall) -> Result<FileReply, ObjectError> {
         match self.ring.call(Call::File(call)).await? {
             Reply::File(reply) => Ok(reply),
             _ => Err(unexpected_reply()),
@@ -485,7 +480,7 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), ObjectError> {
     }
 }
 
-pub(crate) fn decode<T: Stored>(value: &Value) -> Result<T, ObjectError> {
+pub fn decode<T: Stored>(value: &Value) -> Result<T, ObjectError> {
     T::from_value(value).ok_or(ObjectError::Unreadable)
 }
 
@@ -500,6 +495,6 @@ fn version_and_copies(reply: Reply) -> Result<(Version, usize), ObjectError> {
     }
 }
 
-pub(crate) fn unexpected_reply() -> ObjectError {
+pub fn unexpected_reply() -> ObjectError {
     CallError::Internal("the board returned an unexpected reply".into()).into()
 }

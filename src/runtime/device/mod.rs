@@ -33,7 +33,7 @@ use roundel_wire::jsonrpc::Code;
 
 use cache::Cache;
 use client::Client;
-pub(crate) use router::Router;
+pub use router::Router;
 
 /// Timeout of a request or an action, including the search for the device.
 const TIME_MAX: Duration = Duration::from_secs(5);

@@ -21,23 +21,23 @@ const CONNECTIONS_MAX: usize = 4;
 
 /// The connection service of a router.
 #[derive(Clone)]
-pub(crate) struct Router {
+pub struct Router {
     url: Url,
     /// Its name, and its position among those of that name.
     service: (&'static str, usize),
     /// This board's address, as the router sees it.
-    pub(crate) client: String,
+    pub client: String,
 }
 
 /// A forwarded port.
-pub(crate) struct Mapping {
-    pub(crate) client: String,
-    pub(crate) description: String,
+pub struct Mapping {
+    pub client: String,
+    pub description: String,
 }
 
 impl Router {
     /// Finds the router, if `is_on_link` accepts its address.
-    pub(crate) async fn find(is_on_link: &(dyn Fn(IpAddr) -> bool + Sync)) -> Result<Self, String> {
+    pub async fn find(is_on_link: &(dyn Fn(IpAddr) -> bool + Sync)) -> Result<Self, String> {
         let route = crate::gateway::default_routes()
             .into_iter()
             .next()
@@ -86,7 +86,7 @@ impl Router {
     }
 
     /// Returns the mapping of an outside port, if it has one.
-    pub(crate) async fn mapping(&self, port: u16) -> Result<Option<Mapping>, String> {
+    pub async fn mapping(&self, port: u16) -> Result<Option<Mapping>, String> {
         match self
             .call_for(port, "GetSpecificPortMappingEntry", &[])
             .await
@@ -103,7 +103,7 @@ impl Router {
     }
 
     /// Forwards an outside port to the port `own` of this board, or renews that mapping.
-    pub(crate) async fn add(
+    pub async fn add(
         &self,
         port: u16,
         own: u16,
@@ -134,7 +134,7 @@ impl Router {
     }
 
     /// Removes a mapping if the router allows that. Otherwise it ends with its lease.
-    pub(crate) async fn delete(&self, port: u16) {
+    pub async fn delete(&self, port: u16) {
         let _ = self.call_for(port, "DeletePortMapping", &[]).await;
     }
 

@@ -48,7 +48,7 @@ use roundel_service::http::streamed::is_streamed;
 use roundel_service::stream::{AnswerBody, GRANT_PERIOD, Grant};
 use roundel_telemetry as telemetry;
 
-use super::reception::{Client, Connections, Options, Slot, canonical, stopped};
+use super::reception::{Client, Connections, Slot, canonical, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE};
 use super::{decube, opening, post};
 

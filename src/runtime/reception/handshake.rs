@@ -27,7 +27,7 @@ const BURST: u32 = 8;
 const TIME_FACTOR: u32 = 4;
 
 /// A fair rate limiter for TLS handshakes.
-pub(crate) struct HandshakeLimiter {
+pub struct HandshakeLimiter {
     turns: FairQueue,
     /// The time at which the handshakes so far would have ended at the highest rate.
     paid_until: Mutex<Option<Instant>>,
@@ -44,7 +44,7 @@ impl Default for HandshakeLimiter {
 
 impl HandshakeLimiter {
     /// Waits until `source` may do a handshake. Returns false if that takes too long.
-    pub(crate) async fn admit(&self, source: IpAddr) -> bool {
+    pub async fn admit(&self, source: IpAddr) -> bool {
         let admitted = async {
             let _turn = self.turns.acquire(source).await;
             let now = Instant::now();

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub(crate) use backlog::{Full, Queued};
-pub(crate) use handshake::HandshakeLimiter;
+pub use handshake::HandshakeLimiter;
 pub(crate) use limiter::OwnedBusy;
 pub use limiter::{ConnectionCounts, MemberSource, Slot};
 

@@ -50,7 +50,7 @@ fn replaced_key_hint(refusal: &Refusal) -> &'static str {
 
 impl Service {
     /// Checks that a caller may make a call that needs the given scope, on any key or file.
-    pub(crate) fn authorize(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
+    pub fn authorize(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
         match caller {
             Caller::Limited(..) => Err(Denial::Limited),
             _ => self.check_scope(caller, needed),
@@ -58,7 +58,7 @@ impl Service {
     }
 
     /// Like [`Service::authorize`], where the reach of a limited token is checked separately.
-    pub(crate) fn check_scope(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
+    pub fn check_scope(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
         Ok(may(caller, needed, self.keys().access)?)
     }
 
@@ -73,17 +73,13 @@ impl Service {
     }
 
     /// Returns the highest scope that a caller has on this board.
-    pub(crate) fn granted_scope(&self, caller: Caller) -> Scope {
+    pub fn granted_scope(&self, caller: Caller) -> Scope {
         granted(caller, self.keys().access)
     }
 
     /// Checks that the ring is public, or that the caller is authenticated and other hosts cannot
     /// read the call.
-    pub(crate) fn check_privacy(
-        &self,
-        caller: Caller,
-        is_confidential: bool,
-    ) -> Result<(), Denial> {
+    pub fn check_privacy(&self, caller: Caller, is_confidential: bool) -> Result<(), Denial> {
         match (self.is_private(), caller) {
             (true, Caller::Stranger { .. }) => Err(Denial::NeedsCredentials),
             (true, _) if !is_confidential => Err(Denial::NeedsTls),
@@ -93,7 +89,7 @@ impl Service {
 
     /// Returns whether a result may be sent: the ring may have become private while the call ran.
     /// The call that made it private is exempt, because its result holds no value.
-    pub(crate) fn may_see_result(
+    pub fn may_see_result(
         &self,
         caller: Caller,
         is_confidential: bool,

@@ -16,7 +16,7 @@ use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ti
 use crate::{Service, race};
 
 /// A service that charges all work to one ticket, and closes the ticket when this is dropped.
-pub(crate) struct Charged(pub(crate) Service);
+pub struct Charged(pub(crate) Service);
 
 impl std::ops::Deref for Charged {
     type Target = Service;
@@ -40,7 +40,7 @@ impl Service {
         &self.shared.quota
     }
 
-    pub(crate) fn charged(
+    pub fn charged(
         &self,
         source: Source,
         request: Option<RequestMemory>,
@@ -67,7 +67,7 @@ impl Service {
     }
 
     /// Waits for the work permit of a new request.
-    pub(crate) async fn begin_work(&self, is_heavy: bool) -> Result<(), Overload> {
+    pub async fn begin_work(&self, is_heavy: bool) -> Result<(), Overload> {
         let Some(ticket) = &self.ticket else {
             return Ok(());
         };
@@ -89,7 +89,7 @@ impl Service {
     }
 
     /// Waits for a heavy permit, in exchange for the light one.
-    pub(crate) async fn begin_heavy_work(&self) -> Result<(), Overload> {
+    pub async fn begin_heavy_work(&self) -> Result<(), Overload> {
         let Some(ticket) = &self.ticket else {
             return Ok(());
         };
@@ -101,7 +101,7 @@ impl Service {
     }
 
     /// Lets the requests that wait for a work permit go first, between two steps of a long one.
-    pub(crate) async fn requeue(&self) {
+    pub async fn requeue(&self) {
         if let Some(ticket) = &self.ticket {
             drop(ticket.pause());
             ticket.resume().await;
@@ -109,7 +109,7 @@ impl Service {
     }
 
     /// Records that the request holds `bytes` more bytes until its response is ready.
-    pub(crate) fn retain_bytes(&self, bytes: usize) {
+    pub fn retain_bytes(&self, bytes: usize) {
         if let Some(ticket) = &self.ticket {
             ticket.retain_bytes(bytes);
         }
@@ -117,7 +117,7 @@ impl Service {
 
     /// Runs a script without the request's work permit. Scripts have limits of their own, and a
     /// slow one must not delay puts and gets.
-    pub(crate) async fn without_permit<T>(&self, run: impl Future<Output = T>) -> T {
+    pub async fn without_permit<T>(&self, run: impl Future<Output = T>) -> T {
         let Some(ticket) = &self.ticket else {
             return run.await;
         };

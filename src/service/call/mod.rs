@@ -141,11 +141,7 @@ impl Service {
     }
 
     /// Takes steps 3 to 5 for an HTTP request that is already admitted and charged.
-    pub(crate) async fn call_as(
-        &self,
-        context: &CallContext,
-        call: Call,
-    ) -> Result<Reply, ExecuteError> {
+    pub async fn call_as(&self, context: &CallContext, call: Call) -> Result<Reply, ExecuteError> {
         let method = method_name(&call).and_then(|name| self.table().find(name));
         let method = method.ok_or(ExecuteError::Unsupported)?;
         let run = move || self.call_board(method, call, CallOptions::default(), context);
@@ -155,11 +151,7 @@ impl Service {
 
     /// Takes step 3 early for a request that is costly to parse, and will call the named built-in
     /// method or others of its scope. Only a refusal is counted.
-    pub(crate) fn authorize_as(
-        &self,
-        name: &str,
-        context: &CallContext,
-    ) -> Result<(), ExecuteError> {
+    pub fn authorize_as(&self, name: &str, context: &CallContext) -> Result<(), ExecuteError> {
         let callee = Callee::from(self.table().find(name).ok_or(ExecuteError::Unsupported)?);
         let allowed = self.authorize_callee(context.caller, &callee);
         allowed.map_err(ExecuteError::from).inspect_err(|error| {

@@ -19,7 +19,7 @@ impl Reach {
     }
 
     /// Returns whether a range of etcd's keys is entirely below the prefix.
-    pub(crate) fn has_range(&self, range: &KeyRange) -> bool {
+    pub fn has_range(&self, range: &KeyRange) -> bool {
         let below = self.prefix.as_ref().and_then(|it| it.strip_prefix(PREFIX));
         let Some((last, head)) = below.and_then(|it| it.as_bytes().split_last()) else {
             return self.has_prefix(PREFIX);

@@ -75,7 +75,7 @@ impl Service {
     }
 
     /// Runs `wait` as a waiting call, and then waits for a work permit again.
-    pub(crate) async fn run_waiting<T, E: From<Overload>>(
+    pub async fn run_waiting<T, E: From<Overload>>(
         &self,
         wait: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {

@@ -110,7 +110,7 @@ impl FailoverState {
 
     /// Returns the reason why this board cannot tell whether an S3 key exists. Clients repeat a
     /// request after that, but not after a refusal.
-    pub(crate) fn why_keys_are_unknown(&self) -> Option<&'static str> {
+    pub fn why_keys_are_unknown(&self) -> Option<&'static str> {
         let knows_none = self.why_credentials_are_unknown().is_some();
         (knows_none || self.is_behind.load(Ordering::Relaxed)).then_some(
             "this board is starting, has no working disk or is cut off, and may not know this S3 \

@@ -34,12 +34,12 @@ type Written = (Object, u64);
 
 impl Service {
     /// Returns whether anybody may read and list a bucket. It need not exist.
-    pub(crate) fn is_bucket_public(&self, bucket: &BucketName) -> bool {
+    pub fn is_bucket_public(&self, bucket: &BucketName) -> bool {
         self.keys().access == Access::Open || self.is_bucket_marked(bucket)
     }
 
     /// Returns whether a bucket is public. The request then ends when that changes.
-    pub(crate) fn is_public_for(&self, request: &StreamRequest, bucket: &BucketName) -> bool {
+    pub fn is_public_for(&self, request: &StreamRequest, bucket: &BucketName) -> bool {
         let is_public = self.is_bucket_public(bucket);
         if is_public {
             let (service, bucket) = (self.clone(), bucket.clone());
@@ -66,7 +66,7 @@ impl Service {
 
     /// Checks that a client may use all files without credentials. It needs the scope `write`,
     /// because unauthenticated clients have the scope `read`.
-    pub(crate) fn check_address(&self, request: &StreamRequest) -> Result<(), Denial> {
+    pub fn check_address(&self, request: &StreamRequest) -> Result<(), Denial> {
         let caller = self.identify_by_address(&request.head).caller;
         if is_forwarded(request.head.from.ip()) {
             return Err(Denial::NeedsCredentials);
@@ -85,7 +85,7 @@ impl Service {
     }
 
     /// Checks the rights of an S3 key that do not depend on a bucket being public.
-    pub(crate) fn check_key(
+    pub fn check_key(
         &self,
         request: &StreamRequest,
         access_key: &str,
@@ -204,7 +204,7 @@ impl Service {
 ///
 /// Browsers and curl remove the segments `.` and `..`, even if the dots are percent-encoded. A key
 /// with such a segment is therefore sent as a single segment, or else in the query.
-pub(crate) fn object_url(name: &ObjectName) -> String {
+pub fn object_url(name: &ObjectName) -> String {
     let is_dots = |segment: &str| matches!(segment, "." | "..");
     let (bucket, key) = (name.bucket(), name.key());
     let encoded = form::encode(key);

@@ -46,7 +46,7 @@ impl Service {
     ///
     /// # Errors
     /// As `Objects::delete_bucket`.
-    pub(crate) async fn remove_bucket(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+    pub async fn remove_bucket(&self, bucket: &BucketName) -> Result<(), ObjectError> {
         if self.is_bucket_marked(bucket) {
             self.check_empty(bucket).await?;
             self.unmark_bucket(bucket).await?;
@@ -165,7 +165,7 @@ impl Service {
     }
 
     /// Records a refusal for lack of room, and adds the bytes that no listing shows to its message.
-    pub(crate) async fn explain_full(&self, message: &str) -> String {
+    pub async fn explain_full(&self, message: &str) -> String {
         self.health().note_refused_upload().await;
         let mb = self.objects().unfinished_bytes().await.div_ceil(1_000_000);
         let unfinished =

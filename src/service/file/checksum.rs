@@ -26,23 +26,23 @@ static CRC64_NVME: LazyLock<Box<Crc<u64, Table<16>>>> =
 
 /// The checksums of some content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Sums {
+pub struct Sums {
     /// The MD5.
-    pub(crate) md5: [u8; 16],
+    pub md5: [u8; 16],
     /// One for each algorithm that was requested.
     others: Vec<Checksum>,
 }
 
 impl Sums {
     /// Computes the checksums of a small body in place.
-    pub(crate) fn of(bytes: &[u8], algorithms: &[ChecksumAlgorithm]) -> Self {
+    pub fn of(bytes: &[u8], algorithms: &[ChecksumAlgorithm]) -> Self {
         let mut states = States::new(algorithms);
         states.update(bytes);
         states.finish()
     }
 
     /// Returns the checksum with this algorithm, if it was requested.
-    pub(crate) fn get(&self, algorithm: ChecksumAlgorithm) -> Option<&Checksum> {
+    pub fn get(&self, algorithm: ChecksumAlgorithm) -> Option<&Checksum> {
         self.others.iter().find(|it| it.algorithm == algorithm)
     }
 }

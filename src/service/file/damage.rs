@@ -45,7 +45,7 @@ impl Service {
     }
 
     /// Records that no board has the byte of a file at `offset`, and starts an audit of all files.
-    pub(crate) async fn report_lost_block(&self, name: &ObjectName, offset: u64) {
+    pub async fn report_lost_block(&self, name: &ObjectName, offset: u64) {
         let _ = self.board.call(Call::Check(InternalCall::Audit)).await;
         let mut damaged = lock(&self.shared.files.damaged.0);
         damaged.retain(|(known, _)| known != name);

@@ -7,7 +7,7 @@ use crate::stream::Headers;
 /// Returns the DLNA features of a file, for `protocolInfo` and `contentFeatures.dlna.org`. It can
 /// be read by byte ranges and is not transcoded. The flags name its transfer mode, and add
 /// background transfers, pausing and DLNA 1.5.
-pub(crate) fn features(content_type: &str) -> String {
+pub fn features(content_type: &str) -> String {
     let flags = if is_streamed(content_type) {
         "0170"
     } else {
@@ -17,7 +17,7 @@ pub(crate) fn features(content_type: &str) -> String {
 }
 
 /// Returns the name under which televisions know a content type.
-pub(crate) fn player_type(content_type: &str) -> &str {
+pub fn player_type(content_type: &str) -> &str {
     match content_type {
         "video/mp2t" => "video/mpeg",
         other => other,

@@ -53,7 +53,7 @@ impl Service {
     /// # Errors
     /// [`FileError::Changed`], [`FileError::Range`], [`FileError::Busy`], or if the first block
     /// cannot be read. A later failure closes the connection.
-    pub(crate) async fn answer_object(
+    pub async fn answer_object(
         &self,
         request: &StreamRequest,
         name: &ObjectName,
@@ -188,7 +188,7 @@ impl Pieces for Download {
 
 /// Returns the time with which a request's dates are compared. A new or restored file may show an
 /// old date, so that counts only if the client names exactly it.
-pub(crate) fn compared_ms(request: &StreamRequest, shown_ms: u64, written_ms: u64) -> u64 {
+pub fn compared_ms(request: &StreamRequest, shown_ms: u64, written_ms: u64) -> u64 {
     let is_named = |name| request.header(name).and_then(parse_date) == Some(shown_ms / 1_000);
     let fields = ["if-modified-since", "if-unmodified-since", "if-range"];
     match fields.into_iter().any(is_named) {

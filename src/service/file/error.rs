@@ -11,7 +11,7 @@ use crate::stream::BodyError;
 
 /// The reason why a request for a file's content fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FileError {
+pub enum FileError {
     /// A procedure failed. A read whose condition does not hold is [`FileError::Changed`].
     #[error(transparent)]
     Object(#[from] ObjectError),
@@ -49,7 +49,7 @@ pub(crate) enum FileError {
 
 impl FileError {
     /// Returns the HTTP status at `/files`.
-    pub(crate) fn status(&self) -> u16 {
+    pub fn status(&self) -> u16 {
         match self {
             FileError::Object(error) => status_of(error),
             FileError::Body(BodyError::TooSlow) => 408,

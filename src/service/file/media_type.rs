@@ -21,7 +21,7 @@ const TYPES: &str = "video/mp4 mp4 m4v,video/x-matroska mkv,video/webm webm,vide
 
 /// Returns the content type of a file. It follows from the extension unless a specific type is
 /// stored, because most S3 clients store `application/octet-stream`.
-pub(crate) fn content_type<'a>(key: &str, stored: Option<&'a str>) -> &'a str {
+pub fn content_type<'a>(key: &str, stored: Option<&'a str>) -> &'a str {
     match stored {
         None | Some("" | OCTET_STREAM | "binary/octet-stream") => {
             type_of_extension(key).or(stored).unwrap_or(OCTET_STREAM)
@@ -34,7 +34,7 @@ pub(crate) fn content_type<'a>(key: &str, stored: Option<&'a str>) -> &'a str {
 }
 
 /// Returns the content type that the extension of a key stands for, if it is known.
-pub(crate) fn type_of_extension(key: &str) -> Option<&'static str> {
+pub fn type_of_extension(key: &str) -> Option<&'static str> {
     let (_, extension) = key.rsplit_once('.')?;
     TYPES.split(',').find_map(|entry| {
         let (content_type, extensions) = entry.split_once(' ')?;
@@ -45,7 +45,7 @@ pub(crate) fn type_of_extension(key: &str) -> Option<&'static str> {
 }
 
 /// Returns the content types that [`type_of_extension`] knows.
-pub(crate) fn known_types() -> impl Iterator<Item = &'static str> {
+pub fn known_types() -> impl Iterator<Item = &'static str> {
     TYPES.split(',').filter_map(|entry| entry.split(' ').next())
 }
 

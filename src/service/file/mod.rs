@@ -22,13 +22,13 @@
 mod access;
 mod archive;
 mod bucket;
-pub(crate) mod checksum;
+pub mod checksum;
 mod damage;
-pub(crate) mod dlna;
+pub mod dlna;
 mod download;
 mod error;
 mod history;
-pub(crate) mod media_type;
+pub mod media_type;
 mod method;
 mod slot;
 mod survivor;
@@ -49,16 +49,17 @@ use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 use roundel_proto::object::{Objects, Ring};
 
-pub(crate) use access::object_url;
+pub use access::object_url;
 pub(crate) use archive::Archive;
-pub(crate) use download::compared_ms;
-pub(crate) use error::FileError;
-pub use history::run as keep_histories;
-pub(crate) use history::{Histories, exact_time, parse_version};
-pub(crate) use slot::Transfer;
-pub(crate) use survivor::Fallback;
+pub use download::compared_ms;
+pub use error::FileError;
+pub(crate) use history::{Histories, parse_version};
+pub use history::{exact_time, run as keep_histories};
+pub use slot::Transfer;
+pub use survivor::Fallback;
 pub(crate) use total::{JOB_REPORT, Total};
-pub(crate) use upload::{UploadPlan, Uploaded, has_condition, stored_headers, write_condition};
+pub(crate) use upload::stored_headers;
+pub use upload::{UploadPlan, Uploaded, has_condition, write_condition};
 
 use crate::Service;
 use crate::context::CallContext;
@@ -84,7 +85,7 @@ pub(crate) struct FileState {
 
 /// The board of a service, as the procedures on files see it.
 #[derive(Clone)]
-pub(crate) struct ServiceRing(Service, Fallback);
+pub struct ServiceRing(Service, Fallback);
 
 impl Ring for ServiceRing {
     const HAS_CLAIMS: bool = true;
@@ -104,7 +105,7 @@ impl Ring for ServiceRing {
 
 impl Service {
     /// Returns the procedures on files. They check no rights.
-    pub(crate) fn objects(&self) -> Objects<ServiceRing> {
+    pub fn objects(&self) -> Objects<ServiceRing> {
         self.objects_with(Fallback::Nothing)
     }
 
@@ -115,16 +116,16 @@ impl Service {
     }
 
     /// Like [`Service::objects`], for a request that changes nothing.
-    pub(crate) fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing> {
+    pub fn objects_with(&self, fallback: Fallback) -> Objects<ServiceRing> {
         Objects::new(ServiceRing(self.clone(), fallback))
     }
 
-    pub(crate) fn histories(&self) -> Histories<'_> {
+    pub fn histories(&self) -> Histories<'_> {
         Histories::new(self, &self.shared.files.history)
     }
 
     /// Returns the ring's time in milliseconds since 1970, or `None` if no board's clock is set.
-    pub(crate) async fn ring_time_ms(&self) -> Option<u64> {
+    pub async fn ring_time_ms(&self) -> Option<u64> {
         match (self.env().entrance.is_clock_set)() {
             true => Some(self.own_time_ms()),
             false => self.objects().peer_time_ms().await,
@@ -132,7 +133,7 @@ impl Service {
     }
 
     /// Returns the time for a new object or bucket: the ring's, or else this board's.
-    pub(crate) async fn write_time_ms(&self) -> u64 {
+    pub async fn write_time_ms(&self) -> u64 {
         let time_ms = self.ring_time_ms().await;
         time_ms.unwrap_or_else(|| self.own_time_ms())
     }
@@ -141,7 +142,7 @@ impl Service {
     ///
     /// # Errors
     /// [`FileError::ReadOnly`] or [`FileError::Copied`].
-    pub(crate) fn check_writable(&self, bucket: &BucketName) -> Result<(), FileError> {
+    pub fn check_writable(&self, bucket: &BucketName) -> Result<(), FileError> {
         match self.copied_site(bucket) {
             _ if bucket.as_str() == CHUNK_BUCKET => Err(FileError::ReadOnly),
             Some(site) => Err(FileError::Copied(site)),

@@ -61,7 +61,7 @@ struct Entry {
 }
 
 /// A transfer slot or a place in the queue for one, released on drop.
-pub(crate) struct Transfer {
+pub struct Transfer {
     slots: Arc<Mutex<Slots>>,
     number: u64,
     /// Notified once, when the transfer gets its slot.

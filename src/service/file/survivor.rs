@@ -20,7 +20,7 @@ const DECISION_POLLS: (u32, Duration) = (100, Duration::from_millis(200));
 
 /// What a reader accepts from this board alone when too few others answer.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Fallback {
+pub enum Fallback {
     #[default]
     Nothing,
     /// A record that this board has.

@@ -29,7 +29,7 @@ impl Service {
     ///
     /// # Errors
     /// [`FileError::Overloaded`].
-    pub(crate) async fn admit(
+    pub async fn admit(
         &self,
         request: &StreamRequest,
         is_authenticated: bool,
@@ -51,10 +51,7 @@ impl Service {
     ///
     /// # Errors
     /// [`FileError::Busy`].
-    pub(crate) async fn take_transfer(
-        &self,
-        request: &StreamRequest,
-    ) -> Result<Transfer, FileError> {
+    pub async fn take_transfer(&self, request: &StreamRequest) -> Result<Transfer, FileError> {
         request.account.release_permit();
         let (source, carrier) = (request.account.source(), request.account.carrier.clone());
         let (id, class) = (
@@ -83,11 +80,7 @@ impl Service {
     }
 
     /// Records that a request keeps `bytes` bytes of its body in memory.
-    pub(crate) fn charge_body(
-        &self,
-        request: &StreamRequest,
-        bytes: usize,
-    ) -> Result<(), Overload> {
+    pub fn charge_body(&self, request: &StreamRequest, bytes: usize) -> Result<(), Overload> {
         let source = request.account.source();
         let mut memory = lock(&request.account.memory);
         let memory = memory.get_or_insert_with(|| self.quota().body(source));

@@ -17,19 +17,19 @@ use crate::stream::{Headers, StreamRequest};
 
 /// What is known about content before it arrives.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UploadPlan<'a> {
+pub struct UploadPlan<'a> {
     /// Its length in bytes, if declared. More is refused; the front end checks for less.
-    pub(crate) length: Option<u64>,
+    pub length: Option<u64>,
     /// The largest length that is allowed.
-    pub(crate) bytes_max: u64,
+    pub bytes_max: u64,
     /// The checksums to compute besides MD5.
-    pub(crate) algorithms: &'a [ChecksumAlgorithm],
+    pub algorithms: &'a [ChecksumAlgorithm],
     /// It is a part of a multipart upload.
-    pub(crate) is_part: bool,
+    pub is_part: bool,
 }
 
 /// Content that is being stored. Dropping it leaves nothing visible.
-pub(crate) struct Upload {
+pub struct Upload {
     writer: Writer<ServiceRing>,
     hasher: Hasher,
     /// `None` for small content.
@@ -40,11 +40,11 @@ pub(crate) struct Upload {
 }
 
 /// Content that is stored on a quorum.
-pub(crate) struct Uploaded {
+pub struct Uploaded {
     /// The content.
-    pub(crate) written: Written,
+    pub written: Written,
     /// Its checksums.
-    pub(crate) sums: Sums,
+    pub sums: Sums,
 }
 
 impl Service {
@@ -54,7 +54,7 @@ impl Service {
     /// # Errors
     /// [`FileError::TooLarge`], [`FileError::Busy`], [`FileError::Overloaded`] or
     /// [`ObjectError::Full`].
-    pub(crate) async fn begin_upload(
+    pub async fn begin_upload(
         &self,
         request: &StreamRequest,
         plan: UploadPlan<'_>,
@@ -109,7 +109,7 @@ impl Service {
 impl Upload {
     /// Returns the number of blocks that the transfer may have in flight, for a reader that feeds
     /// this upload.
-    pub(crate) fn window(&self) -> usize {
+    pub fn window(&self) -> usize {
         self.transfer.as_ref().map_or(1, Transfer::window)
     }
 
@@ -117,7 +117,7 @@ impl Upload {
     ///
     /// # Errors
     /// [`FileError::TooLarge`], or if a block was not stored. The upload must then be dropped.
-    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
         self.size += bytes.len() as u64;
         if self.size > self.bytes_max {
             return Err(FileError::TooLarge(self.bytes_max));
@@ -132,7 +132,7 @@ impl Upload {
     ///
     /// # Errors
     /// If a block was not stored.
-    pub(crate) async fn finish(self) -> Result<Uploaded, FileError> {
+    pub async fn finish(self) -> Result<Uploaded, FileError> {
         let written = match self.is_part {
             true => self.writer.finish_part().await?,
             false => self.writer.finish().await?,
@@ -160,7 +160,7 @@ pub(crate) fn stored_headers(headers: &Headers) -> Result<Metadata, FileError> {
 }
 
 /// Returns whether a write has a precondition.
-pub(crate) fn has_condition(headers: &Headers) -> bool {
+pub fn has_condition(headers: &Headers) -> bool {
     ["if-match", "if-none-match", "if-unmodified-since"]
         .iter()
         .any(|it| headers.get(it).is_some())
@@ -168,7 +168,7 @@ pub(crate) fn has_condition(headers: &Headers) -> bool {
 
 /// Evaluates the preconditions of a write (RFC 9110 §13.2.2) against the entity tag and the date of
 /// its target, if that exists. Returns the condition that must still hold at the commit.
-pub(crate) fn write_condition(
+pub fn write_condition(
     headers: &Headers,
     current: Option<(String, u64)>,
 ) -> Result<Condition, ObjectError> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
-use roundel_wire::decube::frame::{ERROR, Frame, FrameError, PayloadError, Version};
+use roundel_wire::foreign::{ERROR, Frame, FrameError, PayloadError, Version};
 use roundel_wire::jsonrpc::Code;
 
 use crate::Failure;

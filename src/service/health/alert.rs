@@ -7,7 +7,7 @@ use roundel_base::call::HealthProblem;
 /// The kind of an alert. The web page chooses its buttons by this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum AlertKind {
+pub enum AlertKind {
     BoardOffline,
     /// The ring has lost a board, and with it a replica.
     BoardRemoved,
@@ -69,7 +69,7 @@ pub(crate) enum Severity {
 /// The thing that an alert is about, by its name. This also decides who may read the text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
-pub(crate) enum Subject {
+pub enum Subject {
     Ring,
     /// The name ends in the short id.
     Board(String),
@@ -83,15 +83,15 @@ pub(crate) enum Subject {
 
 /// A problem, with its remedy.
 #[derive(Clone, Debug)]
-pub(crate) struct Alert {
+pub struct Alert {
     /// Stays the same while the problem lasts, and is equal on all boards. Ledgers store and
     /// exchange it, so its spelling must not change.
-    pub(crate) key: String,
+    pub key: String,
     pub(crate) kind: AlertKind,
-    pub(crate) subject: Subject,
+    pub subject: Subject,
     pub(crate) severity: Severity,
     /// The description and the remedy.
-    pub(crate) text: String,
+    pub text: String,
     /// The number of sentences before the remedy.
     pub(crate) fact_sentences: usize,
     /// The key of the alert whose remedy comes first.
@@ -104,7 +104,7 @@ pub(crate) struct Alert {
 
 impl Alert {
     /// Creates an alert that needs the owner.
-    pub(crate) fn new(kind: AlertKind, subject: Subject, key: String, text: String) -> Self {
+    pub fn new(kind: AlertKind, subject: Subject, key: String, text: String) -> Self {
         Alert {
             key,
             kind,
@@ -119,22 +119,13 @@ impl Alert {
     }
 
     /// Creates one whose key is `PREFIX` and the first letters of a sentence from elsewhere.
-    pub(crate) fn of_sentence(
-        kind: AlertKind,
-        subject: Subject,
-        prefix: &str,
-        text: String,
-    ) -> Self {
+    pub fn of_sentence(kind: AlertKind, subject: Subject, prefix: &str, text: String) -> Self {
         let letters = text.chars().filter(char::is_ascii_alphabetic).take(48);
         Alert::new(kind, subject, prefix.chars().chain(letters).collect(), text)
     }
 
     /// Returns the alert for a table that has reached four fifths of its limit.
-    pub(crate) fn near_limit(
-        table: &str,
-        (used, max): (usize, usize),
-        remedy: &str,
-    ) -> Option<Self> {
+    pub fn near_limit(table: &str, (used, max): (usize, usize), remedy: &str) -> Option<Self> {
         (used * 5 >= max * 4).then(|| {
             let text = format!("The ring has {used} {table}, and the limit is {max}. {remedy}");
             Alert::new(

@@ -186,7 +186,7 @@ impl Alert {
 }
 
 /// Describes the full or failed disks of voters, if too few are left to write strong keys.
-pub(crate) fn unwritable_voters(overview: &Overview) -> Vec<String> {
+pub fn unwritable_voters(overview: &Overview) -> Vec<String> {
     use HealthProblem::{Data, MediumFull, Store};
     let (strong, mut alerts) = (&overview.strong, alerts(overview));
     alerts.retain(|it| match &it.source {

@@ -47,13 +47,17 @@ use roundel_base::object::BucketName;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
 
-pub(crate) use alert::{Alert, AlertKind, Severity, Subject};
-pub(crate) use board::{OUTAGE, name_of, prefix_of, unwritable_voters};
+pub(crate) use alert::Severity;
+pub use alert::{Alert, AlertKind, Subject};
+pub use board::unwritable_voters;
+pub(crate) use board::{OUTAGE, name_of, prefix_of};
 pub(crate) use data::{describe_finding, outage_remedy, replicated};
 pub(crate) use network::NO_ROUTER_KEY;
 pub(crate) use outage::reassurance;
-pub(crate) use report::{Report, VERDICTS, problems, room_mib, verdict};
-pub(crate) use text::{describe_problem, unplug_caveat, unplug_reason};
+pub use report::Report;
+pub(crate) use report::{VERDICTS, problems, room_mib, verdict};
+pub use text::describe_problem;
+pub(crate) use text::{unplug_caveat, unplug_reason};
 
 use crate::{Service, race};
 

@@ -17,13 +17,13 @@ const ROOM_COUNTER: &str = "file_room_bytes";
 const VERDICT_COUNTER: &str = "verdict";
 
 /// Everything that one board knows about the health of its ring.
-pub(crate) struct Report {
+pub struct Report {
     /// The board's state. Its `troubles` are the alerts.
     pub(crate) overview: Box<Overview>,
-    pub(crate) alerts: Vec<Alert>,
+    pub alerts: Vec<Alert>,
     /// The prefixes of the keys whose source has not answered, so that their absence resolves
     /// nothing. One that ends in `$` matches a whole key.
-    pub(crate) undecided: Vec<String>,
+    pub undecided: Vec<String>,
     pub(super) room: Room,
 }
 

@@ -65,7 +65,7 @@ fn names_unknown(lacking: &[(String, String)]) -> String {
 
 /// Describes a problem in one or more sentences.
 // Long function: one arm for each problem.
-pub(crate) fn describe_problem(problem: &HealthProblem) -> String {
+pub fn describe_problem(problem: &HealthProblem) -> String {
     match problem {
         HealthProblem::StoreUnusable(reason) => {
             format!("The store cannot be used: {reason}. Fix the cause and restart the board.")

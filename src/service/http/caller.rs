@@ -179,7 +179,7 @@ impl Service {
     }
 
     /// Returns the current keys and access state.
-    pub(crate) fn keys(&self) -> Arc<Keys> {
+    pub fn keys(&self) -> Arc<Keys> {
         self.env().entrance.keys.borrow().clone()
     }
 
@@ -252,7 +252,7 @@ impl Service {
     }
 
     /// Identifies a sender without credentials.
-    pub(crate) fn identify_by_address(&self, request: &Request) -> Principal {
+    pub fn identify_by_address(&self, request: &Request) -> Principal {
         let policy = &self.env().entrance;
         let caller = match is_local(request) {
             true => Caller::Loopback(policy.loopback),
@@ -340,7 +340,7 @@ impl Service {
     }
 
     /// Verifies a token. `is_confidential`: no other host could read it.
-    pub(crate) fn token_caller(
+    pub fn token_caller(
         &self,
         keys: &Keys,
         token: &str,

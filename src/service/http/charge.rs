@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use roundel_base::access::Caller;
+use roundel_script::BoxFuture;
 
 use super::caller::Entry;
 use super::path::{kv_key, path};
@@ -52,25 +53,27 @@ impl Source {
 
 impl Service {
     /// As [`Service::attend`], within the limits of the request's source.
-    pub async fn attend_charged(
-        &self,
-        request: &Request,
+    pub fn attend_charged<'a>(
+        &'a self,
+        request: &'a Request,
         entry: Entry,
         arrival: Arrival,
-    ) -> Answer {
-        let source = arrival.source;
-        let seal = entry.principal.as_ref().ok().and_then(|it| it.seal.clone());
-        let service = self.charged(source, Some(arrival.memory), arrival.connection);
-        let answer = match service.begin_work(is_heavy(request)).await {
-            Ok(()) => {
-                let answer = service.attend(request, entry).await;
-                self.charge_answer(answer, path(&request.target), source)
-            }
-            Err(overload) => Err(overload),
-        };
-        answer.unwrap_or_else(|overload| Answer {
-            seal,
-            ..self.overloaded(overload)
+    ) -> BoxFuture<'a, Answer> {
+        Box::pin(async move {
+            let source = arrival.source;
+            let seal = entry.principal.as_ref().ok().and_then(|it| it.seal.clone());
+            let service = self.charged(source, Some(arrival.memory), arrival.connection);
+            let answer = match service.begin_work(is_heavy(request)).await {
+                Ok(()) => {
+                    let answer = service.attend(request, entry).await;
+                    self.charge_answer(answer, path(&request.target), source)
+                }
+                Err(overload) => Err(overload),
+            };
+            answer.unwrap_or_else(|overload| Answer {
+                seal,
+                ..self.overloaded(overload)
+            })
         })
     }
 

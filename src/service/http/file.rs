@@ -28,7 +28,7 @@ use crate::{Failure, Service};
 /// The methods of files and chunks.
 pub(super) const METHODS: &str = "GET, HEAD, PUT, DELETE";
 /// The largest file, as in S3. The record of a file does not grow with its size.
-pub(super) const FILE_BYTES_MAX: u64 = 5 << 40;
+pub const FILE_BYTES_MAX: u64 = 5 << 40;
 /// A longer list of part sizes would exceed the header limit of common proxies.
 const PART_RUNS_MAX: usize = 200;
 /// The names in the parameter `only` of an archive.
@@ -41,7 +41,7 @@ const INVALID_SHARE: &str = "this link has expired or was ended, or its file has
     available; ask for a new link";
 
 /// The reason why a request for a file or a chunk fails.
-pub(super) enum Rejection {
+pub enum Rejection {
     /// The request is refused with this status and reason.
     Refused(u16, String),
     /// The transfer failed.
@@ -49,7 +49,7 @@ pub(super) enum Rejection {
 }
 
 impl Rejection {
-    pub(super) fn bad(reason: impl Into<String>) -> Self {
+    pub fn bad(reason: impl Into<String>) -> Self {
         Rejection::Refused(400, reason.into())
     }
 }
@@ -306,7 +306,7 @@ impl Service {
     }
 
     /// Keeps other sites from embedding a private file, and caches from serving it unchecked.
-    pub(super) fn restrict_reuse(&self, answer: StreamAnswer, bucket: &BucketName) -> StreamAnswer {
+    pub fn restrict_reuse(&self, answer: StreamAnswer, bucket: &BucketName) -> StreamAnswer {
         match self.is_bucket_public(bucket) {
             true if answer.headers.get("cache-control").is_some() => answer,
             true => answer.with("cache-control", "no-cache"),
@@ -449,7 +449,7 @@ pub(super) fn written(status: u16, committed: &Committed) -> StreamAnswer {
         .with("x-roundel-copies", copies.to_string())
 }
 
-pub(super) fn expected_md5(request: &StreamRequest) -> Result<Option<[u8; 16]>, Rejection> {
+pub fn expected_md5(request: &StreamRequest) -> Result<Option<[u8; 16]>, Rejection> {
     let parse = |text: &str| {
         let md5 = STANDARD.decode(text).ok().and_then(|it| it.try_into().ok());
         md5.ok_or_else(|| Rejection::bad("Content-MD5 is invalid; send the 16 bytes in base64"))

@@ -16,10 +16,7 @@ use crate::principal::{Refusal, refuse};
 use crate::{Environment, Service};
 
 /// Checks target, Host and Origin. Returns the header fields.
-pub(crate) fn check_head<'r>(
-    service: &Service,
-    request: &'r Request,
-) -> Result<&'r Fields, Refusal> {
+pub fn check_head<'r>(service: &Service, request: &'r Request) -> Result<&'r Fields, Refusal> {
     check_head_for(request, &|host| {
         is_own_host(service.env(), request.local.ip(), host) || is_certified(service, host)
     })
@@ -81,7 +78,7 @@ pub fn check_head_for<'r>(
 }
 
 /// Checks that the body is declared as JSON.
-pub(crate) fn check_json(fields: &Fields) -> Result<(), Refusal> {
+pub fn check_json(fields: &Fields) -> Result<(), Refusal> {
     const USE_JSON: &str = "send Content-Type: application/json";
     let Some(content_type) = &fields.content_type else {
         return refuse(415, format!("the body has no content type; {USE_JSON}"));

@@ -7,7 +7,7 @@
 use crate::stream::{StreamAnswer, StreamRequest};
 
 const REALM: &str = "realm=\"roundel upload\"";
-pub(super) const REFUSAL: &str = "curl also sends an empty upload to start a login, so the file \
+pub const REFUSAL: &str = "curl also sends an empty upload to start a login, so the file \
     was not replaced; send it again with `--anyauth -u any:any`";
 
 /// Decides whether a request may be a probe, and removes an answer to this module's challenge.

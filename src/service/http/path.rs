@@ -20,7 +20,7 @@ pub(super) const FILES: &str = "/files";
 pub(super) const CHUNKS: &str = "/cas/chunks";
 
 /// Returns the rest of a path after `root` and a slash; empty for `root` itself.
-pub(super) fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
+pub fn below<'a>(root: &str, path: &'a str) -> Option<&'a str> {
     let rest = path.strip_prefix(root)?;
     rest.strip_prefix('/').or(rest.is_empty().then_some(""))
 }
@@ -51,7 +51,7 @@ pub(super) fn answer_notation(target: &str, fields: &Fields) -> Notation {
 }
 
 /// Returns a request target without its query.
-pub(crate) fn path(target: &str) -> &str {
+pub fn path(target: &str) -> &str {
     target.split_once('?').map_or(target, |(path, _)| path)
 }
 

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use roundel_base::access::Caller;
+use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::{Code, Message, Query};
 
 use super::caller::Entry;
@@ -31,29 +32,33 @@ impl Service {
     /// Handles an HTTP request.
     ///
     /// The caller must apply the response's delay and send its post. No request makes this panic.
-    pub async fn handle(&self, request: &Request) -> Answer {
-        let entry = self.enter(request);
-        self.charge_and_attend(request, entry).await
+    pub fn handle<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Answer> {
+        Box::pin(async move {
+            let entry = self.enter(request);
+            self.charge_and_attend(request, entry).await
+        })
     }
 
     /// As [`Service::handle`], for an authenticated sender and without the limits of its source.
-    pub async fn attend(&self, request: &Request, entry: Entry) -> Answer {
-        let principal = match entry.principal {
-            Ok(principal) => principal,
-            Err(refusal) => return self.encode_answer(self.refuse(&refusal), entry.notation),
-        };
-        let routed = self.route(request, &principal).await;
-        let answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal));
-        let mut answer = self.encode_answer(answer, entry.notation);
-        answer.seal = principal.seal;
-        let has_challenge = answer
-            .headers
-            .iter()
-            .any(|field| field.0 == CHALLENGE_FIELD.0);
-        match answer.status == 401 && !has_challenge {
-            true => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
-            false => answer,
-        }
+    pub fn attend<'a>(&'a self, request: &'a Request, entry: Entry) -> BoxFuture<'a, Answer> {
+        Box::pin(async move {
+            let principal = match entry.principal {
+                Ok(principal) => principal,
+                Err(refusal) => return self.encode_answer(self.refuse(&refusal), entry.notation),
+            };
+            let routed = self.route(request, &principal).await;
+            let answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal));
+            let mut answer = self.encode_answer(answer, entry.notation);
+            answer.seal = principal.seal;
+            let has_challenge = answer
+                .headers
+                .iter()
+                .any(|field| field.0 == CHALLENGE_FIELD.0);
+            match answer.status == 401 && !has_challenge {
+                true => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
+                false => answer,
+            }
+        })
     }
 
     /// Returns the refusal for a sender that failed authentication, without waiting.
@@ -328,7 +333,7 @@ impl Service {
         )
     }
 
-    pub(crate) fn not_allowed(&self, allow: &'static str) -> Answer {
+    pub fn not_allowed(&self, allow: &'static str) -> Answer {
         let reason = format!("this HTTP method is not allowed here; use one of {allow}");
         self.refuse_with(405, &reason).with("Allow", allow)
     }

@@ -2,6 +2,7 @@
 //! routes of front ends.
 
 use roundel_proto::object::ObjectError;
+use roundel_script::BoxFuture;
 use roundel_security::rnd1::SCHEME;
 
 use super::file::Rejection;
@@ -27,43 +28,45 @@ pub fn is_streamed(front_ends: &FrontEnds, authorization: Option<&str>, target: 
 
 impl Service {
     /// Handles a request for which [`is_streamed`] holds. No request makes this panic.
-    pub async fn handle_stream(&self, mut request: StreamRequest) -> StreamAnswer {
-        super::login_probe::classify(&mut request);
-        let route = self
-            .front_ends()
-            .stream_route(request.header("authorization"), &request.head.target);
-        let (account, may_be_probe) = (request.account.clone(), request.may_be_login_probe);
-        let routed = match route {
-            Some(route) => (route.handle)(self, request).await,
-            None => self.route_file(request).await,
-        };
-        let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
-        if route.is_some_and(|route| route.guards_response) {
-            return answer;
-        }
-        let has_own_errors = route.is_some_and(|route| route.has_own_errors);
-        if may_be_probe {
-            super::login_probe::challenge(&mut answer);
-        }
-        answer.body = match (answer.body, account.grant()) {
-            (_, Some(grant)) if answer.status == 400 && !has_own_errors && !grant() => {
-                return self.refuse_with(403, REVOKED).into();
+    pub fn handle_stream(&self, mut request: StreamRequest) -> BoxFuture<'_, StreamAnswer> {
+        Box::pin(async move {
+            super::login_probe::classify(&mut request);
+            let route = self
+                .front_ends()
+                .stream_route(request.header("authorization"), &request.head.target);
+            let (account, may_be_probe) = (request.account.clone(), request.may_be_login_probe);
+            let routed = match route {
+                Some(route) => (route.handle)(self, request).await,
+                None => self.route_file(request).await,
+            };
+            let mut answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal).into());
+            if route.is_some_and(|route| route.guards_response) {
+                return answer;
             }
-            (AnswerBody::Pieces(pieces), Some(grant)) => {
-                AnswerBody::Pieces(Box::new(Revocable(pieces, grant)))
+            let has_own_errors = route.is_some_and(|route| route.has_own_errors);
+            if may_be_probe {
+                super::login_probe::challenge(&mut answer);
             }
-            (body, _) => body,
-        };
-        if let AnswerBody::Whole(body) = &mut answer.body {
-            match self
-                .quota()
-                .hold_answer(account.source(), std::mem::take(body))
-            {
-                Ok(charged) => *body = charged,
-                Err(overload) => return self.overloaded(overload).into(),
+            answer.body = match (answer.body, account.grant()) {
+                (_, Some(grant)) if answer.status == 400 && !has_own_errors && !grant() => {
+                    return self.refuse_with(403, REVOKED).into();
+                }
+                (AnswerBody::Pieces(pieces), Some(grant)) => {
+                    AnswerBody::Pieces(Box::new(Revocable(pieces, grant)))
+                }
+                (body, _) => body,
+            };
+            if let AnswerBody::Whole(body) = &mut answer.body {
+                match self
+                    .quota()
+                    .hold_answer(account.source(), std::mem::take(body))
+                {
+                    Ok(charged) => *body = charged,
+                    Err(overload) => return self.overloaded(overload).into(),
+                }
             }
-        }
-        answer
+            answer
+        })
     }
 
     async fn route_file(&self, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {

@@ -35,7 +35,7 @@ const REVISION_MAX: u64 = (1 << 53) - 1;
 pub(crate) const PARSED_PARAMS_MAX: usize = 64;
 
 /// Parses a document into the form that is kept while it runs.
-pub(crate) fn parse_message(body: &[u8]) -> Result<Message<'_>, Fault> {
+pub fn parse_message(body: &[u8]) -> Result<Message<'_>, Fault> {
     let mut message = Message::parse(body)?;
     let requests = match &mut message {
         Message::Single(request) => std::slice::from_mut(request),
@@ -187,7 +187,7 @@ impl<'a> Args<'a> {
     }
 
     /// Returns a boolean parameter, or `None` if it is absent.
-    pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>, Failure> {
+    pub fn switch(&self, name: &str) -> Result<Option<bool>, Failure> {
         let given = self.raw(name).filter(|it| !it.is_null());
         given.map(|_| flag(self, name)).transpose()
     }
@@ -215,7 +215,7 @@ impl<'a> Args<'a> {
     ///
     /// # Errors
     /// As [`Args::text_of`]; -32602 when it is null.
-    pub(crate) fn text_required(&self, name: &str) -> Result<Cow<'a, str>, Failure> {
+    pub fn text_required(&self, name: &str) -> Result<Cow<'a, str>, Failure> {
         self.text_of(name)?.ok_or_else(|| null_argument(name))
     }
 
@@ -252,7 +252,7 @@ impl<'a> Args<'a> {
     ///
     /// # Errors
     /// -32602 when it is something else.
-    pub(crate) fn bucket(&self, name: &str) -> Result<Option<BucketName>, Failure> {
+    pub fn bucket(&self, name: &str) -> Result<Option<BucketName>, Failure> {
         let bucket = self.text_of(name)?.map(|text| BucketName::new(&text));
         let refuse = |error| Failure::params(format!("parameter '{name}': {error}"));
         bucket.transpose().map_err(refuse)
@@ -423,12 +423,12 @@ fn unknown_parameter(method: &Method, params: &[Param], name: &str) -> Failure {
 
 /// Reads a number of seconds whose range a constructor in `base/strong/bounds` checks. Any value
 /// other than a whole number becomes `u64::MAX`, so that it is refused with the same message.
-pub(crate) fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
+pub fn seconds(args: &Args<'_>, name: &str) -> Option<u64> {
     let value = args.raw(name).filter(|value| !value.is_null())?;
     Some(value.as_u64().unwrap_or(u64::MAX))
 }
 
-pub(crate) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
+pub fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
     let value = args.raw(name).filter(|value| !value.is_null());
     let read = value.map(|value| value.as_bool().ok_or(()));
     read.transpose()

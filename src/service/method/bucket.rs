@@ -134,7 +134,7 @@ pub(super) const METHODS: &[Method] = &[
 ];
 
 /// Returns the value of a put, from exactly one of `value` and `value_base64`.
-pub(crate) fn value(args: &Args<'_>) -> Result<Value, Failure> {
+pub fn value(args: &Args<'_>) -> Result<Value, Failure> {
     let value = match (args.raw("value"), args.base64("value_base64")?) {
         (Some(json), None) => Value::Json(Bytes::copy_from_slice(json.text().as_bytes())),
         (None, Some(bytes)) => Value::Binary(bytes),
@@ -153,7 +153,7 @@ pub(crate) fn value(args: &Args<'_>) -> Result<Value, Failure> {
 }
 
 /// Returns the value, unless it is too large to store.
-pub(crate) fn check_value_size(value: Value) -> Result<Value, Failure> {
+pub fn check_value_size(value: Value) -> Result<Value, Failure> {
     let got = value.bytes().len();
     if got > limit::VALUE_BYTES_MAX {
         return Err(Failure::new(

@@ -1,8 +1,8 @@
-//! The methods for the council and its keys. `service/council` implements them.
+//! The methods for the council and its keys. `front/council` implements them.
 
 use super::{Method, Param, Run, Scope, Takes};
 
-/// A method that `service/council` implements.
+/// A method that `front/council` implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CouncilMethod {
     /// Puts a value.

@@ -37,9 +37,10 @@ use std::pin::Pin;
 
 use serde_json::value::RawValue;
 
-pub use argument::Args;
-pub(crate) use argument::{PARSED_PARAMS_MAX, flag, parse_message, seconds, trim_params};
-pub(crate) use bucket::{check_value_size, page_result, value as put_value};
+pub use argument::{Args, flag, parse_message, seconds};
+pub(crate) use argument::{PARSED_PARAMS_MAX, trim_params};
+pub(crate) use bucket::page_result;
+pub use bucket::{check_value_size, value as put_value};
 pub use council::CouncilMethod;
 pub use file::{FileMethod, HistoryMethod};
 #[doc(hidden)]
@@ -48,7 +49,8 @@ pub(crate) use merge::{ADD_COUNT, count, mutate, replacement};
 pub use notify::NotifyMethod;
 pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
-pub(crate) use shape::{standing, type_name, unexpected_reply};
+pub use shape::unexpected_reply;
+pub(crate) use shape::{standing, type_name};
 pub use site::SiteMethod;
 #[doc(hidden)]
 pub use state::awaits_admission;
@@ -121,9 +123,9 @@ pub enum Run {
     Program(ProgramMethod),
     /// The method concerns files; `service/file` implements it.
     File(FileMethod),
-    /// The method concerns sites; `service/site` implements it.
+    /// The method concerns sites; `front/site` implements it.
     Site(SiteMethod),
-    /// The method concerns the council; `service/council` implements it.
+    /// The method concerns the council; `front/council` implements it.
     Council(CouncilMethod),
     /// A method for notifications.
     Notify(NotifyMethod),

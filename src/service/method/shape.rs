@@ -38,7 +38,7 @@ pub(super) fn json(result: &impl Serialize) -> Outcome {
 }
 
 /// Returns the internal error for a reply that does not match its call.
-pub(crate) fn unexpected_reply() -> Failure {
+pub fn unexpected_reply() -> Failure {
     Failure::new(
         Code::InternalError,
         "the board returned the wrong type of result; please report this with its log",

@@ -1,8 +1,8 @@
-//! The methods for sites and their copies. `service/site` implements them.
+//! The methods for sites and their copies. `front/site` implements them.
 
 use super::{Method, Param, Run, Scope, Takes};
 
-/// A method that `service/site` implements.
+/// A method that `front/site` implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SiteMethod {
     /// Lists the sites with their links and copies.

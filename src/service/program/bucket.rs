@@ -29,7 +29,7 @@ pub(super) const KEYS_MAX: usize = limit::DEFINITIONS_MAX / 2;
 
 impl Service {
     /// Records a request with a valid signature.
-    pub(crate) fn note_s3_use(&self, access_key: &str) {
+    pub fn note_s3_use(&self, access_key: &str) {
         let mut uses = lock(&self.shared.files.key_uses);
         if uses
             .insert(access_key.to_owned(), self.now().time)
@@ -40,13 +40,13 @@ impl Service {
     }
 
     /// Returns the S3 key with this access key.
-    pub(crate) fn s3_key(&self, access_key: &str) -> Option<S3Key> {
+    pub fn s3_key(&self, access_key: &str) -> Option<S3Key> {
         let stored = || self.catalog()?.s3_keys.get(access_key).cloned();
         self.restore_key(access_key).or_else(stored)
     }
 
     /// Returns this board's restore key, if it has this access key.
-    pub(crate) fn restore_key(&self, access_key: &str) -> Option<S3Key> {
+    pub fn restore_key(&self, access_key: &str) -> Option<S3Key> {
         let own = lock(&self.shared.files.restore_key);
         own.as_ref()
             .filter(|(id, _)| id == access_key)
@@ -70,25 +70,25 @@ impl Service {
     }
 
     /// Returns whether the owner has made a bucket public.
-    pub(crate) fn is_bucket_marked(&self, bucket: &BucketName) -> bool {
+    pub fn is_bucket_marked(&self, bucket: &BucketName) -> bool {
         let catalog = self.catalog();
         catalog.is_some_and(|catalog| catalog.public_buckets.contains(bucket))
     }
 
     /// Returns the buckets that the owner has made public, in order. In an open ring, every bucket
     /// is public without being listed here.
-    pub(crate) fn public_buckets(&self) -> Vec<BucketName> {
+    pub fn public_buckets(&self) -> Vec<BucketName> {
         let catalog = self.catalog().unwrap_or_default();
         catalog.public_buckets.iter().cloned().collect()
     }
 
     /// Checks that the ring can keep S3 keys and marks.
-    pub(crate) fn check_confirmed(&self) -> Result<(), Failure> {
+    pub fn check_confirmed(&self) -> Result<(), Failure> {
         self.confirmed_key().map(drop)
     }
 
     /// Makes a bucket public or private. The caller is an administrator.
-    pub(crate) async fn mark_bucket(
+    pub async fn mark_bucket(
         &self,
         bucket: &BucketName,
         is_public: bool,

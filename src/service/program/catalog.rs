@@ -232,7 +232,7 @@ impl Setting for ListedToken {
 
 /// The keys and files of a limited token. The default reaches nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Reach {
+pub struct Reach {
     pub(crate) prefix: Option<String>,
     pub(crate) bucket: Option<String>,
 }
@@ -267,9 +267,9 @@ impl Setting for StoredS3Key {
 
 /// An S3 key, as a request's signature is checked against it.
 #[derive(Clone)]
-pub(crate) struct S3Key {
+pub struct S3Key {
     /// The secret access key.
-    pub(crate) secret: String,
+    pub secret: String,
     /// `Read` or `Write`.
     pub(crate) scope: Scope,
     /// The only bucket that the key may use; `None` for all.

@@ -20,7 +20,7 @@ struct KeyChange<'a> {
 
 impl Service {
     /// Returns whether any trigger watches keys.
-    pub(crate) fn has_triggers(&self) -> bool {
+    pub fn has_triggers(&self) -> bool {
         self.catalog()
             .is_some_and(|catalog| !catalog.prefixes.is_empty())
     }
@@ -62,7 +62,7 @@ impl Service {
 
     /// Notifies the triggers of a bucket that a client has written a file, or removed it if
     /// `object` is `None`. Every front end calls this before it responds.
-    pub(crate) async fn notify_object(
+    pub async fn notify_object(
         &self,
         name: &ObjectName,
         object: Option<&Object>,
@@ -73,7 +73,7 @@ impl Service {
     }
 
     /// Like [`Service::notify_object`], for a change that `hops` script runs have led to.
-    pub(crate) async fn notify_file_triggers(
+    pub async fn notify_file_triggers(
         &self,
         name: &ObjectName,
         removed: bool,

@@ -41,7 +41,7 @@ impl Service {
     }
 
     /// Returns what a caller may reach, if its token is limited.
-    pub(crate) fn reach(&self, caller: Caller) -> Option<Arc<Reach>> {
+    pub fn reach(&self, caller: Caller) -> Option<Arc<Reach>> {
         match caller {
             Caller::Limited(_, id) => Some(self.listed_token(id).flatten().unwrap_or_default()),
             _ => None,
@@ -49,7 +49,7 @@ impl Service {
     }
 
     /// Returns the author for a caller, which may have a named token with this id.
-    pub(crate) fn file_author(&self, caller: Caller, token: Option<[u8; 8]>) -> Option<Author> {
+    pub fn file_author(&self, caller: Caller, token: Option<[u8; 8]>) -> Option<Author> {
         if let Some(id) = token {
             let name = self.catalog()?.token_names.get(&id)?.to_string();
             return Some(Author::Token { id, name });
@@ -66,7 +66,7 @@ impl Service {
     }
 
     /// Returns the author for an S3 key.
-    pub(crate) fn key_author(&self, access_key: &str) -> Option<Author> {
+    pub fn key_author(&self, access_key: &str) -> Option<Author> {
         let name = self.s3_key(access_key).and_then(|it| it.name);
         Some(Author::Key {
             id: access_key.to_owned(),
@@ -260,7 +260,7 @@ impl Service {
     }
 
     /// Returns bytes that nobody can predict, and never the same twice.
-    pub(crate) fn random_secret(&self) -> [u8; 32] {
+    pub fn random_secret(&self) -> [u8; 32] {
         let number = self.scripts().secrets_made.fetch_add(1, Ordering::Relaxed);
         let info: [&[u8]; 2] = [b"roundel credential", &number.to_be_bytes()];
         hkdf::derive(&self.env().seed, &[], &info)

@@ -397,7 +397,7 @@ impl Service {
     }
 
     /// Raises an event that has a text for people.
-    pub(crate) async fn raise_text_event(&self, event: &str, text: &str) {
+    pub async fn raise_text_event(&self, event: &str, text: &str) {
         if self.has_subscribers(event) {
             let payload = json!({"cause": event, "node": null, "text": text});
             self.raise(event, None, 0, payload, None).await;

@@ -52,7 +52,7 @@ impl roundel_script::Host for StubHost {
     fn print(&self, _: String) {}
 }
 
-pub(crate) fn to_json(value: &impl Serialize) -> Outcome {
+pub fn to_json(value: &impl Serialize) -> Outcome {
     to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
 }
 
@@ -291,7 +291,7 @@ impl Service {
     }
 
     /// Changes the program, and raises the events for its methods. A dry run does neither.
-    pub(crate) async fn define(
+    pub async fn define(
         &self,
         changes: Vec<(Slot, Option<Definition>)>,
         context: &CallContext,
@@ -371,7 +371,7 @@ impl Service {
     }
 
     /// Returns the change of the program that stores `members` in a slot.
-    pub(crate) fn definition_change(
+    pub fn definition_change(
         &self,
         (kind, slot): (Kind, Slot),
         members: &impl Serialize,

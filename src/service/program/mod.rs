@@ -56,8 +56,9 @@ use roundel_wire::jsonrpc::nearest;
 
 pub use catalog::Device;
 pub(crate) use catalog::{HookTarget, Reach, S3Key, ring_zone};
-pub(crate) use define::{flag, name as definition_name, slot};
-pub(crate) use method::to_json;
+pub(crate) use define::name as definition_name;
+pub use define::{flag, slot};
+pub use method::to_json;
 pub(crate) use route::params_of;
 #[doc(hidden)]
 pub use show::exported_text;

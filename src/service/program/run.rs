@@ -302,7 +302,7 @@ impl Service {
         result
     }
 
-    pub(crate) fn now(&self) -> roundel_base::time::Now {
+    pub fn now(&self) -> roundel_base::time::Now {
         (self.env().entrance.now)()
     }
 }

@@ -99,7 +99,7 @@ impl Source {
 }
 
 /// Returns whether a caller belongs to [`Class::Authenticated`].
-pub(crate) fn has_credentials(caller: Caller) -> bool {
+pub fn has_credentials(caller: Caller) -> bool {
     matches!(
         caller,
         Caller::Member | Caller::Token(_) | Caller::Limited(..) | Caller::Owner
@@ -182,11 +182,11 @@ struct Share {
 
 /// Limits the watches that have a call in progress at the leader.
 #[derive(Debug)]
-pub(crate) struct WatchSlots {
+pub struct WatchSlots {
     /// For calls that wait at the leader.
     pub(crate) waiting: Semaphore,
     /// For calls that fetch changes and return at once.
-    pub(crate) fetching: Semaphore,
+    pub fetching: Semaphore,
 }
 
 /// The memory of a request that arrives on a connection or in a datagram.
@@ -280,13 +280,13 @@ impl Quota {
     }
 
     /// Returns whether [`Quota::hold_answer`] would accept a response of `bytes` bytes now.
-    pub(crate) fn has_room_for_answer(&self, source: Source, bytes: usize) -> bool {
+    pub fn has_room_for_answer(&self, source: Source, bytes: usize) -> bool {
         let charge = || self.share(source).answers.open(source.limited());
         bytes <= FREE_ANSWER_BYTES_MAX || charge().resize(bytes).is_ok()
     }
 
     /// Charges a source for one watch of etcd's API. Returns `None` if a limit is reached.
-    pub(crate) fn etcd_watch(&self, source: Source) -> Option<Charge> {
+    pub fn etcd_watch(&self, source: Source) -> Option<Charge> {
         let all = self.trusted.etcd_watches.used() + self.unauthenticated.etcd_watches.used();
         if source.class == Class::Unauthenticated && all >= ETCD_WATCHES_MAX {
             return None;
@@ -302,7 +302,7 @@ impl Quota {
         Ok(memory)
     }
 
-    pub(crate) fn watch_slots(&self, source: Source) -> &WatchSlots {
+    pub fn watch_slots(&self, source: Source) -> &WatchSlots {
         &self.share(source).watches
     }
 

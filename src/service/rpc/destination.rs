@@ -498,7 +498,7 @@ fn redirect(id: Id, endpoint: SocketAddr) -> Failure {
 }
 
 /// Runs futures concurrently and returns their outputs in order.
-pub(crate) async fn join_all<T, F: Future<Output = T>>(futures: impl Iterator<Item = F>) -> Vec<T> {
+pub async fn join_all<T, F: Future<Output = T>>(futures: impl Iterator<Item = F>) -> Vec<T> {
     enum Slot<T, F> {
         Running(Pin<Box<F>>),
         Done(T),

@@ -27,6 +27,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use roundel_base::access::{Caller, Scope};
+use roundel_script::BoxFuture;
 
 use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::limit;
@@ -34,7 +35,7 @@ use roundel_base::sync::lock;
 use roundel_security::rnd1::{Party, body_digest};
 use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Params, Request};
 
-pub(crate) use destination::join_all;
+pub use destination::join_all;
 use response::{Completed, emit};
 pub(crate) use response::{Dialect, RpcResponse};
 
@@ -164,7 +165,7 @@ impl Service {
     ///
     /// # Errors
     /// -32002 with the next step.
-    pub(super) fn refuse_secret(&self, method: &str) -> Result<(), Failure> {
+    pub fn refuse_secret(&self, method: &str) -> Result<(), Failure> {
         match self.resolve(method) {
             Some(callee) => Ok(check_secret(&callee)?),
             None => Ok(()),
@@ -221,33 +222,35 @@ impl Service {
     /// notification.
     ///
     /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
-    pub async fn handle_relayed(&self, request: Bytes) -> Option<Bytes> {
-        if let Some(answer) = self
-            .front_ends()
-            .iter()
-            .find_map(|front_end| front_end.answer_board(self, &request))
-        {
-            return Some(answer);
-        }
-        if let Some(answer) = self.failover().answer(&request) {
-            return Some(answer);
-        }
-        if let Some(answer) = self.health().answer(&request).await {
-            return Some(answer);
-        }
-        if let Some(answer) = self.notifier().answer(&request).await {
-            return Some(answer);
-        }
-        let service = self.charged_as_forwarded(request.len());
-        let done = match parse_message(&request) {
-            Ok(Message::Single(request)) => service.run_forwarded_request(request).await,
-            Ok(Message::Batch(_)) => {
-                let reason = "a batch cannot be relayed; send its requests one by one";
-                return Some(self.refusal(Code::InvalidRequest, reason));
+    pub fn handle_relayed(&self, request: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            if let Some(answer) = self
+                .front_ends()
+                .iter()
+                .find_map(|front_end| front_end.answer_board(self, &request))
+            {
+                return Some(answer);
             }
-            Err(fault) => return Some(self.refusal(fault.code(), &fault.to_string())),
-        };
-        done.text(Dialect::Extended).map(Bytes::from)
+            if let Some(answer) = self.failover().answer(&request) {
+                return Some(answer);
+            }
+            if let Some(answer) = self.health().answer(&request).await {
+                return Some(answer);
+            }
+            if let Some(answer) = self.notifier().answer(&request).await {
+                return Some(answer);
+            }
+            let service = self.charged_as_forwarded(request.len());
+            let done = match parse_message(&request) {
+                Ok(Message::Single(request)) => service.run_forwarded_request(request).await,
+                Ok(Message::Batch(_)) => {
+                    let reason = "a batch cannot be relayed; send its requests one by one";
+                    return Some(self.refusal(Code::InvalidRequest, reason));
+                }
+                Err(fault) => return Some(self.refusal(fault.code(), &fault.to_string())),
+            };
+            done.text(Dialect::Extended).map(Bytes::from)
+        })
     }
 
     fn refusal(&self, code: Code, reason: &str) -> Bytes {

@@ -23,7 +23,7 @@ use crate::principal::{Refusal, refuse};
 use crate::{Failure, Service};
 
 /// The content type of every UPnP document.
-pub(crate) const XML: &str = "text/xml; charset=\"utf-8\"";
+pub const XML: &str = "text/xml; charset=\"utf-8\"";
 
 /// A UPnPError: its code, and a sentence that tells the user what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl Service {
     }
 
     /// Returns the fault or refusal for a request that is not a valid action call.
-    pub(super) fn refuse_envelope(&self, error: SoapError) -> Result<Answer, Refusal> {
+    pub fn refuse_envelope(&self, error: SoapError) -> Result<Answer, Refusal> {
         match error {
             SoapError::Action => Ok(self.soap_fault(&UpnpError {
                 code: code::INVALID_ACTION,
@@ -194,7 +194,7 @@ impl Service {
         refused(code::NOT_AUTHORIZED, reason)
     }
 
-    pub(super) fn soap_answer(&self, status: u16, text: String) -> Answer {
+    pub fn soap_answer(&self, status: u16, text: String) -> Answer {
         Answer::new(status, XML, text)
             .with("Ext", "")
             .with("Server", &self.env().server)

@@ -26,7 +26,7 @@ impl Service {
     }
 
     /// Passes a SUBSCRIBE or UNSUBSCRIBE to `publisher`.
-    pub(super) async fn subscribe(
+    pub async fn subscribe(
         &self,
         publisher: &Publisher,
         topic: Topic,

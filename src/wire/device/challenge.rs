@@ -41,9 +41,9 @@ pub enum Algorithm {
 }
 
 /// A challenge of any scheme. The scheme and the names of its parameters are in lower case.
-pub(crate) struct RawChallenge {
-    pub(crate) scheme: String,
-    pub(crate) parameters: Vec<(String, String)>,
+pub struct RawChallenge {
+    pub scheme: String,
+    pub parameters: Vec<(String, String)>,
 }
 
 impl Challenge {
@@ -96,7 +96,7 @@ impl RawChallenge {
 
 /// Splits a header into challenges. A token that is not followed by '=' begins one, and the pairs
 /// after it are its parameters.
-pub(crate) fn split_challenges(mut rest: &str) -> Vec<RawChallenge> {
+pub fn split_challenges(mut rest: &str) -> Vec<RawChallenge> {
     let is_token = |c: char| u8::try_from(c).is_ok_and(is_token_byte);
     let mut offers: Vec<RawChallenge> = Vec::new();
     while let Some(start) = rest.find(is_token) {

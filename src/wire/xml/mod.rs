@@ -204,7 +204,7 @@ impl Element {
         out.into_bytes()
     }
 
-    pub(crate) fn write(&self, out: &mut String, namespace: &str, depth: usize) {
+    pub fn write(&self, out: &mut String, namespace: &str, depth: usize) {
         for _ in 0..depth {
             out.push(' ');
         }
@@ -288,7 +288,7 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
 }
 
 /// Whether XML allows the character (XML 1.0 §2.2, Char).
-pub(crate) fn is_xml_char(c: char) -> bool {
+pub fn is_xml_char(c: char) -> bool {
     !matches!(c, '\0'..'\t' | '\u{b}' | '\u{c}' | '\u{e}'..' ' | '\u{fffe}' | '\u{ffff}')
 }
 
@@ -300,7 +300,7 @@ fn checked_text(text: &str) -> Result<&str, XmlError> {
     }
 }
 
-pub(crate) fn predefined_entity(entity: &str) -> Option<char> {
+pub fn predefined_entity(entity: &str) -> Option<char> {
     match entity {
         "lt" => Some('<'),
         "gt" => Some('>'),
@@ -342,7 +342,7 @@ fn node_bytes(namespace: &str) -> usize {
 }
 
 /// Returns the most bytes that a value takes as an encoded attribute.
-pub(crate) fn attribute_bytes(value: &str) -> usize {
+pub fn attribute_bytes(value: &str) -> usize {
     let is_escaped = |byte: &u8| b"<>&'\"\t\n\r".contains(byte);
     value.len() + ("&quot;".len() - 1) * value.bytes().filter(is_escaped).count()
 }

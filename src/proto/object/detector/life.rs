@@ -7,7 +7,7 @@ use super::{HOUR_MS, WINDOW_MS};
 use crate::object::author::AuthorTag;
 
 /// Returns a hash that is the same in every release: FNV-1a, with its high bits folded in.
-pub(crate) fn hash(seed: u64, bytes: &[u8]) -> u64 {
+pub fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let all = seed.to_le_bytes().into_iter().chain(bytes.iter().copied());
     let sum = all.fold(0xcbf2_9ce4_8422_2325_u64, |sum, it| {
         (sum ^ u64::from(it)).wrapping_mul(0x100_0000_01b3)
@@ -17,23 +17,23 @@ pub(crate) fn hash(seed: u64, bytes: &[u8]) -> u64 {
 
 /// A content under a name. All times are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct File<'a> {
-    pub(crate) key: &'a str,
+pub struct File<'a> {
+    pub key: &'a str,
     /// A [`hash`] of the content's checksum.
-    pub(crate) content: u64,
-    pub(crate) bytes: u64,
-    pub(crate) written_ms: u64,
+    pub content: u64,
+    pub bytes: u64,
+    pub written_ms: u64,
 }
 
 /// The event that took a content from its name.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct End {
-    pub(crate) time_ms: u64,
+pub struct End {
+    pub time_ms: u64,
     /// The name was removed, and not overwritten.
-    pub(crate) is_removal: bool,
-    pub(crate) author: AuthorTag,
+    pub is_removal: bool,
+    pub author: AuthorTag,
     /// Another author had written the file.
-    pub(crate) is_foreign: bool,
+    pub is_foreign: bool,
 }
 
 /// A [`File`] and its [`End`]. The members that are not stored follow from all other lives.
@@ -147,13 +147,13 @@ const LEVEL_MAX: u8 = 24;
 /// Lives, of which every second is dropped whenever they become too many. The choice depends on the
 /// content, so the lives of a renamed file stay together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Sample {
+pub struct Sample {
     pub(super) lives: Vec<Life>,
     pub(super) level: u8,
 }
 
 impl Sample {
-    pub(crate) fn add(&mut self, file: File<'_>, end: Option<End>, lives_max: usize) {
+    pub fn add(&mut self, file: File<'_>, end: Option<End>, lives_max: usize) {
         let keep = |life: &mut Life, level: u8| {
             life.level = life.level.max(level);
             life.content.trailing_zeros() >= level.into()
@@ -170,7 +170,7 @@ impl Sample {
     }
 
     /// Drops the lives that ended outside the window, which includes the future.
-    pub(crate) fn expire(&mut self, now_ms: u64, lives_max: usize) {
+    pub fn expire(&mut self, now_ms: u64, lives_max: usize) {
         let window = now_ms.saturating_sub(WINDOW_MS)..now_ms + HOUR_MS;
         self.lives.retain(|it| window.contains(&it.ended_ms));
         if self.lives.len() < lives_max / 4 {

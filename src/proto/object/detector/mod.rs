@@ -20,21 +20,21 @@
 
 mod burst;
 mod life;
-pub(crate) mod name;
+pub mod name;
 mod pattern;
 
 use std::collections::BTreeMap;
 
 pub use burst::Burst;
 use life::Life;
-pub(crate) use life::{End, File, Sample, hash};
+pub use life::{End, File, Sample, hash};
 use name::Restic;
 pub use pattern::Pattern;
 
 pub(crate) const MINUTE_MS: u64 = 60_000;
-pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// No loss counts for longer.
-pub(crate) const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
+pub const WINDOW_MS: u64 = 14 * 24 * HOUR_MS;
 const OLD_AGE_MS: u64 = 60 * 24 * HOUR_MS;
 const FIRST_UPLOAD_MS: u64 = 12 * HOUR_MS;
 /// The size of a sample, at 88 bytes for each life.
@@ -44,7 +44,7 @@ const HASHES_MAX: usize = 524_288;
 
 /// Collects the files of a bucket, in any order.
 #[derive(Debug, Default)]
-pub(crate) struct Detector {
+pub struct Detector {
     /// Nothing that has ended by this time counts.
     since_ms: u64,
     ended: Sample,
@@ -61,7 +61,7 @@ pub(crate) struct Detector {
 }
 
 /// A detector that has all files.
-pub(crate) struct Losses(Detector);
+pub struct Losses(Detector);
 
 /// The files at a moment.
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,7 +123,7 @@ struct Moment {
 
 impl Detector {
     /// `ended` are the losses that an earlier run has stored.
-    pub(crate) fn new(since_ms: u64, ended: Sample) -> Self {
+    pub fn new(since_ms: u64, ended: Sample) -> Self {
         Detector {
             since_ms,
             ended,
@@ -132,7 +132,7 @@ impl Detector {
     }
 
     /// Adds a file that the bucket has, or had until `end`.
-    pub(crate) fn add(&mut self, file: File<'_>, end: Option<End>) {
+    pub fn add(&mut self, file: File<'_>, end: Option<End>) {
         match end {
             None => {
                 self.add_current(file);
@@ -154,7 +154,7 @@ impl Detector {
     }
 
     /// Adds a file that the bucket is about to get.
-    pub(crate) fn add_pending(&mut self, file: File<'_>) {
+    pub fn add_pending(&mut self, file: File<'_>) {
         self.pending_bytes += i128::from(file.bytes);
         self.add_current(file);
     }
@@ -170,7 +170,7 @@ impl Detector {
 
     /// Tells the moves from the losses. `first_ms` is the beginning of the first upload, until the
     /// owner has answered an alarm.
-    pub(crate) fn finish(mut self, first_ms: Option<u64>, normal: &[Pattern]) -> Losses {
+    pub fn finish(mut self, first_ms: Option<u64>, normal: &[Pattern]) -> Losses {
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.sort_unstable();
         let is_current = |hash: u64| hashes.binary_search(&hash).is_ok();
@@ -198,7 +198,7 @@ impl Detector {
 
 impl Losses {
     /// Returns the number of files that were lost at a time.
-    pub(crate) fn at(&self, time_ms: u64) -> u64 {
+    pub fn at(&self, time_ms: u64) -> u64 {
         let lives = self.0.ended.lives.iter();
         let lost = lives.filter(|it| it.is_lost() && it.ended_ms == time_ms);
         lost.map(Life::weight).sum()
@@ -209,7 +209,7 @@ impl Losses {
     ///
     /// The moments are those before a loss, and those before new files arrive after half an hour of
     /// rest: malware may write all its files before it removes the originals.
-    pub(crate) fn alarm(&self, since_ms: u64, files_min: u64) -> Option<u64> {
+    pub fn alarm(&self, since_ms: u64, files_min: u64) -> Option<u64> {
         let (mut present, mut all, mut unpruned) =
             (self.0.earlier, Lost::default(), Lost::default());
         let (mut changed_ms, mut at_rest) = (0, Vec::new());

@@ -4,7 +4,7 @@
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
-pub(crate) enum Restic {
+pub enum Restic {
     Pack,
     Index,
     Snapshot,
@@ -19,7 +19,7 @@ impl Restic {
         (Restic::of(name) == Some(self)).then(|| &name[..=end])
     }
 
-    pub(crate) fn of(key: &str) -> Option<Self> {
+    pub fn of(key: &str) -> Option<Self> {
         let mut names = key.rsplit('/');
         names
             .next()
@@ -42,7 +42,7 @@ pub(crate) fn is_lock(key: &str) -> bool {
 }
 
 /// Returns whether programs create and remove such a file while they save another.
-pub(crate) fn is_temporary(key: &str) -> bool {
+pub fn is_temporary(key: &str) -> bool {
     const STARTS: [&str; 6] = [
         "._",
         ".#",

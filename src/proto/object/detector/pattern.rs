@@ -53,7 +53,7 @@ impl Pattern {
     }
 
     /// Adds this to a list that has one pattern for each author.
-    pub(crate) fn merge_into(self, all: &mut Vec<Pattern>) {
+    pub fn merge_into(self, all: &mut Vec<Pattern>) {
         let Some(known) = all.iter_mut().find(|it| it.author == self.author) else {
             return all.push(self);
         };
@@ -114,7 +114,7 @@ fn change_span(life: &Life) -> Range<u64> {
 impl Losses {
     /// Returns the patterns of the fewest authors who have caused two thirds of the losses in a
     /// span. Files and bytes count alike.
-    pub(crate) fn patterns(&self, span: RangeInclusive<u64>) -> Vec<Pattern> {
+    pub fn patterns(&self, span: RangeInclusive<u64>) -> Vec<Pattern> {
         let lives = self.0.ended.lives.iter();
         let mut lost = Vec::from_iter(lives.filter(|it| it.is_lost()));
         lost.retain(|it| span.contains(&it.ended_ms));

@@ -39,8 +39,7 @@ pub use super::author::{Author, AuthorTag};
 pub use super::detector::{Burst, Pattern};
 pub use super::error::HistoryError;
 pub use moves::Moves;
-pub(crate) use pass::COPY_HORIZON_STEP_MS;
-pub use pass::Tidied;
+pub use pass::{COPY_HORIZON_STEP_MS, Tidied};
 pub use purge::{Purge, Purged};
 pub use undo::{LeftOut, Undo, Undone};
 pub use view::{Listed, Selector, View};
@@ -371,7 +370,7 @@ impl<R: Ring> Objects<R> {
     }
 
     /// Issues a version above all that this board has read.
-    pub(crate) async fn next_version(&self) -> Result<Version, ObjectError> {
+    pub async fn next_version(&self) -> Result<Version, ObjectError> {
         match self.file_call(FileCall::NextVersion(None)).await? {
             FileReply::Version(version) => Ok(version),
             _ => Err(unexpected_reply()),

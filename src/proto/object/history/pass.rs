@@ -30,7 +30,7 @@ use roundel_base::version::{Stamp, Version};
 /// Names that are read under one hold.
 const CHUNK_NAMES: usize = 4_000;
 /// The horizon of a site's copy is rounded up by less than the pause between two of its passes.
-pub(crate) const COPY_HORIZON_STEP_MS: u64 = 400;
+pub const COPY_HORIZON_STEP_MS: u64 = 400;
 /// Bytes of an entry besides its key, metadata and content.
 const RECORD_BYTES: u64 = 128;
 /// The number of a name's newer objects whose content is not counted again.

@@ -67,7 +67,7 @@ impl Histories<'_> {
     }
 
     /// Returns the time in a parameter, in milliseconds since 1970.
-    pub(crate) async fn time(&self, args: &Args<'_>, name: &str) -> Result<Option<u64>, Failure> {
+    pub async fn time(&self, args: &Args<'_>, name: &str) -> Result<Option<u64>, Failure> {
         match args.text_of(name) {
             Ok(Some(text)) => self
                 .parse_time(&text)

@@ -25,7 +25,7 @@ use roundel_base::time::Time;
 use roundel_proto::object::history::{History, Moves};
 
 pub(crate) use method::{list_request, parse_version};
-pub(crate) use problem::exact_time;
+pub use problem::exact_time;
 pub use upkeep::run;
 
 use crate::Service;
@@ -60,7 +60,7 @@ struct Known {
 }
 
 /// The histories of a service's ring.
-pub(crate) struct Histories<'a> {
+pub struct Histories<'a> {
     service: &'a Service,
     state: &'a HistoryState,
 }
@@ -76,7 +76,7 @@ impl<'a> Histories<'a> {
     }
 
     /// Records that a client has written or removed a file.
-    pub(crate) fn note_write(&self, bucket: &BucketName) {
+    pub fn note_write(&self, bucket: &BucketName) {
         if self.state.is_active.load(Ordering::Relaxed) {
             let mut written = lock(&self.state.written);
             if !written.contains(bucket) {
@@ -86,7 +86,7 @@ impl<'a> Histories<'a> {
     }
 
     /// Raises the event for a warning that a pass has found.
-    pub(crate) fn note_warning(&self, bucket: &BucketName, warning: &Warning) {
+    pub fn note_warning(&self, bucket: &BucketName, warning: &Warning) {
         lock(&self.state.events).push(self.describe_warning(bucket, warning, &[]));
         self.state.wake.notify_one();
     }

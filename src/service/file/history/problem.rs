@@ -21,7 +21,7 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 const READ_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Returns a time in RFC 3339, to the millisecond, for the option `--as-of`.
-pub(crate) fn exact_time(time_ms: u64) -> String {
+pub fn exact_time(time_ms: u64) -> String {
     let text = WallTime(time_ms).to_string().replace(' ', "T");
     format!("{text}.{:03}Z", time_ms % 1_000)
 }
@@ -84,7 +84,7 @@ impl Histories<'_> {
     }
 
     /// Returns the warning of a bucket.
-    pub(crate) fn warning(&self, bucket: &BucketName) -> Option<Warning> {
+    pub fn warning(&self, bucket: &BucketName) -> Option<Warning> {
         lock(&self.state.known).histories.get(bucket)?.warning()
     }
 

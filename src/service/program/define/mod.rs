@@ -22,7 +22,7 @@ use super::replaceable::is_replaceable;
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
-pub(crate) use crate::method::flag;
+pub use crate::method::flag;
 use crate::method::{Args, Table};
 
 /// The maximum length of a name, in characters.
@@ -53,7 +53,7 @@ pub(super) enum Check {
 }
 
 /// Returns the slot in which a definition is stored. `crate::setting` has those of its types.
-pub(crate) fn slot(kind: Kind, name: &str) -> Slot {
+pub fn slot(kind: Kind, name: &str) -> Slot {
     let namespace = match kind {
         Kind::Route => Namespace::Route,
         Kind::Device => Namespace::Device,

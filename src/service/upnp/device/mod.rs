@@ -241,7 +241,7 @@ pub fn describe(node: &Id, name: &Name) -> Description {
 }
 
 /// Returns the icons for a device description.
-pub(super) fn icons() -> Vec<Icon> {
+pub fn icons() -> Vec<Icon> {
     let icon = |&(size, _)| Icon {
         size,
         path: icon_path(size),

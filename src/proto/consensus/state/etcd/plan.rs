@@ -13,7 +13,7 @@ use roundel_base::strong::etcd::{
     OpResult, Put, PutLease, Range, SortTarget, Txn,
 };
 use roundel_base::strong::request::{LeaseBinding, Revision, Step};
-use roundel_wire::etcd::value;
+use roundel_wire::etcd_value as value;
 
 use super::super::{BYTES_MAX, ITEMS_MAX, Item, State};
 use super::{KEY_VALUE_OVERHEAD_BYTES, reply_bytes};

@@ -1,0 +1,155 @@
+//! The ring's part in a council: its methods, and the tasks that run `src/front/council/machine`.
+//!
+//! A definition of the program names the council, so every board knows of it. One board *drives*:
+//! it runs the state machine, and stores its rows in the strong keys. The other boards pass it the
+//! frames of their links and the queries of their clients. Clients wait at their own board.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`wire`] | the wire format |
+//! | [`machine`] | the state machines, which have no I/O |
+//! | `state` | the council's state on this board |
+//! | `page` | selects entries for a read or a watch, and renders them |
+//! | `exchange` | the requests between the boards of the ring |
+//! | `driver` | chooses the driving board, and runs the machine there |
+//! | `store` | the machine's rows in the strong keys |
+//! | `seat` | keeps the keys of the ring's seat current |
+//! | `report` | the result of `get_council`, and the problems for `status` |
+//! | `entry`, `membership` | the JSON-RPC methods |
+//! | `decision` | waits for a change to be decided, and explains its outcome |
+//!
+//! The council's keys have their own namespace, because clients may already use any prefix of the
+//! ring's keys.
+
+mod decision;
+mod driver;
+mod entry;
+mod exchange;
+pub mod machine;
+mod membership;
+mod page;
+mod report;
+mod seat;
+mod state;
+mod store;
+pub mod wire;
+
+pub use state::CouncilFrontEnd;
+
+use std::future::pending;
+
+use bytes::Bytes;
+
+use roundel_script::BoxFuture;
+use roundel_service::context::CallContext;
+use roundel_service::front::site::{Link, SiteLinks};
+use roundel_service::front::{FrontEnd, Resources};
+use roundel_service::health::{Alert, AlertKind, Subject};
+use roundel_service::method::{Args, CouncilMethod, Method, Outcome, Run};
+use roundel_service::program::to_json;
+use roundel_service::{Failure, Service, race};
+
+impl FrontEnd for CouncilFrontEnd {
+    fn start_method<'a>(
+        &self,
+        service: &'a Service,
+        method: &Method,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> Option<BoxFuture<'a, Outcome>> {
+        let Run::Council(op) = method.run else {
+            return None;
+        };
+        Some(Box::pin(async move {
+            CouncilDriver::of(service)
+                .run_method(op, args, context)
+                .await
+        }))
+    }
+
+    fn answer_board(&self, service: &Service, request: &[u8]) -> Option<Bytes> {
+        CouncilDriver::of(service).answer_council_request(request)
+    }
+
+    fn sentence_alerts(&self, service: &Service) -> Vec<Alert> {
+        let problems = CouncilDriver::of(service).problems().into_iter();
+        problems
+            .map(|text| Alert::of_sentence(AlertKind::Site, Subject::Ring, "", text))
+            .collect()
+    }
+
+    fn start(&self, service: Service, _: &Resources<'_>) -> Option<BoxFuture<'static, ()>> {
+        Some(upkeep(service))
+    }
+
+    fn receive_site_frame(&self, service: &Service, link: Link, frame: &Bytes) {
+        CouncilDriver::of(service).receive_council_frame(&link, frame.clone());
+    }
+}
+
+/// Takes this board's part in each council that its ring enters, until the board stops.
+pub fn upkeep(service: Service) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (driver, mut program) = (CouncilDriver::of(&service), service.env().program.clone());
+        while program.has_changed().is_ok() {
+            let council = driver.council_id();
+            let ended = async {
+                while program.changed().await.is_ok() && driver.council_id() == council {}
+            };
+            let running = async {
+                if let Some(id) = council {
+                    Box::pin(driver.run_council(id)).await;
+                }
+                pending().await
+            };
+            race(ended, running).await;
+        }
+    })
+}
+
+/// This board's part in the ring's council.
+pub struct CouncilDriver<'a> {
+    service: &'a Service,
+    sites: Box<dyn SiteLinks + 'a>,
+    state: &'a CouncilFrontEnd,
+}
+
+impl<'a> CouncilDriver<'a> {
+    /// Returns the part of a service that has the [`CouncilFrontEnd`], and links to sites.
+    pub fn of(service: &'a Service) -> Self {
+        CouncilDriver {
+            service,
+            sites: service
+                .site_links()
+                .expect("a council needs links to sites"),
+            state: service.front_ends().get(),
+        }
+    }
+}
+
+impl CouncilDriver<'_> {
+    /// Runs a method of `method/council`. Boxed, so that the futures of other calls stay small.
+    pub(crate) fn run_method<'a>(
+        &'a self,
+        op: CouncilMethod,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move {
+            match op {
+                CouncilMethod::GetEntry => self.get_entry(args, context).await,
+                CouncilMethod::ListEntries => self.list_entries(args, context).await,
+                CouncilMethod::WatchEntries => self.watch_entries(args, context).await,
+                CouncilMethod::GetProof => self.get_proof(args).await,
+                CouncilMethod::GetCouncil => self.get_council().await,
+                _ if context.dry.is_some() => Err(Failure::params(
+                    "a change of the council has no dry run; run it for real",
+                )),
+                CouncilMethod::PutEntry | CouncilMethod::RemoveEntry => {
+                    self.write_entry(args, op == CouncilMethod::PutEntry).await
+                }
+                _ => to_json(&self.change_membership(op, args, context).await?),
+            }
+        })
+    }
+}

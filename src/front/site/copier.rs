@@ -1,0 +1,252 @@
+//! Runs the passes of a link's copies and restores, one at a time, when they are due.
+//!
+//! A pass is due when the link comes up, when its definition or the site's offer changes, and then
+//! every hour. A changed definition also interrupts a running pass.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use roundel_base::access::{Caller, Scope};
+use roundel_base::member::ClusterId;
+use roundel_base::object::BucketName;
+use roundel_base::object::history::Warning;
+use roundel_base::rate::Backoff;
+use roundel_base::site::CopyStatus;
+use roundel_base::time::{Now, Time};
+use roundel_service::wait;
+use roundel_service::{Failure, race};
+
+use super::Sites;
+use super::definition::SiteCopy;
+use super::link::SiteLink;
+use crate::machine::copy::{self, Host, Outcome, Plan, Response, Rules};
+use crate::wire::{Comparison, Hello, Refusal, Request, VERSION_HISTORY};
+
+/// The interval between the passes of a copy.
+const PASS_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The shortest pause after a pass, whatever the site does.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// The pauses after passes that failed.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(5), PASS_INTERVAL);
+
+/// Everything that makes a pass due at once when it changes.
+#[derive(Clone, PartialEq, Eq)]
+struct Inputs {
+    copy: SiteCopy,
+    ring: ClusterId,
+    is_offered: bool,
+}
+
+impl Inputs {
+    fn new(copy: &SiteCopy, peer: &Hello) -> Self {
+        let share = copy.origin.share();
+        Inputs {
+            copy: copy.clone(),
+            ring: peer.ring,
+            is_offered: match copy.is_restore() {
+                true => peer.copies.iter().any(|(kept, _)| kept == share),
+                false => peer.shares.contains(share),
+            },
+        }
+    }
+
+    fn plan(&self) -> Plan {
+        let rules = self.copy.settings.as_ref().zip(self.copy.buckets());
+        Plan {
+            origin: self.copy.origin.clone(),
+            target: self.copy.target.clone(),
+            rules: rules.map(|(settings, [_, old])| Rules {
+                old,
+                max_bytes: settings.max_bytes,
+                keep_days: settings.keep_days,
+                ring: self.ring,
+                binding: settings.binding,
+                acceptance: settings.acceptance,
+            }),
+        }
+    }
+}
+
+/// The last pass of a copy on this link.
+struct LastPass {
+    inputs: Inputs,
+    next: Time,
+    failures: u32,
+}
+
+/// The surroundings of one pass. Dropping it marks the copy as not running.
+struct PassHost<'a> {
+    sites: &'a Sites<'a>,
+    link: &'a SiteLink,
+    copy: u64,
+    /// The last list was that of a public bucket.
+    is_public: Arc<AtomicBool>,
+}
+
+impl Host for PassHost<'_> {
+    fn request(&self, request: Request) -> Response {
+        let Request::Compare { origin, .. } = &request else {
+            return self.link.request(request);
+        };
+        if origin.part().1.is_some() && !self.has_history() {
+            let reason = "it runs a release without history, and must be updated";
+            return Box::pin(std::future::ready(Err(Refusal::Unavailable(reason.into()))));
+        }
+        let (response, is_public) = (self.link.request(request), self.is_public.clone());
+        let note = move |it: &Bytes| is_public.store(Comparison::is_public(it), Ordering::Relaxed);
+        Box::pin(async move { response.await.inspect(note) })
+    }
+
+    fn now(&self) -> Now {
+        self.sites.service.now()
+    }
+
+    fn has_history(&self) -> bool {
+        self.link
+            .peer()
+            .is_some_and(|it| it.versions.contains(&VERSION_HISTORY))
+    }
+
+    fn warn(&self, bucket: &BucketName, warning: &Warning) {
+        self.sites.service.histories().note_warning(bucket, warning);
+    }
+
+    fn report(&self, status: &CopyStatus) {
+        (self.sites.tables().statuses).insert(self.copy, status.clone());
+    }
+}
+
+impl Drop for PassHost<'_> {
+    fn drop(&mut self) {
+        if let Some(status) = self.sites.tables().statuses.get_mut(&self.copy) {
+            status.running = false;
+        }
+        self.link.news.send_replace(());
+    }
+}
+
+impl Sites<'_> {
+    /// Runs passes for as long as the link exists.
+    pub async fn copy_from_site(&self, link: &SiteLink) {
+        let (mut program, mut news) = (self.service.env().program.clone(), link.news.subscribe());
+        let mut passes: BTreeMap<u64, LastPass> = BTreeMap::new();
+        loop {
+            let (all, now) = (self.pass_inputs(link), self.service.now().time);
+            passes.retain(|_, last| all.contains(&last.inputs));
+            let due = |it: &Inputs| passes.get(&it.copy.id).map_or(Time::ZERO, |last| last.next);
+            let next = all
+                .into_iter()
+                .map(|it| (due(&it), it))
+                .min_by_key(|it| it.0);
+            let inputs = match next {
+                Some((at, inputs)) if at <= now => inputs,
+                next => {
+                    let pause = next.map_or(PASS_INTERVAL, |(at, _)| at.since(now));
+                    race(
+                        race(program.changed(), wait(&mut news)),
+                        self.service.sleep(pause),
+                    )
+                    .await;
+                    continue;
+                }
+            };
+            let is_outdated = async {
+                while self.pass_inputs(link).contains(&inputs) {
+                    race(program.changed(), wait(&mut news)).await;
+                }
+            };
+            let outcome = race(Box::pin(self.run_pass(link, &inputs)), is_outdated).await;
+            let failures = passes.get(&inputs.copy.id).map_or(0, |last| last.failures);
+            let (pause, failures) = match outcome {
+                Some(Outcome::Whole | Outcome::Blocked) => (PASS_INTERVAL, 0),
+                Some(Outcome::Failed) => (RETRY_PAUSES.after(failures), failures + 1),
+                Some(Outcome::More) | None => (Duration::ZERO, 0),
+            };
+            let next = self.service.now().time + pause;
+            passes.insert(
+                inputs.copy.id,
+                LastPass {
+                    inputs,
+                    next,
+                    failures,
+                },
+            );
+            self.service.sleep(PAUSE_MIN).await;
+        }
+    }
+
+    fn pass_inputs(&self, link: &SiteLink) -> Vec<Inputs> {
+        let sites = self.definitions();
+        let (Some(site), Some(peer)) = (sites.by_pairing(link.pairing), link.peer()) else {
+            return Vec::new();
+        };
+        let copies = sites.copies_of(&site.name).filter(|copy| !copy.done);
+        copies.map(|copy| Inputs::new(copy, &peer)).collect()
+    }
+
+    async fn run_pass(&self, link: &SiteLink, inputs: &Inputs) -> Outcome {
+        let (copy, id) = (&inputs.copy, inputs.copy.id);
+        let (status, mut memory) = {
+            let tables = self.tables();
+            let memory = tables.memories.get(&id).copied().unwrap_or_default();
+            (
+                tables.statuses.get(&id).cloned().unwrap_or_default(),
+                memory,
+            )
+        };
+        let host = PassHost {
+            sites: self,
+            link,
+            copy: id,
+            is_public: Arc::default(),
+        };
+        let outcome = copy::run(
+            &self.service.objects(),
+            &host,
+            &inputs.plan(),
+            status,
+            &mut memory,
+        )
+        .await;
+        self.tables().memories.insert(id, memory);
+        if outcome != Outcome::Whole {
+            return outcome;
+        }
+        let is_public = host.is_public.load(Ordering::Relaxed);
+        let stored = self.record_whole(copy, is_public).await;
+        stored.map_or(Outcome::Failed, |()| Outcome::Whole)
+    }
+
+    /// Stores whether a complete copy's source is public, or ends a restore.
+    async fn record_whole(&self, copy: &SiteCopy, public: bool) -> Result<(), Failure> {
+        let context = &Caller::Site(Scope::Read).into();
+        let mut new = SiteCopy {
+            public,
+            ..copy.clone()
+        };
+        if copy.is_restore() {
+            let files = self
+                .tables()
+                .statuses
+                .get(&copy.id)
+                .map_or(0, |it| it.objects);
+            (new.done, new.missing) = (true, copy.missing.saturating_sub(files));
+            // The owner has never published a bucket of another name.
+            if let Some(bucket) = copy.bucket()
+                && public
+                && copy.target == *copy.origin.share()
+                && copy.origin.part().0.is_empty()
+            {
+                self.service.mark_bucket(bucket, true, context).await?;
+            }
+        }
+        match new == *copy {
+            true => Ok(()),
+            false => self.store_copy(&new, context).await,
+        }
+    }
+}

@@ -1,0 +1,430 @@
+//! The methods that define copies and restores. `copier` carries them out.
+
+use serde_json::{Value, json};
+
+use roundel_base::object::BucketName;
+use roundel_base::object::history::Settings;
+use roundel_base::program::Kind;
+use roundel_base::rng::RngExt;
+use roundel_base::site::{COPIES_MAX, CopyProblem, Share};
+use roundel_service::Failure;
+use roundel_service::context::CallContext;
+use roundel_service::method::Args;
+use roundel_service::program::flag;
+use roundel_wire::jsonrpc::Code;
+
+use super::Sites;
+use super::definition::{CopySettings, Site, SiteCopy, old_bucket};
+use super::method::share;
+use crate::machine::collection::{Collection, bounds};
+use crate::machine::copy::{CopyState, set_normal};
+use crate::wire::{Hello, Origin, VERSION_HISTORY};
+
+/// The days for which old objects stay, unless the owner sets them.
+const KEEP_DAYS_DEFAULT: u32 = 30;
+const KEEP_DAYS_MAX: u32 = 3_650;
+/// The largest size limit: the largest integer that every JSON parser represents exactly.
+const BYTES_MAX: u64 = (1 << 53) - 1;
+
+impl Sites<'_> {
+    /// Implements `set_copy`.
+    pub(super) async fn set_copy(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let (site, share) = self.site_and_share(args)?;
+        if flag(args, "stop")? {
+            return self.stop_copy(&site, &share, false, context).await;
+        }
+        let max_bytes = args.number("max_bytes", 1, BYTES_MAX)?;
+        let keep_days = args.number("keep_days", 1, KEEP_DAYS_MAX)?;
+        let (is_now, normal) = (flag(args, "now")?, args.switch("normal")?);
+        let accepts = flag(args, "accept_removals")? || normal == Some(true);
+        let (bucket, known) = (
+            args.bucket("bucket")?,
+            self.definitions().copy(&site.name, &share, false).cloned(),
+        );
+        self.refresh().await;
+        let is_new = known.is_none();
+        let mut copy = match known {
+            Some(copy) if bucket.is_none() || copy.bucket() == bucket.as_ref() => copy,
+            Some(SiteCopy { target, .. }) => {
+                return Err(Failure::params(format!(
+                    "this copy is in the bucket {target}; stop it first to begin another one"
+                )));
+            }
+            None => self.new_copy(&site, share, bucket).await?,
+        };
+        let old = copy.settings.as_ref();
+        let reason = "a new copy needs a size limit; give 'max_bytes', or --max SIZE";
+        let renewed = |is_renewed: bool, old: Option<u64>| {
+            old.filter(|_| !is_renewed)
+                .unwrap_or_else(|| self.service.rng().random())
+        };
+        if accepts && !self.is_held(&copy) {
+            let reason = "this copy has no removals that wait; see `roundel site list`";
+            return Err(Failure::params(reason));
+        }
+        copy.settings = Some(CopySettings {
+            max_bytes: (max_bytes.or(old.map(|it| it.max_bytes)))
+                .ok_or_else(|| Failure::params(reason))?,
+            keep_days: (keep_days.or(old.map(|it| it.keep_days))).unwrap_or(KEEP_DAYS_DEFAULT),
+            binding: renewed(
+                !is_now && !accepts && normal.is_none(),
+                old.map(|it| it.binding),
+            ),
+            acceptance: renewed(accepts, Some(old.map_or(0, |it| it.acceptance))),
+            requested: self.service.rng().random(),
+        });
+        if is_new {
+            self.claim_buckets(&copy, context).await?;
+        }
+        if context.dry.is_none() {
+            self.set_copy_history(&copy, flag(args, "history")?, keep_days.is_some())
+                .await?;
+            if let Some((bucket, is_normal)) = copy.bucket().zip(normal) {
+                set_normal(&self.service.objects(), bucket, is_normal).await?;
+            }
+        }
+        self.store_copy(&copy, context).await?;
+        Ok(describe(&copy))
+    }
+
+    /// Starts the history of a copy, or gives it the copy's new number of days.
+    async fn set_copy_history(
+        &self,
+        copy: &SiteCopy,
+        starts: bool,
+        has_days: bool,
+    ) -> Result<(), Failure> {
+        let (objects, Some((bucket, wanted))) = (
+            self.service.objects(),
+            copy.bucket().zip(copy.settings.as_ref()),
+        ) else {
+            return Ok(());
+        };
+        let old = objects.nearest::<Settings>(bucket).await?;
+        if starts || (has_days && old.is_some_and(|it| it.is_copy)) {
+            let settings = Settings {
+                keep_s: u64::from(wanted.keep_days) * 86_400,
+                warns: old.is_none_or(|it| it.warns),
+                is_copy: true,
+            };
+            objects.set_history(Some(bucket), settings).await?;
+        }
+        Ok(())
+    }
+
+    fn site_and_share(&self, args: &Args<'_>) -> Result<(Site, Share), Failure> {
+        let reason = "parameter 'share' is null; name a bucket, or keys:PREFIX";
+        let share = share(args, "share")?.ok_or_else(|| Failure::params(reason))?;
+        Ok((self.site_named(args, "site")?, share))
+    }
+
+    fn is_held(&self, copy: &SiteCopy) -> bool {
+        let status = self.tables().statuses.get(&copy.id).cloned();
+        status.is_some_and(|it| matches!(it.problem, Some(CopyProblem::Held(_))))
+    }
+
+    /// Returns a site's latest hello, if the ring has a link to it.
+    pub(crate) fn current_hello(&self, site: &Site) -> Option<Hello> {
+        self.with_pairing(site.pairing, |it| match it.open_link() {
+            Some(link) => link.peer(),
+            None => it.hello.clone().filter(|_| it.is_linked()),
+        })
+    }
+
+    async fn new_copy(
+        &self,
+        site: &Site,
+        share: Share,
+        bucket: Option<BucketName>,
+    ) -> Result<SiteCopy, Failure> {
+        let name = &site.name;
+        if let Some(hello) = self
+            .current_hello(site)
+            .filter(|it| !it.shares.contains(&share))
+        {
+            return Err(not_offered(
+                &format!("site {name} does not share {share}"),
+                &hello.shares,
+            ));
+        }
+        let bucket = bucket.or_else(|| default_bucket(site, &share));
+        let reason = "the name of the copy's bucket would be too long; choose one of up to 59 \
+                      characters with --bucket";
+        let bucket = bucket.filter(|it| old_bucket(it).is_some());
+        let target = Share::Bucket(bucket.ok_or_else(|| Failure::params(reason))?);
+        self.new_definition(site, Origin::Share(share), target)
+            .await
+    }
+
+    async fn new_definition(
+        &self,
+        site: &Site,
+        origin: Origin,
+        target: Share,
+    ) -> Result<SiteCopy, Failure> {
+        if self
+            .definitions()
+            .copies
+            .iter()
+            .filter(|it| !it.done)
+            .count()
+            >= COPIES_MAX
+        {
+            return Err(Failure::params(format!(
+                "a ring may have {COPIES_MAX} copies and restores; stop one first"
+            )));
+        }
+        let time_ms = self.service.write_time_ms().await;
+        Ok(SiteCopy {
+            id: self.service.rng().random(),
+            site: site.name.clone(),
+            origin,
+            target,
+            time_ms,
+            settings: None,
+            done: false,
+            public: false,
+            missing: 0,
+        })
+    }
+
+    /// Checks that a new copy's buckets are empty, or hold an earlier copy of the same share.
+    async fn claim_buckets(&self, copy: &SiteCopy, context: &CallContext) -> Result<(), Failure> {
+        let Some([bucket, old]) = copy.buckets() else {
+            return Ok(());
+        };
+        let (objects, source) = (
+            self.service.objects(),
+            format!("{}/{}", copy.site, copy.origin.share()),
+        );
+        let mut state = CopyState::read(&objects, &bucket).await?;
+        for name in [&bucket, &old] {
+            let share = Share::Bucket(name.clone());
+            let is_taken = self.service.check_writable(name).is_err()
+                || self
+                    .definitions()
+                    .copies
+                    .iter()
+                    .any(|it| it.target == share && !it.done);
+            if is_taken || (state.source != source && !self.is_empty(&share, "").await?) {
+                return Err(Failure::params(format!(
+                    "the bucket {name} is in use; choose another one with --bucket"
+                )));
+            }
+        }
+        if state.source != source {
+            state = CopyState {
+                source,
+                ..CopyState::default()
+            };
+        }
+        state.acceptance = 0;
+        if context.dry.is_none() {
+            objects
+                .create_bucket_with(&bucket, copy.time_ms, false)
+                .await?;
+            state.write(&objects, &bucket).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_empty(&self, share: &Share, prefix: &str) -> Result<bool, Failure> {
+        let (objects, [after, until]) = (&self.service.objects(), bounds(prefix));
+        let (heads, _) = Collection { objects, share }
+            .heads(after.as_deref(), until.as_deref())
+            .await?;
+        Ok(heads.is_empty())
+    }
+
+    /// Ends a copy or a restore. A finished restore is only removed from the list.
+    async fn stop_copy(
+        &self,
+        site: &Site,
+        share: &Share,
+        is_restore: bool,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let sites = self.definitions();
+        let kind = if is_restore { "restore" } else { "copy" };
+        let reason = format!("there is no such {kind}; see `roundel site list`");
+        let copy = sites.copy(&site.name, share, is_restore);
+        let copy = copy.ok_or_else(|| Failure::new(Code::NotFound, reason))?;
+        self.service
+            .define(vec![(copy.slot(), None)], context)
+            .await?;
+        self.release_copy(copy, context).await;
+        Ok(describe(copy))
+    }
+
+    /// Releases the blocks of the object that a stopped copy was fetching.
+    pub(super) async fn release_copy(&self, copy: &SiteCopy, context: &CallContext) {
+        if let Some(bucket) = copy
+            .bucket()
+            .filter(|_| context.dry.is_none() && !copy.done)
+        {
+            // After a failure, the next copy into this bucket releases them.
+            let _ = self.service.objects().discard_partial(bucket).await;
+        }
+    }
+
+    /// Implements `restore_copy`. A restore that is running already goes on.
+    pub(super) async fn restore_copy(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        let ((site, share), is_old) = (self.site_and_share(args)?, flag(args, "old")?);
+        if flag(args, "stop")? {
+            return self.stop_copy(&site, &share, true, context).await;
+        }
+        let target = match (args.bucket("to")?, &share) {
+            (Some(bucket), _) => Some(Share::Bucket(bucket)),
+            (None, Share::Bucket(bucket)) if is_old => old_bucket(bucket).map(Share::Bucket),
+            (None, _) => (!is_old).then(|| share.clone()),
+        };
+        let reason = "these files need a bucket; name an empty one with --to";
+        let target = target.ok_or_else(|| Failure::params(reason))?;
+        let origin = self.origin_of_restore(&site, &share, args).await?;
+        match self
+            .definitions()
+            .copy(&site.name, &share, true)
+            .filter(|it| !it.done)
+        {
+            Some(it) if (&it.origin, &it.target) == (&origin, &target) => return Ok(describe(it)),
+            Some(_) => {
+                let reason = "this copy is being restored; wait for that, or end it with `roundel \
+                              site restore SITE SHARE --stop`";
+                return Err(Failure::params(reason));
+            }
+            None => self.refresh().await,
+        }
+        let files = self.files_of_copy(&site, &share)?;
+        if let Share::Bucket(bucket) = &target {
+            let writable = self.service.check_writable(bucket);
+            writable.map_err(|error| Failure::params(error.to_string()))?;
+        }
+        if !self.is_empty(&target, origin.part().0).await? {
+            return Err(Failure::params(format!(
+                "{target} is not empty, and a restore replaces nothing; restore into a new bucket \
+                 with --to, since the copy may lack the newest changes"
+            )));
+        }
+        let is_whole = matches!(origin, Origin::Copy(_));
+        let mut restore = self.new_definition(&site, origin, target).await?;
+        restore.missing = if is_whole { files } else { 0 };
+        if let Some(bucket) = restore.bucket().filter(|_| context.dry.is_none()) {
+            self.service
+                .objects()
+                .create_bucket(bucket, restore.time_ms)
+                .await?;
+        }
+        self.store_copy(&restore, context).await?;
+        Ok(describe(&restore))
+    }
+
+    /// Returns the objects that the parameters `old`, `prefix` and `as_of` select.
+    async fn origin_of_restore(
+        &self,
+        site: &Site,
+        share: &Share,
+        args: &Args<'_>,
+    ) -> Result<Origin, Failure> {
+        let (share, prefix) = (share.clone(), args.prefix()?);
+        let time_ms = self.service.histories().time(args, "as_of").await?;
+        let is_older = |hello: Hello| !hello.versions.contains(&VERSION_HISTORY);
+        let reason = match (flag(args, "old")?, prefix.is_empty() && time_ms.is_none()) {
+            (true, true) => return Ok(Origin::Old(share)),
+            (false, true) => return Ok(Origin::Copy(share)),
+            (true, false) => {
+                "the old files are restored as a whole; leave out --prefix and --as-of".to_owned()
+            }
+            _ if prefix.contains(['\0', '\u{1}']) => {
+                "the prefix has a control character; shorten it".to_owned()
+            }
+            _ if time_ms > Some(self.service.write_time_ms().await) => {
+                "this time is in the future; choose an earlier one".to_owned()
+            }
+            _ if time_ms.is_some() && self.current_hello(site).is_some_and(is_older) => {
+                format!(
+                    "site {} runs a release without history; ask its owner to update it",
+                    site.name
+                )
+            }
+            _ => {
+                let mark = flag(args, "partial")?.then_some(Origin::PARTIAL);
+                return Ok(Origin::Part {
+                    share,
+                    prefix: mark.into_iter().chain(prefix.chars()).collect(),
+                    time_ms,
+                });
+            }
+        };
+        Err(Failure::params(reason))
+    }
+
+    /// Returns the number of files that a site's copy should have; 0 while there is no link.
+    fn files_of_copy(&self, site: &Site, share: &Share) -> Result<u64, Failure> {
+        let Some(Hello { copies, .. }) = self.current_hello(site) else {
+            return Ok(0);
+        };
+        let Some((_, status)) = copies.iter().find(|it| it.0 == *share) else {
+            let kept = Vec::from_iter(copies.into_iter().map(|it| it.0));
+            return Err(not_offered(
+                &format!("site {} keeps no copy of {share}", site.name),
+                &kept,
+            ));
+        };
+        Ok(match status.problem {
+            // It lacks the versions that the owner wants to undo.
+            Some(CopyProblem::Held(_)) => status.objects,
+            _ => status.objects.saturating_add(status.lacking),
+        })
+    }
+
+    pub(super) async fn store_copy(
+        &self,
+        copy: &SiteCopy,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        let change = self
+            .service
+            .definition_change((Kind::Copy, copy.slot()), copy, context)?;
+        self.service.define(vec![change], context).await
+    }
+}
+
+fn describe(copy: &SiteCopy) -> Value {
+    json!({"site": copy.site, "share": copy.origin.share(),
+        "bucket": copy.bucket().map(BucketName::as_str)})
+}
+
+fn not_offered(problem: &str, offered: &[Share]) -> Failure {
+    let names: Vec<String> = offered
+        .iter()
+        .map(|it| format!("{:?}", it.to_string()))
+        .collect();
+    let next = match names.is_empty() {
+        true => "it offers nothing, so ask its owner".to_owned(),
+        false => format!("it offers {}", names.join(", ")),
+    };
+    Failure::new(Code::NotFound, format!("{problem}; {next}"))
+}
+
+/// Returns `SITE.BUCKET`, or `SITE.keys-` and the letters and digits of a prefix.
+fn default_bucket(site: &Site, share: &Share) -> Option<BucketName> {
+    let name = match share {
+        Share::Bucket(bucket) => bucket.to_string(),
+        Share::Keys(prefix) => {
+            let words = prefix.split(|it: char| !it.is_ascii_alphanumeric());
+            let words = ["keys"]
+                .into_iter()
+                .chain(words.filter(|it| !it.is_empty()));
+            words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+        }
+    };
+    BucketName::new(&format!("{}.{name}", site.name)).ok()
+}

@@ -1,0 +1,277 @@
+//! Sites, copies and councils as the program stores them, in JSON.
+//!
+//! A site has two definitions: the owner's settings, and the boards that the site has reported. The
+//! boards count only for the pairing in the settings, so news from a site never undoes its removal
+//! or a new invitation.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::access::Scope;
+use roundel_base::id::Id;
+use roundel_base::object::BucketName;
+use roundel_base::program::{Kind, Program, Slot};
+use roundel_base::site::{RATE_KIB_DEFAULT, Share, SiteName};
+use roundel_service::Failure;
+use roundel_service::front::site::Membership;
+use roundel_service::method::Args;
+use roundel_service::program::slot;
+
+use crate::wire::{Address, Origin};
+
+/// The owner's settings of a site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    /// The name under which this ring knows the site.
+    pub name: SiteName,
+    /// The id of the pairing: the SHA-256 of the invitation's secret.
+    pub pairing: Id,
+    /// The way in which the two rings meet.
+    pub(super) route: Route,
+    /// The highest scope of the site's calls; `None` refuses all.
+    pub(super) allow: Option<Scope>,
+    pub(super) shares: Vec<Share>,
+    /// The limit on the rate of copies, and of streams that this ring carries as a server.
+    pub(super) rate_kib: u32,
+    /// This ring acts as the site's server.
+    pub(super) serve: bool,
+    /// The boards ask the router to forward the ports of the invitation.
+    #[serde(default)]
+    pub(super) map_port: bool,
+    /// The ZRE groups whose shouts cross the link.
+    pub(super) carry: Vec<String>,
+    /// Set once this ring uses the site as its server: the secret behind the ticket.
+    pub(super) ticket_key: Option<Id>,
+    /// The site's boards; none until the invitation is used.
+    #[serde(skip)]
+    pub(super) boards: Vec<Id>,
+}
+
+/// The way in which two rings meet. The invited one always dials.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Route {
+    /// This ring made the invitation.
+    Invited {
+        /// The time of the invitation, in milliseconds since 1970.
+        time_ms: u64,
+        /// The addresses in the invitation.
+        addresses: Vec<Address>,
+        /// The site that serves this ring. Without one, the boards listen.
+        through: Option<SiteName>,
+    },
+    /// This ring used the invitation.
+    Dialled {
+        addresses: Vec<Address>,
+        ticket: Option<Id>,
+    },
+}
+
+impl Site {
+    /// Returns the outside ports that the router is asked to forward for this site.
+    pub fn mapped_ports(&self) -> impl Iterator<Item = u16> {
+        let is_asked = self.map_port && matches!(self.route, Route::Invited { through: None, .. });
+        self.addresses()
+            .iter()
+            .filter(move |_| is_asked)
+            .map(|it| it.port)
+    }
+
+    /// Applies the parameter `map_port`, if it is given.
+    pub(super) fn set_map_port(&mut self, args: &Args<'_>) -> Result<(), Failure> {
+        if args.raw("map_port").is_some_and(|it| !it.is_null()) {
+            self.map_port = roundel_service::program::flag(args, "map_port")?;
+            if self.map_port && self.mapped_ports().next().is_none() {
+                return Err(Failure::params(
+                    "only a site that was invited with 'reach' needs a port; leave 'map_port' out",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the settings of a new pairing. One that replaces another keeps its rights.
+    pub(super) fn paired(name: SiteName, pairing: Id, route: Route, old: Option<&Site>) -> Self {
+        let default = Site {
+            name,
+            pairing,
+            route: route.clone(),
+            allow: None,
+            shares: Vec::new(),
+            rate_kib: RATE_KIB_DEFAULT,
+            serve: false,
+            map_port: false,
+            carry: Vec::new(),
+            ticket_key: None,
+            boards: Vec::new(),
+        };
+        Site {
+            pairing,
+            route,
+            ..old.cloned().unwrap_or(default)
+        }
+    }
+
+    pub(super) fn addresses(&self) -> &[Address] {
+        let (Route::Invited { addresses, .. } | Route::Dialled { addresses, .. }) = &self.route;
+        addresses
+    }
+
+    pub(super) fn is_paired(&self) -> bool {
+        !self.boards.is_empty()
+    }
+}
+
+/// The boards that a site has reported.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SiteBoards {
+    pub(super) pairing: Id,
+    pub(super) boards: Vec<Id>,
+}
+
+/// A copy of a site's share, or the restore of a copy that the site keeps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SiteCopy {
+    /// A random number that identifies this definition for as long as it exists.
+    pub(super) id: u64,
+    pub(super) site: SiteName,
+    /// The objects at the site.
+    pub(super) origin: Origin,
+    pub(super) target: Share,
+    /// The time of its creation, in milliseconds since 1970.
+    pub(super) time_ms: u64,
+    /// `None` for a restore.
+    pub(super) settings: Option<CopySettings>,
+    /// The restore is complete.
+    pub(super) done: bool,
+    /// The source's bucket was public at the last complete pass. The copy's never is.
+    #[serde(default)]
+    pub(super) public: bool,
+    /// The files that a restore has yet to bring: at first all that the site knew of, and once it
+    /// is done those that did not come.
+    #[serde(default)]
+    pub(super) missing: u64,
+}
+
+/// The owner's settings of a copy. The last three are random numbers, which the owner's requests
+/// replace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CopySettings {
+    pub(super) max_bytes: u64,
+    pub(super) keep_days: u32,
+    pub(super) binding: u64,
+    pub(super) acceptance: u64,
+    pub(super) requested: u64,
+}
+
+impl SiteCopy {
+    /// Returns whether a site must not copy a share now: this restore is filling it, or is reading
+    /// that site's copy of it.
+    pub(super) fn suspends(&self, site: &SiteName, share: &Share) -> bool {
+        let fills = match (&self.target, share) {
+            (Share::Keys(a), Share::Keys(b)) => a.starts_with(b) || b.starts_with(a),
+            (target, _) => target == share,
+        };
+        let reads = self.site == *site
+            && self.origin.share() == share
+            && !matches!(self.origin, Origin::Old(_));
+        self.is_restore() && !self.done && (fills || reads)
+    }
+
+    pub(super) fn is_restore(&self) -> bool {
+        self.settings.is_none()
+    }
+
+    pub(super) fn bucket(&self) -> Option<&BucketName> {
+        match &self.target {
+            Share::Bucket(bucket) => Some(bucket),
+            Share::Keys(_) => None,
+        }
+    }
+
+    /// Returns the bucket of a copy, and that of its old objects.
+    pub(super) fn buckets(&self) -> Option<[BucketName; 2]> {
+        let bucket = self.bucket().filter(|_| !self.is_restore())?;
+        Some([bucket.clone(), old_bucket(bucket)?])
+    }
+
+    /// Returns the slot of the definition. A share may be too long for a name.
+    pub(super) fn slot(&self) -> Slot {
+        let share = Id::of(self.origin.share().to_string().as_bytes());
+        let kind = if self.is_restore() { "restore" } else { "keep" };
+        slot(Kind::Copy, &format!("{}/{kind}/{share}", self.site))
+    }
+}
+
+/// Returns the name of the bucket of a copy's old objects, unless it would be too long.
+pub(super) fn old_bucket(bucket: &BucketName) -> Option<BucketName> {
+    BucketName::new(&format!("{bucket}.old")).ok()
+}
+
+/// All sites and copies of a ring.
+#[derive(Debug, Default)]
+pub(crate) struct Definitions {
+    pub(crate) sites: BTreeMap<SiteName, Site>,
+    pub(super) copies: Vec<SiteCopy>,
+    /// The councils, oldest first. The ring takes part in the first.
+    pub(crate) councils: Vec<Membership>,
+}
+
+impl Definitions {
+    /// Parses a program. A definition that cannot be parsed is from a later release.
+    pub(super) fn read(program: &Program) -> Self {
+        let texts = |kind: Kind| {
+            let definitions = program.definitions().filter(move |it| it.1.kind == kind);
+            definitions.map(|(_, definition, _)| definition.text.as_str())
+        };
+        let sites = texts(Kind::Site).filter_map(|text| serde_json::from_str::<Site>(text).ok());
+        let mut sites: BTreeMap<_, _> = sites.map(|site| (site.name.clone(), site)).collect();
+        for text in texts(Kind::SiteBoards) {
+            if let Ok(SiteBoards { pairing, boards }) = serde_json::from_str(text)
+                && let Some(site) = sites.values_mut().find(|site| site.pairing == pairing)
+            {
+                site.boards = boards;
+            }
+        }
+        let copies = texts(Kind::Copy).filter_map(|it| serde_json::from_str::<SiteCopy>(it).ok());
+        let copies = copies.filter(|it| sites.contains_key(&it.site)).collect();
+        let councils = texts(Kind::Council).filter_map(|it| serde_json::from_str(it).ok());
+        let mut councils: Vec<Membership> = councils.collect();
+        councils.sort();
+        Definitions {
+            sites,
+            copies,
+            councils,
+        }
+    }
+
+    pub(crate) fn by_pairing(&self, pairing: Id) -> Option<&Site> {
+        self.sites.values().find(|site| site.pairing == pairing)
+    }
+
+    pub(super) fn copies_of<'a>(
+        &'a self,
+        site: &'a SiteName,
+    ) -> impl Iterator<Item = &'a SiteCopy> {
+        self.copies.iter().filter(move |copy| copy.site == *site)
+    }
+
+    /// Returns this ring's copy of a site's share, or the restore of this ring's share.
+    pub(super) fn copy(
+        &self,
+        site: &SiteName,
+        share: &Share,
+        is_restore: bool,
+    ) -> Option<&SiteCopy> {
+        let mut copies = self.copies.iter();
+        copies
+            .find(|it| (&it.site, it.origin.share(), it.is_restore()) == (site, share, is_restore))
+    }
+
+    /// Returns the copy that writes a bucket.
+    pub(super) fn copy_in(&self, bucket: &BucketName) -> Option<&SiteCopy> {
+        let mut copies = self.copies.iter();
+        copies.find(|copy| copy.buckets().is_some_and(|it| it.contains(bucket)))
+    }
+}

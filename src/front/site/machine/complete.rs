@@ -1,0 +1,91 @@
+//! The times at which a copy with history was complete. A restore goes back to one of them.
+
+use serde::{Deserialize, Serialize};
+
+use roundel_base::call::Consistency;
+use roundel_base::item::Key;
+use roundel_base::object::{BucketName, Stored};
+use roundel_base::time::WallTime;
+use roundel_base::version::Stamp;
+use roundel_proto::object::history::{COPY_HORIZON_STEP_MS, HistoryError};
+use roundel_proto::object::{ObjectError, Objects, Ring};
+
+use crate::wire::Refusal;
+
+/// Beyond this number of complete passes, every second one of the older half is forgotten.
+const STAMPS_MAX: usize = 2_048;
+
+/// The ends of the complete passes that changed the copy, oldest first.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct CompletePasses(Vec<Stamp>);
+
+impl Stored for CompletePasses {}
+
+impl CompletePasses {
+    fn key(bucket: &BucketName) -> Key {
+        Key::own(&format!("rs{bucket}/passes")).expect("a bucket's name is short")
+    }
+
+    /// Reads the passes whose state the history still has.
+    async fn read<R: Ring>(objects: &Objects<R>, bucket: &BucketName) -> Result<Self, ObjectError> {
+        let oldest_ms = objects.history(bucket).await?.oldest_ms();
+        let stored = objects.read::<Self>(Self::key(bucket), Consistency::Quorum);
+        let mut passes = stored.await?.unwrap_or_default();
+        passes
+            .0
+            .retain(|it| it.wall_ms() + COPY_HORIZON_STEP_MS >= oldest_ms);
+        Ok(passes)
+    }
+}
+
+/// Returns the end of the last complete pass before a time, which is in milliseconds since 1970.
+/// `is_partial` asks for whatever the copy had at that time instead.
+pub(super) async fn pass_before<R: Ring>(
+    objects: &Objects<R>,
+    bucket: &BucketName,
+    time_ms: u64,
+    is_partial: bool,
+) -> Result<Stamp, Refusal> {
+    let passes = match CompletePasses::read(objects, bucket).await {
+        Err(ObjectError::History(HistoryError::Off(_))) => {
+            let reason = "its copy has no history, which `roundel site keep --history` starts";
+            return Err(Refusal::Unavailable(reason.into()));
+        }
+        passes => passes.map_err(|it| Refusal::Unavailable(crate::wire::reason(&it)))?,
+    };
+    let found = passes.0.iter().rfind(|it| it.wall_ms() <= time_ms);
+    let rest = is_partial.then(|| Stamp::new(time_ms.min((1 << 47) - 1), u16::MAX));
+    rest.or(found.copied()).ok_or_else(|| {
+        Refusal::Unavailable(match passes.0.first() {
+            Some(first) => format!(
+                "its oldest state is from {} UTC; add --partial to get what is left",
+                WallTime(first.wall_ms() + 999)
+            ),
+            None => "its copy has not been complete since its history began; add --partial".into(),
+        })
+    })
+}
+
+/// Records that a pass is complete, unless the copy is as the last recorded one left it. `newest`
+/// is the timestamp of its newest entry before this pass.
+pub(super) async fn record<R: Ring>(
+    objects: &Objects<R>,
+    bucket: &BucketName,
+    newest: Stamp,
+    has_written: bool,
+) -> Result<(), ObjectError> {
+    let CompletePasses(mut stamps) = CompletePasses::read(objects, bucket).await?;
+    if !has_written && stamps.last().is_some_and(|last| *last >= newest) {
+        return Ok(());
+    }
+    if stamps.len() >= STAMPS_MAX {
+        let indexes = (0..stamps.len()).filter(|it| it % 2 == 0 || *it > STAMPS_MAX / 2);
+        stamps = indexes.map(|it| stamps[it]).collect();
+    }
+    stamps.push(objects.next_version().await?.stamp);
+    let (key, value) = (
+        CompletePasses::key(bucket),
+        CompletePasses(stamps).to_value(),
+    );
+    objects.write(key, value).await.map(drop)
+}

@@ -1,0 +1,376 @@
+//! A pass, which brings the copy of another site's share up to date, or restores a copy.
+//!
+//! The ring that keeps a copy pulls it, so a broken source cannot destroy it. Like the procedures
+//! on files, a pass is an `async` function without I/O, and may be dropped at any point.
+//!
+//! | Step | Module | Work |
+//! |---|---|---|
+//! | compare | `compare` | finds the objects that are lacking, and those that the source removed |
+//! | judge | `past`, `hold` | holds the copy if the source has lost much of it |
+//! | expire | `old` | deletes the old objects whose days have passed |
+//! | fetch | `fetch`, `download` | the oldest first, so that a backup's data precedes its index |
+//! | remove | `old` | only after a whole list, and when nothing is lacking that has room |
+//! | update | `metadata` | the dates and metadata of objects whose content is the same |
+//!
+//! A removed or replaced object is first moved to the bucket of old objects, which copies no data.
+//! If the copy has history, that keeps it instead (`history`).
+//! A held copy removes nothing, and lets nothing expire. A restore only adds objects.
+//!
+//! Two boards may run passes at once while a link moves. Each write to a copy is therefore
+//! conditional: the name must be free, or have the version that this pass has kept.
+//!
+//! A conditional write costs two strong writes. One lock for the whole pass would be cheaper, but
+//! could not stop the late write of a board that has lost the lock.
+
+mod compare;
+mod download;
+mod fetch;
+mod history;
+mod hold;
+mod metadata;
+mod old;
+mod past;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::future::Future;
+use std::pin::Pin;
+
+use bytes::Bytes;
+
+#[doc(hidden)]
+pub use hold::{HOLD_DAYS, set_normal};
+pub use state::CopyState;
+
+use crate::wire::{Origin, Refusal, Request, reason};
+use compare::Difference;
+use hold::Hold;
+use old::Folder;
+use past::Past;
+use roundel_base::member::ClusterId;
+use roundel_base::object::BucketName;
+use roundel_base::object::history::Warning;
+use roundel_base::site::{CopyProblem, CopyStatus, Share};
+use roundel_base::time::{Now, Time};
+use roundel_base::version::Stamp;
+use roundel_proto::object::history::Stopwatch;
+use roundel_proto::object::{ObjectError, Objects, Ring};
+
+/// The pending response to a request.
+pub type Response = Pin<Box<dyn Future<Output = Result<Bytes, Refusal>> + Send>>;
+
+/// The surroundings of a pass.
+pub trait Host: Send + Sync {
+    /// Sends a request to the other site at once, whether or not the result is polled.
+    fn request(&self, request: Request) -> Response;
+
+    /// Returns the time.
+    fn now(&self) -> Now;
+
+    /// Publishes the progress.
+    fn report(&self, status: &CopyStatus);
+
+    /// Returns whether the other site can restore from a history.
+    #[doc(hidden)]
+    fn has_history(&self) -> bool {
+        false
+    }
+
+    /// Publishes a new warning of the copy's history.
+    #[doc(hidden)]
+    fn warn(&self, _bucket: &BucketName, _warning: &Warning) {}
+}
+
+/// The work of a pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The objects at the other site.
+    pub origin: Origin,
+    /// The bucket or prefix that receives them. A copy's is always a bucket.
+    pub target: Share,
+    /// The rules of a copy; `None` for a restore.
+    pub rules: Option<Rules>,
+}
+
+/// The owner's settings of a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// The bucket of removed and replaced objects.
+    pub old: BucketName,
+    /// The limit on the bytes of both buckets, including their records.
+    pub max_bytes: u64,
+    /// Days of running time for which old objects stay.
+    pub keep_days: u32,
+    /// The id of the other site's ring now.
+    pub ring: ClusterId,
+    /// Changes when the owner binds the copy to the ring that the site then has.
+    pub binding: u64,
+    /// Changes when the owner accepts held removals. Each value counts until the copy is whole.
+    pub acceptance: u64,
+}
+
+/// The result of a pass, which determines when the next one is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The copy is complete.
+    Whole,
+    /// The pass has done its share, and more is left.
+    More,
+    /// Something failed that may work soon.
+    Failed,
+    /// The copy waits for an owner, or for the source to change.
+    Blocked,
+}
+
+/// The state that a board keeps from one pass of a copy to the next.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Memory {
+    /// The stored running time as this board last saw it, and when. The board adds the time since
+    /// then only if the stored one is unchanged, so two boards never count the same hour.
+    running: Option<(u64, Time)>,
+    /// The same for the time of a hold.
+    held: Option<(u64, Time)>,
+    /// The passes in a row that ended because the source could not read an object.
+    failed_reads: u32,
+    stopwatch: Stopwatch,
+}
+
+/// The reason why a pass ends early.
+enum Stop {
+    /// The link has ended, which is not a problem of the copy.
+    Closed,
+    Problem(CopyProblem),
+}
+
+impl From<CopyProblem> for Stop {
+    fn from(problem: CopyProblem) -> Self {
+        Stop::Problem(problem)
+    }
+}
+
+impl From<ObjectError> for Stop {
+    fn from(error: ObjectError) -> Self {
+        Stop::Problem(match error {
+            ObjectError::Full(_) => CopyProblem::DiskFull,
+            error => CopyProblem::Local(reason(&error)),
+        })
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Closed => Stop::Closed,
+            Refusal::NotShared => CopyProblem::NotShared.into(),
+            Refusal::Unavailable(reason) => CopyProblem::Remote(reason).into(),
+            _ => CopyProblem::InvalidList.into(),
+        }
+    }
+}
+
+/// A pass in progress.
+struct Pass<'a, R> {
+    objects: &'a Objects<R>,
+    host: &'a dyn Host,
+    plan: &'a Plan,
+    memory: &'a mut Memory,
+    status: CopyStatus,
+    /// The folder that receives old objects.
+    folder: Option<Folder>,
+    /// An object was written or removed.
+    has_written: bool,
+    /// The wall clock at the beginning, in milliseconds since 1970.
+    began_ms: u64,
+    /// `None` for a restore, and while the owner's acceptance counts.
+    past: Option<Past>,
+    /// The number of changes to `past` that are not stored.
+    unstored: usize,
+    /// The copy was held when the pass began.
+    was_held: bool,
+    /// Set while the copy is held.
+    hold: Option<Hold>,
+    /// The copy's history keeps the removed and replaced objects.
+    skips_old: bool,
+    /// If the copy has history: the timestamp of its newest entry before this pass wrote any.
+    newest_entry: Option<Stamp>,
+}
+
+/// Runs one pass. `status` is the last one that was reported, and `memory` belongs to this copy
+/// on this board.
+pub async fn run<R: Ring>(
+    objects: &Objects<R>,
+    host: &dyn Host,
+    plan: &Plan,
+    status: CopyStatus,
+    memory: &mut Memory,
+) -> Outcome {
+    let mut pass = Pass {
+        objects: &objects.clone().with_local_claims(),
+        host,
+        plan,
+        memory,
+        status,
+        folder: None,
+        has_written: false,
+        began_ms: host.now().wall.0,
+        past: None,
+        unstored: 0,
+        was_held: false,
+        hold: None,
+        skips_old: false,
+        newest_entry: None,
+    };
+    pass.status.running = true;
+    host.report(&pass.status);
+    let result = pass.run().await;
+    let stored = pass.store_past().await;
+    let result = result.and_then(|outcome| Ok(stored.map(|()| outcome)?));
+    pass.status.running = false;
+    let outcome = match result {
+        Ok(outcome) => {
+            pass.status.problem.take_if(|_| pass.hold.is_none());
+            outcome
+        }
+        Err(Stop::Closed) => Outcome::Failed,
+        Err(Stop::Problem(problem)) => {
+            // Nothing announces the return of the source's other board.
+            let is_passing = problem.is_passing() || problem == CopyProblem::outdated_source();
+            pass.status.problem = Some(problem);
+            if is_passing {
+                Outcome::Failed
+            } else {
+                Outcome::Blocked
+            }
+        }
+    };
+    // A status that is not stored is found again by the next pass.
+    let _ = pass.store_status().await;
+    host.report(&pass.status);
+    outcome
+}
+
+impl<R: Ring> Pass<'_, R> {
+    async fn run(&mut self) -> Result<Outcome, Stop> {
+        let is_accepted = self.check_rules().await?;
+        if self.plan.rules.is_some() {
+            self.load_past().await?;
+        }
+        let mut difference = self.compare().await?;
+        self.status = CopyStatus {
+            objects: difference.present.objects,
+            bytes: difference.present.bytes,
+            lacking: difference.lacking.objects,
+            lacking_bytes: difference.lacking.bytes,
+            problem: None,
+            ..self.status.clone()
+        };
+        if is_accepted && !difference.is_stale {
+            self.accept(&difference).await?;
+        }
+        let held = self.check_hold(&mut difference).await?;
+        let keeps_all = held.is_some() || difference.withheld > 0;
+        let old_cost = self.expire_old(keeps_all).await?;
+        let old_cost = old_cost.saturating_add(Box::pin(self.tidy_history(keeps_all)).await?);
+        self.status.problem = held
+            .map(CopyProblem::Held)
+            .or_else(|| keeps_all.then(CopyProblem::outdated_source));
+        self.host.report(&self.status);
+        let used = difference.present.cost.saturating_add(old_cost);
+        let wanted = std::mem::take(&mut difference.wanted).into_values();
+        let fetched = self.fetch(wanted.collect(), used).await;
+        match (fetched, held) {
+            // The owner's decision comes before any other remedy.
+            (Err(Stop::Problem(_)), Some(count)) => Err(CopyProblem::Held(count).into()),
+            // Removed objects must begin to age, or there would never be room again.
+            (Err(Stop::Problem(problem)), None) if lacks_room(&problem) && !keeps_all => {
+                if !self.remove_all(&difference).await? {
+                    return Ok(Outcome::More);
+                }
+                if problem.large_key().is_some() || difference.replaced.objects == 0 {
+                    self.use_up_acceptance().await?;
+                }
+                if problem.large_key().is_some() {
+                    // The copy has all that it can take, and must be restorable as such.
+                    Box::pin(self.record_complete()).await?;
+                }
+                Err(problem.into())
+            }
+            (Err(stop), _) => Err(stop),
+            (Ok(true), _) if self.status.lacking > 0 => Ok(Outcome::More),
+            (_, Some(count)) => {
+                if self.status.lacking == 0 {
+                    Box::pin(self.record_complete()).await?;
+                    self.status.whole_at = Some(self.began_ms);
+                }
+                Err(CopyProblem::Held(count).into())
+            }
+            (Ok(false), _) if self.status.lacking > 0 => Ok(Outcome::Failed),
+            (Ok(_), None) if keeps_all => Err(CopyProblem::outdated_source().into()),
+            (Ok(_), None) => self.finish(difference, used).await,
+        }
+    }
+
+    /// Returns whether this is a copy, and of a bucket.
+    fn copies_bucket(&self) -> bool {
+        self.plan.rules.is_some() && matches!(self.plan.origin.share(), Share::Bucket(_))
+    }
+
+    /// Removes what the source has removed. Returns false if more is left for the next pass.
+    async fn remove_all(&mut self, difference: &Difference) -> Result<bool, Stop> {
+        if difference.is_repacking && difference.is_pruned {
+            return Ok(false);
+        }
+        for head in difference.removals.values().rev() {
+            self.remove(head).await?;
+        }
+        Ok(difference.removals.len() as u64 == difference.removed.objects)
+    }
+
+    /// Ends a pass after which nothing is lacking. `used` is the cost of the copy before it.
+    async fn finish(&mut self, difference: Difference, used: u64) -> Result<Outcome, Stop> {
+        let mut is_whole = self.remove_all(&difference).await?;
+        if let Some(rules) = self.plan.rules.as_ref().filter(|_| self.copies_bucket()) {
+            let mut room = rules
+                .max_bytes
+                .saturating_sub(used.saturating_add(difference.lacking.cost));
+            for head in &difference.touched {
+                let is_changed = self.update_metadata(head, &mut room).await?;
+                is_whole &= !is_changed || difference.touched.len() < compare::BATCH_MAX;
+            }
+        }
+        if !is_whole {
+            return Ok(Outcome::More);
+        }
+        self.use_up_acceptance().await?;
+        Box::pin(self.record_complete()).await?;
+        let earlier_ms = self.plan.origin.part().1.and(difference.source_ms);
+        self.status.whole_at = earlier_ms.or(Some(self.began_ms));
+        Ok(Outcome::Whole)
+    }
+
+    /// Checks that the source is the ring that the copy was made of. Returns whether the owner has
+    /// accepted removals since the copy was last complete.
+    async fn check_rules(&mut self) -> Result<bool, Stop> {
+        let Some(rules) = &self.plan.rules else {
+            return Ok(false);
+        };
+        let bind = |state: &mut CopyState| {
+            if state.binding != rules.binding || state.ring.is_none() {
+                (state.binding, state.ring) = (rules.binding, Some(rules.ring));
+            }
+        };
+        let state = self.update_state(bind).await?;
+        self.status.whole_at = self.status.whole_at.max(state.status.whole_at);
+        self.was_held = state.held_cost.is_some();
+        match state.ring == Some(rules.ring) {
+            true => Ok(state.acceptance != rules.acceptance),
+            false => Err(CopyProblem::OtherRing.into()),
+        }
+    }
+}
+
+fn lacks_room(problem: &CopyProblem) -> bool {
+    matches!(problem, CopyProblem::LimitReached | CopyProblem::DiskFull)
+        || problem.large_key().is_some()
+}

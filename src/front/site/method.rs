@@ -1,0 +1,229 @@
+//! Runs the methods of `method/site`, and implements those that list, change and remove sites.
+
+use serde_json::{Value, json};
+
+use roundel_base::access::Scope;
+use roundel_base::object::BucketName;
+use roundel_base::program::{Definition, Kind, Slot};
+use roundel_base::site::{
+    ADDRESSES_MAX, RATE_KIB_MAX, RATE_KIB_MIN, SHARES_MAX, Share, SiteName, TEXT_BYTES_MAX,
+};
+use roundel_script::BoxFuture;
+use roundel_service::Failure;
+use roundel_service::context::CallContext;
+use roundel_service::front::site::required_site_name;
+use roundel_service::method::{Args, Outcome, SiteMethod};
+use roundel_service::program::{flag, slot, to_json};
+use roundel_wire::jsonrpc::Code;
+
+use super::Sites;
+use super::definition::{Route, Site};
+use crate::wire::Address;
+
+impl Sites<'_> {
+    /// Runs a method of `method/site`. Boxed, so that the futures of other calls stay small.
+    pub(crate) fn run_method<'a>(
+        &'a self,
+        op: SiteMethod,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> BoxFuture<'a, Outcome> {
+        Box::pin(self.service.without_permit(async move {
+            let _editing = match op {
+                SiteMethod::GetSites => None,
+                _ => Some(self.state.editing.lock().await),
+            };
+            let result = match op {
+                SiteMethod::GetSites => return self.get_sites(args, context).await,
+                SiteMethod::InviteSite => self.invite_site(args, context).await,
+                SiteMethod::AddSite => self.add_site(args, context).await,
+                SiteMethod::SetSite => self.set_site(args, context).await,
+                SiteMethod::RemoveSite => self.remove_site(args, context).await,
+                SiteMethod::SetCopy => self.set_copy(args, context).await,
+                SiteMethod::RestoreCopy => self.restore_copy(args, context).await,
+            };
+            to_json(&result?)
+        }))
+    }
+
+    async fn get_sites(&self, args: &Args<'_>, context: &CallContext) -> Outcome {
+        if flag(args, "local")? {
+            self.service.authorize(context.caller, Scope::Write)?;
+            return to_json(&self.board_report());
+        }
+        // Private buckets, and so the names of shares, need the scope write.
+        let is_restricted = self.service.granted_scope(context.caller) < Scope::Write;
+        if !is_restricted {
+            self.refresh().await;
+        }
+        to_json(&self.describe_sites(is_restricted))
+    }
+
+    async fn set_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
+        let mut site = self.site_named(args, "name")?;
+        if let Some(allow) = args.text_of("allow")? {
+            let reason = "parameter 'allow' must be \"none\", \"read\", \"write\" or \"admin\"";
+            site.allow = match &*allow {
+                "none" => None,
+                word => Some(Scope::from_word(word).ok_or_else(|| Failure::params(reason))?),
+            };
+        }
+        if let Some(share) = share(args, "unshare")? {
+            let count = site.shares.len();
+            site.shares.retain(|it| *it != share);
+            if site.shares.len() == count {
+                let reason =
+                    format!("{share} is not shared with this site; see `roundel site list`");
+                return Err(Failure::new(Code::NotFound, reason));
+            }
+        }
+        if let Some(share) = share(args, "share")?.filter(|it| !site.shares.contains(it)) {
+            if let Share::Bucket(bucket) = &share {
+                self.service.objects().bucket(bucket).await?;
+            }
+            site.shares.push(share);
+        }
+        let rate_kib = args.number("rate_kib", RATE_KIB_MIN, RATE_KIB_MAX)?;
+        site.rate_kib = rate_kib.unwrap_or(site.rate_kib);
+        if args.raw("serve").is_some_and(|it| !it.is_null()) {
+            site.serve = flag(args, "serve")?;
+        }
+        site.carry = texts(args, "carry", SHARES_MAX)?.unwrap_or(site.carry);
+        let port = site
+            .addresses()
+            .first()
+            .map_or(self.site_port(), |it| it.port);
+        match (addresses(args, port)?, &mut site.route) {
+            (Some(new), Route::Dialled { addresses, .. }) => *addresses = new,
+            (Some(_), Route::Invited { .. }) => {
+                return Err(Failure::params(
+                    "this site dials this ring; its owner must set the new address there",
+                ));
+            }
+            (None, _) => {}
+        }
+        site.set_map_port(args)?;
+        check_settings(&site)?;
+        self.service
+            .define(vec![self.site_change(&site, context)?], context)
+            .await?;
+        Ok(json!({"name": site.name}))
+    }
+
+    async fn remove_site(&self, args: &Args<'_>, context: &CallContext) -> Result<Value, Failure> {
+        let (site, sites) = (self.site_named(args, "name")?, self.definitions());
+        let slots = [Kind::Site, Kind::SiteBoards].map(|kind| slot(kind, site.name.as_str()));
+        let copies = sites.copies_of(&site.name).map(|copy| copy.slot());
+        let changes = slots.into_iter().chain(copies).map(|slot| (slot, None));
+        self.service.define(changes.collect(), context).await?;
+        for copy in sites.copies_of(&site.name) {
+            self.release_copy(copy, context).await;
+        }
+        Ok(json!({"name": site.name}))
+    }
+
+    /// Returns the site that a parameter names.
+    pub(crate) fn site_named(&self, args: &Args<'_>, parameter: &str) -> Result<Site, Failure> {
+        self.known_site(&required_site_name(args, parameter)?)
+    }
+
+    /// Returns a site's settings, or an error that lists the known names.
+    pub(crate) fn known_site(&self, name: &SiteName) -> Result<Site, Failure> {
+        let sites = self.definitions();
+        sites.sites.get(name).cloned().ok_or_else(|| {
+            let known: Vec<&str> = sites.sites.keys().map(SiteName::as_str).collect();
+            let next = match known.is_empty() {
+                true => "pair with one by `roundel site invite`".to_owned(),
+                false => format!("the sites are {}", known.join(", ")),
+            };
+            Failure::new(
+                Code::BadDestination,
+                format!("no site {name} is known; {next}"),
+            )
+        })
+    }
+
+    /// Returns the site whose copy is in this bucket. Only that copy may write it.
+    pub(crate) fn copied_site(&self, bucket: &BucketName) -> Option<SiteName> {
+        self.definitions()
+            .copy_in(bucket)
+            .map(|copy| copy.site.clone())
+    }
+
+    pub(super) fn site_change(
+        &self,
+        site: &Site,
+        context: &CallContext,
+    ) -> Result<(Slot, Option<Definition>), Failure> {
+        self.service.definition_change(
+            (Kind::Site, slot(Kind::Site, site.name.as_str())),
+            site,
+            context,
+        )
+    }
+}
+
+fn check_settings(site: &Site) -> Result<(), Failure> {
+    if site.shares.len() > SHARES_MAX {
+        return Err(Failure::params(format!(
+            "a site may have {SHARES_MAX} shares; withdraw one first"
+        )));
+    }
+    match site.serve && !matches!(site.route, Route::Invited { through: None, .. }) {
+        true => Err(Failure::params(
+            "a server must be reachable, and the site must dial it; invite the site with 'reach'",
+        )),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn share(args: &Args<'_>, parameter: &str) -> Result<Option<Share>, Failure> {
+    let share = args.text_of(parameter)?.map(|text| Share::parse(&text));
+    share
+        .transpose()
+        .map_err(|error| Failure::params(format!("parameter '{parameter}': {error}")))
+}
+
+/// Parses the parameter `reach`.
+pub(super) fn addresses(
+    args: &Args<'_>,
+    default_port: u16,
+) -> Result<Option<Vec<Address>>, Failure> {
+    let Some(texts) = texts(args, "reach", ADDRESSES_MAX)?.filter(|it| !it.is_empty()) else {
+        return Ok(None);
+    };
+    let addresses = texts
+        .iter()
+        .map(|it| Address::parse(it.trim(), default_port));
+    let addresses = addresses.collect::<Result<_, _>>().map(Some);
+    addresses.map_err(|error| Failure::params(format!("parameter 'reach': {error}")))
+}
+
+/// Parses a parameter that is a text or a list of texts.
+fn texts(
+    args: &Args<'_>,
+    parameter: &str,
+    count_max: usize,
+) -> Result<Option<Vec<String>>, Failure> {
+    let Some(value) = args.raw(parameter).filter(|it| !it.is_null()) else {
+        return Ok(None);
+    };
+    let elements = if value.is_string() {
+        Some(vec![value])
+    } else {
+        value.elements(count_max)
+    };
+    let text = |it: roundel_wire::jsonrpc::Json<'_>| {
+        let text = it.as_string()?.into_owned();
+        (1..=TEXT_BYTES_MAX).contains(&text.len()).then_some(text)
+    };
+    let texts = elements
+        .filter(|it| it.len() <= count_max)
+        .and_then(|it| it.into_iter().map(text).collect());
+    texts.map(Some).ok_or_else(|| {
+        Failure::params(format!(
+            "parameter '{parameter}' must be a list of up to {count_max} texts of 1 to \
+             {TEXT_BYTES_MAX} bytes"
+        ))
+    })
+}

@@ -1,0 +1,98 @@
+//! Sites: pairing with other rings, their rights, calls across links, and copies.
+//!
+//! Sites and copies are definitions of the program, so every board knows them. One board of a ring
+//! has the link to a site. It makes the copies, and the other boards forward calls to it.
+//! [`net`] owns the connections, and runs the tasks of each link.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`net`] | the connections |
+//! | [`wire`] | the wire format |
+//! | [`machine`] | the state machines, which have no I/O |
+//! | `definition` | sites and copies as the program stores them |
+//! | `method`, `pairing`, `copy` | the JSON-RPC methods; `pairing` also answers greetings |
+//! | `link` | a link as its tasks share it |
+//! | `session` | opens and closes links, keeps their hellos current, and passes shouts on |
+//! | `request` | calls at a site, and the requests of a site |
+//! | `copier` | runs the passes of a link's copies when they are due |
+//! | `state` | the links and the status of copies on this board |
+//! | `view` | what this board knows of all links of its ring; which board dials |
+//! | `progress` | notices copies that have stalled |
+//! | `report` | the result of `get_sites`, and the problems for `status` |
+//! | `interface` | what the core and the council may use |
+
+mod copier;
+mod copy;
+mod definition;
+mod interface;
+mod link;
+pub mod machine;
+mod method;
+pub mod net;
+mod pairing;
+mod progress;
+mod report;
+mod request;
+mod session;
+mod state;
+mod view;
+pub mod wire;
+
+use roundel_script::BoxFuture;
+use roundel_service::Service;
+use roundel_service::context::CallContext;
+use roundel_service::front::site::SiteLinks;
+use roundel_service::front::{FrontEnd, Resources};
+use roundel_service::health::Report;
+use roundel_service::method::{Args, Method, Outcome, Run};
+
+pub use definition::Site;
+pub use link::SiteLink;
+pub use state::{Destination, Dialer, SiteFrontEnd};
+
+impl FrontEnd for SiteFrontEnd {
+    fn start_method<'a>(
+        &self,
+        service: &'a Service,
+        method: &Method,
+        args: &'a Args<'a>,
+        context: &'a CallContext,
+    ) -> Option<BoxFuture<'a, Outcome>> {
+        let Run::Site(op) = method.run else {
+            return None;
+        };
+        Some(Box::pin(async move {
+            Sites::of(service).run_method(op, args, context).await
+        }))
+    }
+
+    fn add_alerts(&self, service: &Service, report: &mut Report) {
+        Sites::of(service).add_alerts(report);
+    }
+
+    fn start(&self, service: Service, resources: &Resources<'_>) -> Option<BoxFuture<'static, ()>> {
+        let settings = net::Settings {
+            listen: resources.site_address,
+            document: resources.identity.to_vec().into(),
+        };
+        Some(net::supervisor(service, settings))
+    }
+
+    fn site_links<'a>(&self, service: &'a Service) -> Option<Box<dyn SiteLinks + 'a>> {
+        Some(Box::new(Sites::of(service)))
+    }
+}
+
+/// The sites of a ring, as one board serves them.
+pub struct Sites<'a> {
+    service: &'a Service,
+    state: &'a SiteFrontEnd,
+}
+
+impl<'a> Sites<'a> {
+    /// Returns the part of a service that has the [`SiteFrontEnd`].
+    pub fn of(service: &'a Service) -> Self {
+        let state = service.front_ends().get();
+        Sites { service, state }
+    }
+}

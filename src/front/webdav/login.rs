@@ -1,0 +1,88 @@
+//! Identifies a client. With TLS it sends its password; without, it proves it by Digest.
+
+use roundel_base::access::Access;
+use roundel_base::rng::RngExt;
+use roundel_base::sync::lock;
+use roundel_security::hmac;
+use roundel_service::Service;
+use roundel_service::call::Denial;
+use roundel_service::http::proxy;
+use roundel_service::stream::{StreamAnswer, StreamRequest};
+
+use super::WebDavFrontEnd;
+use super::call::text;
+use super::digest::{REALM, Verdict};
+use crate::wire::credentials::Credentials;
+use crate::wire::header::Place;
+
+const LOG_IN: &str = "log in with an S3 key: its access key is the user, and its secret the \
+    password; `roundel key s3` and the web page create one";
+const EXPOSED: &str = "this password was sent without encryption, so others on the network may \
+    have it; replace the key with `roundel key s3`, and use https:// with this program";
+
+/// Returns the client's access key, or `None` if its address needs none. The error is the response.
+pub(super) fn log_in(
+    service: &Service,
+    request: &StreamRequest,
+    needs_key: bool,
+) -> Result<Option<String>, StreamAnswer> {
+    let is_keyed = service.keys().access == Access::Keyed;
+    let header = request.header("authorization").filter(|_| is_keyed);
+    let (client, head) = (request.head.from.ip().to_canonical(), &request.head);
+    if header.is_none() && !needs_key && service.check_address(request).is_ok() {
+        return Ok(None);
+    } else if service.is_private() && !request.is_confidential() {
+        return Err(text(403, &Denial::NeedsTls.to_string()));
+    } else if let Some(reason) = service.failover_state().why_keys_are_unknown() {
+        return Err(text(503, reason));
+    }
+    let credentials = header.and_then(Credentials::parse);
+    let key = credentials
+        .as_ref()
+        .and_then(|it| service.s3_key(it.user()));
+    let nonces = &service.front_ends().get::<WebDavFrontEnd>().nonces;
+    let place = |url| Place::parse(url).map(|it| it.1);
+    let verdict = match (&credentials, key) {
+        (Some(Credentials::Basic(..)), _) if !request.is_confidential() => {
+            return Err(text(403, EXPOSED));
+        }
+        (Some(Credentials::Basic(_, password)), Some(key))
+            if hmac::equal(password.as_bytes(), key.secret.as_bytes()) =>
+        {
+            Verdict::Valid
+        }
+        (Some(Credentials::Digest(digest)), Some(key))
+            if place(&digest.uri) == place(&head.target) =>
+        {
+            lock(nonces).check(digest, (&head.method, &key.secret), client)
+        }
+        _ => Verdict::Wrong,
+    };
+    if let Some(credentials) = credentials.filter(|_| verdict == Verdict::Valid) {
+        service.note_s3_use(credentials.user());
+        request.account.set_credential(credentials.user());
+        return Ok(Some(credentials.user().to_owned()));
+    }
+    let challenge = if head.secure {
+        format!("Basic realm=\"{REALM}\", charset=\"UTF-8\"")
+    } else {
+        let random = service.rng().random();
+        let nonce = lock(nonces).issue(client, random);
+        let stale = if verdict == Verdict::Stale {
+            ", stale=true"
+        } else {
+            ""
+        };
+        format!("Digest realm=\"{REALM}\", qop=\"auth\", algorithm=MD5, nonce=\"{nonce}\"{stale}")
+    };
+    let is_outsider = header.is_none() && proxy::is_forwarded(client);
+    Err(text(
+        401,
+        if is_outsider {
+            proxy::NEEDS_CREDENTIALS
+        } else {
+            LOG_IN
+        },
+    )
+    .with("www-authenticate", challenge))
+}
