@@ -227,6 +227,17 @@ fn hold_of_an_older_release_stays_in_force() {
     assert_eq!([world.pass(), world.pass()], [Outcome::Blocked; 2]);
 }
 
+#[test]
+fn passing_failure_does_not_hide_a_hold() {
+    let mut world = copied(10);
+    (0..10).for_each(|number| world.source.remove(&format!("{number:02}.jpg")));
+    world.pass();
+    assert!(is_held(&world));
+    world.ring.store().failure_rate = 1.0;
+    assert_eq!(world.pass(), Outcome::Failed);
+    assert!(is_held(&world));
+}
+
 /// The pack, index and snapshot of a night.
 fn restic_files(night: u8) -> [String; 3] {
     ["data/ab", "index", "snapshots"].map(|folder| format!("{folder}/{}", Id::of(&[night])))

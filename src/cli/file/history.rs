@@ -140,6 +140,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let row_has_undo = state["buckets"][0]["unwanted_after_ms"].is_u64();
     let needs_count = args.changes
         || args.by.is_some()
+        || args.forget_normal
         || (drops && (is_asked || !warnings(&state["buckets"][0]).is_empty() || row_has_undo))
         || (args.dismiss && is_asked);
     if let Some(bucket) = bucket.as_deref().filter(|_| needs_count) {

@@ -118,7 +118,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ["brought back", "reverted", "removed"],
     ) {
         Some(done) => writeln!(out, "{done}")?,
-        None if counts[5] + counts[6] > 0 => writeln!(out, "nothing was brought back")?,
+        None if counts[5] + counts[6] + counts[10] > 0 => {
+            writeln!(out, "nothing was brought back")?
+        }
         None if params["as_of"].is_null() => writeln!(
             out,
             "nothing was removed from {location}; for replaced files, add --as-of TIME"
@@ -210,7 +212,7 @@ fn account(
         (
             others,
             "that another key has replaced or removed since",
-            "--by all undoes that too",
+            "to undo that too, use --by all in place of any other --by, without --remove-new",
         ),
         (
             renamed,

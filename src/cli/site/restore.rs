@@ -140,6 +140,9 @@ async fn finish(
         return report(&result, &text, &args.client, out);
     } else if args.no_wait {
         let text = format!("restoring {target} from {site}; `roundel site` shows the progress");
+        if !args.old && !args.client.json {
+            note_gaps(board, args, share).await?;
+        }
         return report(&result, &text, &args.client, out);
     }
     let copy = wait(board, args, share).await?;
@@ -187,9 +190,9 @@ async fn note_gaps(board: &mut Client, args: &Args, share: &str) -> Result<(), F
     if has_old && !args.old && args.as_of.is_none() {
         note(
             "check the files: overwritten ones have their latest content, also after an attack. \
-             For the originals, restore into another bucket with --as-of TIME if the copy has \
-             history. Otherwise use --old, and see the folders that end in .before, or the day of \
-             the attack",
+             For the originals, restore into another bucket with --old, and see the folders that \
+             end in .before, or the day of the attack. If the keeper has switched history on, \
+             --as-of TIME works too",
         );
     }
     match kept {

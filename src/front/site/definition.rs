@@ -167,15 +167,22 @@ pub(super) struct CopySettings {
 
 impl SiteCopy {
     /// Returns whether a site must not copy a share now: this restore is filling it, or is reading
-    /// that site's copy of it.
-    pub(super) fn suspends(&self, site: &SiteName, share: &Share) -> bool {
+    /// that site's copy of it. A restore of an earlier state that `has_failed` reads nothing: the
+    /// copy may never have had that state.
+    pub(super) fn suspends(&self, site: &SiteName, share: &Share, has_failed: bool) -> bool {
         let fills = match (&self.target, share) {
             (Share::Keys(a), Share::Keys(b)) => a.starts_with(b) || b.starts_with(a),
             (target, _) => target == share,
         };
         let reads = self.site == *site
             && self.origin.share() == share
-            && !matches!(self.origin, Origin::Old(_));
+            && match self.origin {
+                Origin::Old(_) => false,
+                Origin::Part {
+                    time_ms: Some(_), ..
+                } => !has_failed,
+                _ => true,
+            };
         self.is_restore() && !self.done && (fills || reads)
     }
 

@@ -411,7 +411,9 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
         CopyProblem::Held(count) => format!(
             "This ring has removed or replaced {}, much of the copy with earlier changes. \
              Site {site} keeps the earlier files for {HOLD_DAYS} days. If you did not mean that, \
-             undo it, or restore the copy into a new bucket. {}",
+             undo it, or restore the copy into a new bucket. That has the latest content of each \
+             file: for the originals of overwritten ones, also restore the old files (`--old`), \
+             and look in the folders that end in .before. {}",
             counted(count, "file"),
             ask("accept the change once you have all your files")
         ),

@@ -194,13 +194,19 @@ impl Sites<'_> {
             Origin::Copy(_) | Origin::Part { .. } => buckets().map(|[copy, _]| Share::Bucket(copy)),
             Origin::Old(_) => buckets().map(|[_, old]| Share::Bucket(old)),
         };
+        let has_failed = |copy| {
+            self.tables()
+                .statuses
+                .get(&copy)
+                .is_some_and(|status| status.problem.is_some())
+        };
         let is_public = match origin {
             Origin::Share(it)
                 if share.is_some()
                     && sites
                         .copies
                         .iter()
-                        .any(|copy| copy.suspends(&site.name, it)) =>
+                        .any(|copy| copy.suspends(&site.name, it, has_failed(copy.id))) =>
             {
                 let reason = "the share is being restored, and is copied again afterwards";
                 return Err(Refusal::Unavailable(reason.into()));

@@ -330,11 +330,15 @@ impl<R: Ring> Objects<R> {
         self.answer(bucket, change).await
     }
 
-    /// Makes every large change cause a warning again.
+    /// Makes every large change cause a warning again. Earlier changes are not judged any more, so
+    /// a pass should come first.
     ///
     /// # Errors
     /// As [`Objects::history`].
     pub async fn forget_normal(&self, bucket: &BucketName) -> Result<(), ObjectError> {
+        if self.history(bucket).await?.normal().is_empty() {
+            return Ok(());
+        }
         let now_ms = self.next_version().await?.stamp.wall_ms();
         self.answer(bucket, |it| {
             (it.by.normal, it.by.forgotten_ms) = (Vec::new(), now_ms)

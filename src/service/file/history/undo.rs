@@ -10,6 +10,7 @@ use roundel_base::sync::lock;
 use roundel_base::version::Stamp;
 use roundel_proto::object::ObjectError;
 use roundel_proto::object::history::{History, Moves, Purge, Undo};
+use roundel_wire::jsonrpc::Code;
 
 use super::Histories;
 use super::author::chosen_authors;
@@ -73,7 +74,11 @@ impl Histories<'_> {
         }
         if done.next.is_none() {
             lock(&self.state.moves).take();
-            if let Some(time) = time.filter(|_| is_admin && undo.is_applied && path.is_empty()) {
+            // An undo that had to leave everything to another key has not dealt with the warning.
+            let is_void = left.others > 0 && done.restored + done.reverted == 0 && after.is_none();
+            if let Some(time) =
+                time.filter(|_| is_admin && undo.is_applied && path.is_empty() && !is_void)
+            {
                 objects.note_undo(bucket, time.wall_ms(), &by).await?;
                 let _ = self.read().await;
                 self.request_pass(bucket);
@@ -150,6 +155,23 @@ impl Histories<'_> {
             (None, Some(time_ms)) if !flag(args, "force")? => history.suspects_after(time_ms),
             (None, _) => Vec::new(),
         };
+        // One of several suspects may be a bystander, whose uploads the undo has put in the trash.
+        if by.len() > 1 && args.text_of("by")?.is_none() {
+            let ids = Vec::from_iter(by.iter().map(|tag| {
+                let author = &history.authors()[tag];
+                format!("{} ({author})", author.id())
+            }));
+            let reason = format!(
+                "nothing was dropped: several keys took part in that change, and one may have \
+                 stored good files; add --by with the one that did the damage: {}",
+                ids.join(" or ")
+            );
+            let by = self.describe_authors(&history, &by, context.caller);
+            return Err(Failure::with(
+                Code::InvalidParams,
+                &json!({"reason": reason, "by": by}),
+            ));
+        }
         let purge = Purge {
             by: &by,
             written_after: written_after

@@ -130,7 +130,7 @@ const revoke = ({ id, name, kind, text }) => ask(`Revoke ${text}?`, ['The progra
 /** @param {import('./retention.js').History} history */
 const showNormal = ({ name: bucket, normal }) => ask('Warn about these changes again?',
   normal.map((it) => `The usual changes${retention.byText(it.by)}, of up to ${many(it.files_max, 'file')} at once.`), 'Warn again',
-  () => call('_set_history', { bucket, normal: false }).then(() => reload(false)));
+  () => retention.count(bucket, new AbortController().signal).then(() => call('_set_history', { bucket, normal: false })).then(() => reload(false)));
 
 /**
  * Shows the buttons and notices for the past of a folder.

@@ -226,7 +226,7 @@ export function restore(site, proposed) {
     fields: [
       { name: 'share', label: 'What this ring shared', value: proposed, hint: 'The name of a bucket, or `keys:PREFIX`.' },
       { name: 'to', label: 'Into the bucket', spelling: 'bucket', isOptional: true, hint: 'If empty, it returns to its original place. The target must be empty.' },
-      { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox' },
+      { name: 'old', label: 'Restore the removed and replaced files instead', type: 'checkbox', hint: 'After an attack, these include the originals, in folders that end in .before.' },
       { name: 'time', label: 'As it was at', type: 'datetime-local', isOptional: true, when: ({ old }) => !old, hint: 'If empty, the latest copy. An earlier one needs history at that site.' },
       { name: 'partial', label: 'Take what is left, if that time has partly expired', type: 'checkbox', when: ({ old, time }) => !old && time !== '' }],
     submit: ({ share: name, to, old, time, partial }) => call('_restore_copy', {

@@ -73,6 +73,22 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
 });
 
 /**
+ * Returns the ids of the keys that the owner blames, if several took part in an undone change.
+ * @param {string} bucket
+ * @param {number} afterMs
+ */
+async function chooseCulprits(bucket, afterMs) {
+  const suspects = await call('_purge_history', { bucket, written_after: afterMs, count: true }).then(() => null, (error) => error.data?.by);
+  if (!suspects) return undefined;
+  const ids = [];
+  for (const author of suspects) {
+    const text = 'Several keys took part in that change. Cancel keeps what this one has stored.';
+    if (await choose(`Was the damage done${retention.byText([author])}?`, [text], 'Yes')) ids.push(author.id);
+  }
+  return ids.join(',');
+}
+
+/**
  * Counts the old versions of a bucket, asks, and drops them. After an undo, it first offers only
  * those that the undone change has written.
  * @param {string} bucket
@@ -84,9 +100,11 @@ export const purge = (bucket) => run(`Emptying the history of ${bucket}`, async 
     throw new Failure('Much of this bucket has changed, and its history may hold the only good files. Undo or accept that change on the Overview first.');
   }
   const isRisky = !afterMs && history.needed_until_ms !== null;
+  const culprits = afterMs && await chooseCulprits(bucket, afterMs);
+  if (culprits === '') return 'Nothing was dropped.';
   const walk = async (/** @type {object} */ more) => {
     let by = '';
-    const sums = await repeat('_purge_history', { bucket, written_after: afterMs, force: isRisky, ...more }, signal, (_, text) => { by = text; });
+    const sums = await repeat('_purge_history', { bucket, written_after: afterMs, by: culprits, force: isRisky, ...more }, signal, (_, text) => { by = text; });
     return `${many(sums.versions, 'old version')} (${bytes(sums.bytes)})${by}`;
   };
   const [amount, other] = [await walk({ count: true }), history.numbered && !afterMs ? 'Remove those too' : undefined];

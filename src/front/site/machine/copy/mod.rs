@@ -236,7 +236,11 @@ pub async fn run<R: Ring>(
         Err(Stop::Problem(problem)) => {
             // Nothing announces the return of the source's other board.
             let is_passing = problem.is_passing() || problem == CopyProblem::outdated_source();
-            pass.status.problem = Some(problem);
+            // Owners are not told of a passing problem, so it must not take the place of a hold.
+            if !(problem.is_passing() && matches!(pass.status.problem, Some(CopyProblem::Held(_))))
+            {
+                pass.status.problem = Some(problem);
+            }
             if is_passing {
                 Outcome::Failed
             } else {
