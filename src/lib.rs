@@ -163,7 +163,7 @@
 //!   once, unless a put or remove of its key ends the value.
 //! - A file is visible only once all its blocks are acknowledged. A block is freed only when every
 //!   board has shown that no record and no transfer refers to it.
-//! - One board of two lists files alone only with the mark. At most one has it, if boards that
+//! - One board of two lists files alone only with the mandate. At most one has it, if boards that
 //!   reach their router reach each other. If both have written alone, a file beats its removal.
 //! - An object in the copy of a site's share once was the source's. It leaves the copy only by way
 //!   of the old objects or the history, where it stays for its days.

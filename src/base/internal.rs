@@ -28,11 +28,11 @@ pub enum InternalCall {
     Pair,
     /// Answered by [`InternalReply::Incomplete`].
     Incomplete,
-    /// Gives the waiting board of two the mark.
+    /// Gives the waiting board of two the mandate.
     CarryOn,
     /// Answered by `Reply::Keys` or [`InternalReply::Excluded`].
     Key(KeyCall),
-    /// A call on claims or locks of files, which a marked board may execute by itself. Answered
+    /// A call on claims or locks of files, which a mandated board may execute by itself. Answered
     /// like `Call::Strong`.
     Claims {
         /// A transaction or a listing.

@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 use crate::endpoint::IpAddr;
 use crate::id::Id;
 
-/// Meta name of the mark, which says that this board has every file without its peer.
-pub const META_MARK: &str = "pair_mark";
+/// Meta name of the mandate, which says that this board has every file without its peer.
+pub const META_MANDATE: &str = "pair_mark";
 /// Meta name of the ids of a revoked board and of the member that has proved that.
 pub const META_LOCKED_OUT: &str = "pair_locked_out";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
-/// The name of the setting that forbids the mark. It is stored like `program::CERTIFICATE`.
+/// The name of the setting that forbids the mandate. It is stored like `program::CERTIFICATE`.
 pub const NO_FAILOVER: &str = "token//no-failover";
 /// The name of the setting with the id of the board that last took over the ring's name and
 /// address, as a JSON string.
 pub const HOLDER: &str = "token//holder";
 
-/// The counter of an overview that is present while a marked board serves the files alone.
-pub const COUNTER_MARKED: &str = "pair_marked";
-/// The same while the boards decide about the mark.
+/// The counter of an overview that is present while a mandated board serves the files alone.
+pub const COUNTER_MANDATED: &str = "pair_marked";
+/// The same while the boards decide about the mandate.
 pub const COUNTER_DECIDING: &str = "pair_deciding";
 /// The same while two boards that have both written alone compare their files.
 pub const COUNTER_COMPARING: &str = "pair_comparing";
-/// The same while the owner can give the mark. It holds the time of the last sync, or 0.
+/// The same while the owner can give the mandate. It holds the time of the last sync, or 0.
 pub const COUNTER_WAITING: &str = "pair_waiting_since_ms";
 /// The same while a paired board could not tell a dead peer from a pulled cable. It holds the
 /// number of probes that the router has missed, or 0 if the boards have no common router.
 pub const COUNTER_ROUTER_MISSES: &str = "pair_router_misses";
 
-/// The reason why a board has the mark.
+/// The reason why a board has the mandate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MarkCause {
+pub enum MandateCause {
     /// The peer said that it stops, or that its disk has failed.
     Resigned,
     /// The peer was silent while the router answered.
@@ -46,7 +46,7 @@ pub enum MarkCause {
 /// The availability of the files in a ring of two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PairState {
-    /// Quorums apply: both boards work, or the ring cannot have a mark.
+    /// Quorums apply: both boards work, or the ring cannot have a mandate.
     #[default]
     Ordinary,
     /// The state changes within seconds, so a request that has failed should wait.
@@ -54,7 +54,7 @@ pub enum PairState {
     /// Both boards have written alone, and compare their files.
     Comparing,
     /// One board serves the files alone.
-    Marked(MarkCause),
+    Mandated(MandateCause),
     /// The board that is left cannot tell whether it has every file.
     Waiting {
         /// That board has every write up to this time, in milliseconds since 1970.
@@ -99,10 +99,10 @@ pub struct PairStatus {
     pub round: u64,
     /// The receiver's round in which the sender has sent it all records and blocks.
     pub sent_for: Option<u64>,
-    /// The sender may take the mark.
+    /// The sender may take the mandate.
     pub is_paired: bool,
-    /// The sender's disk has the mark, or may have it.
-    pub has_mark: bool,
+    /// The sender's disk has the mandate, or may have it.
+    pub has_mandate: bool,
     /// The sender has written files that its peer may lack.
     pub has_written: bool,
     /// The sender stops or cannot store, and is not paired.

@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Damages the journal of a stopped board: its store will open with the contents of `earlier`
-    /// and the damage mark.
+    /// and the damage flag.
     pub fn damage(&mut self, index: usize, earlier: MemoryStore) {
         let storage = &mut self.nodes[index].storage;
         let boot = storage.boot;
@@ -248,8 +248,8 @@ impl World {
         storage.high_water = None;
     }
 
-    /// Whether the store carries the damage mark.
-    pub fn has_damage_mark(&self, index: usize) -> bool {
+    /// Whether the store carries the damage flag.
+    pub fn has_damage_flag(&self, index: usize) -> bool {
         self.nodes[index].storage.metas.contains_key(META_DAMAGE)
     }
 }

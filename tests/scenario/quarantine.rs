@@ -60,7 +60,7 @@ fn damaged_board_is_resynchronised_and_resurrects_nothing() {
         assert_latest_state(&mut world, at, 3);
     }
     assert_eq!(world.counter(3, "stores_emptied"), 1);
-    assert!(!world.has_damage_mark(3), "the mark goes once it is filled");
+    assert!(!world.has_damage_flag(3), "the mark goes once it is filled");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn isolated_quarantined_board_serves_its_data_after_the_grace_time() {
     let grace = world.grace_time;
     world.run_for(grace + SECOND * 5);
     assert_eq!(world.get(1, "k1"), Ok("\"old\"".to_owned()));
-    assert!(!world.has_damage_mark(1));
+    assert!(!world.has_damage_flag(1));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn single_board_keeps_the_data_that_survived_the_damage() {
     world.start(0);
     world.run_for(SECOND * 5);
     assert_eq!(world.get(0, "k5"), Ok("\"old\"".to_owned()));
-    assert!(!world.has_damage_mark(0));
+    assert!(!world.has_damage_flag(0));
 }
 
 /// A ring whose founder is stopped, with its store rolled back to before the other boards joined.
@@ -162,7 +162,7 @@ fn rolled_back_founder_serves_no_reads_while_isolated() {
         assert_eq!(world.get(at, "late"), Ok("\"new\"".to_owned()), "at {at}");
     }
     assert_eq!(world.replicas_of("late"), 3);
-    assert!(!world.has_damage_mark(0));
+    assert!(!world.has_damage_flag(0));
 }
 
 #[test]
@@ -224,5 +224,5 @@ fn emptied_board_counts_in_no_quorum_until_synced_with_all_peers() {
     world.converge(&all(3), SECOND * 20);
     world.run_for(SECOND * 10);
     assert_eq!(world.get(2, "never written"), Err(CallError::NotFound));
-    assert!(!world.has_damage_mark(2));
+    assert!(!world.has_damage_flag(2));
 }

@@ -29,7 +29,7 @@ pub struct Disk {
     dirty: Vec<usize>,
     /// Whether flushes are acknowledged without being performed.
     pub lies: bool,
-    /// The damage mark, set when the store finds a damaged log or an unreadable value. It is stored
+    /// The damage flag, set when the store finds a damaged log or an unreadable value. It is stored
     /// outside the log.
     pub damage: Option<&'static [u8]>,
     /// The mark that other boards store replicas too, also stored outside the log.

@@ -507,7 +507,7 @@ fn log_changes(now: Time, index: usize, batch: &Batch) {
                 println!("{now:>12.6} {index} drops {key} {version}");
             }
             Change::Meta { name, value } if *name == META_DAMAGE => {
-                println!("{now:>12.6} {index} sets its damage mark to {value:?}");
+                println!("{now:>12.6} {index} sets its damage flag to {value:?}");
             }
             Change::Meta { .. }
             | Change::Row { .. }

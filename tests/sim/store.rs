@@ -7,7 +7,7 @@
 //!
 //! Opening scans the log up to the first invalid header, and cuts off a last group whose values are
 //! torn. A valid header beyond that point means that the log is damaged rather than torn, and sets
-//! the damage mark. A value that fails its checksum is never served: reading it restarts the
+//! the damage flag. A value that fails its checksum is never served: reading it restarts the
 //! process, which discards the value and marks the store as incomplete. There is no compaction,
 //! since a run is short.
 

@@ -2,9 +2,9 @@
 //!
 //! A transport decodes a request, identifies its sender with `Session::open`, and passes
 //! the message to a method of the session. Calls reach the board through
-//! [`Service::execute`](roundel_service::Service::execute), so scopes, limits, counters and triggers apply as
-//! for JSON-RPC. The transport charges a request while it arrives, and each encoded response
-//! before it awaits anything.
+//! [`Service::execute`](roundel_service::Service::execute), so scopes, limits, counters and
+//! triggers apply as for JSON-RPC. The transport charges a request while it arrives, and each
+//! encoded response before it awaits anything.
 //!
 //! | Module | Purpose |
 //! |---|---|

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
-use roundel_base::pair::{MarkCause, PairState};
+use roundel_base::pair::{MandateCause, PairState};
 use roundel_base::site::{CALL_TIME_MAX, Share, SiteName};
 use roundel_service::context::CallContext;
 use roundel_service::method::Outcome;
@@ -221,8 +221,9 @@ impl Sites<'_> {
             objects: &self.service.objects(),
             share: &share.ok_or(Refusal::NotShared)?,
         };
-        let is_stale =
-            async || collection.objects.pair_state().await == PairState::Marked(MarkCause::Owner);
+        let is_stale = async || {
+            collection.objects.pair_state().await == PairState::Mandated(MandateCause::Owner)
+        };
         let is_listing = matches!(request, Request::Compare { .. });
         let (began, was_stale) = (self.service.now().time, is_listing && is_stale().await);
         let now_ms = self.service.write_time_ms().await;

@@ -192,9 +192,9 @@ impl Admission {
 
     fn challenge_tag(&self, issued: &[u8; ISSUED_BYTES]) -> [u8; CHALLENGE_BYTES - ISSUED_BYTES] {
         let tag = self.secret.tag(&[issued]);
-        let mut mark = [0; CHALLENGE_BYTES - ISSUED_BYTES];
-        mark.copy_from_slice(&tag[..CHALLENGE_BYTES - ISSUED_BYTES]);
-        mark
+        let mut truncated = [0; CHALLENGE_BYTES - ISSUED_BYTES];
+        truncated.copy_from_slice(&tag[..CHALLENGE_BYTES - ISSUED_BYTES]);
+        truncated
     }
 
     /// Ensures room for one more session, evicting one if necessary. Returns whether there is room.

@@ -79,7 +79,7 @@ impl Board {
             _ if offline.len() == holder_count => Some(Wait::Data),
             PairState::Waiting { .. } => Some(Wait::Peer),
             PairState::Deciding => Some(Wait::Decision),
-            PairState::Marked(_) => None,
+            PairState::Mandated(_) => None,
             _ if holder_count == 2 && !offline.iter().all(is_decided) => Some(Wait::Decision),
             _ => (lacks_quorum && cx.files.is_raised).then_some(Wait::Quorum),
         }

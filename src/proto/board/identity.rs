@@ -30,7 +30,7 @@ use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
-use roundel_base::pair::{META_MARK, META_WRITTEN};
+use roundel_base::pair::{META_MANDATE, META_WRITTEN};
 use roundel_base::store::{Batch, Change, META_DAMAGE, META_ROSTER};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::Hello;
@@ -38,7 +38,7 @@ use roundel_wire::peer::Hello;
 /// Meta name of the [`Record`].
 const META_IDENTITY: &str = "identity";
 /// The metas that describe a member, and do not apply to the new board.
-const MEMBER_METAS: [&str; 4] = [META_DAMAGE, META_LINEAGE, META_MARK, META_WRITTEN];
+const MEMBER_METAS: [&str; 4] = [META_DAMAGE, META_LINEAGE, META_MANDATE, META_WRITTEN];
 
 /// The stored history of a board's identity: its hardware, its moves and a pending change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@
 //! | `bucket` | operations on keys, and requests to this board's replica |
 //! | `repair` | handoff, anti-entropy, tombstone collection |
 //! | `integrity` | records that were set aside, disk probes, the scrub, the evidence of health |
-//! | `pair` | the mark with which one board of two serves the files alone |
+//! | `pair` | the mandate with which one board of two serves the files alone |
 //! | `strong` | strong keys: the voters, and client requests |
 //! | `file` | the raise, and the freeing of unused blocks of files |
 //! | `program` | the owner's definitions, replicated to every board |
@@ -247,8 +247,8 @@ impl Board {
         self.strong.open(&mut self.cx, vote.as_ref(), is_vote_lost);
         self.strong
             .disown_log(former, self.member.membership.wants_own_ring);
-        if let Some(mark) = metas.remove(META_RECONCILED) {
-            self.strong.restore_stray_mark(&mark);
+        if let Some(watermark) = metas.remove(META_RECONCILED) {
+            self.strong.restore_stray_watermark(&watermark);
         }
         let program = metas.remove(META_PROGRAM);
         self.program.restore(&mut self.cx, program.as_ref());
@@ -266,11 +266,11 @@ impl Board {
                 let known: Vec<Id> = entries.map(|entry| entry.id).collect();
                 self.integrity.open(&mut self.cx, &metas, &known);
                 self.pair.open(&mut self.cx, &metas, roster.as_ref());
-                if let Some(mark) = &damage {
-                    // Recorded before `member` can clear the mark.
+                if let Some(flag) = &damage {
+                    // Recorded before `member` can clear the flag.
                     self.cx.roster.clone_from(&roster);
                     self.handle_data_event(DataEvent::Damaged);
-                    if member::is_corruption(mark) {
+                    if member::is_corruption(flag) {
                         self.integrity.note_corruption(&mut self.cx);
                     }
                     self.cx.roster = None;

@@ -75,9 +75,9 @@ impl Board {
             LoadPurpose::TombstonePage => self.repair.on_tombstone_page(&mut self.cx, result),
             LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(&mut self.cx, key, result),
             LoadPurpose::Sweep => self.scheduler.on_sweep_page(&mut self.cx, result),
-            LoadPurpose::Mark { leader, cycle } => {
+            LoadPurpose::Scan { leader, cycle } => {
                 self.files
-                    .on_mark_loaded(&mut self.cx, (leader, cycle), result)
+                    .on_scan_loaded(&mut self.cx, (leader, cycle), result)
             }
             LoadPurpose::OwnRecord(call, key) => self.on_own_record(call, key, result),
             LoadPurpose::Usage { from } => self.files.on_usage_loaded(&mut self.cx, from, result),
@@ -156,7 +156,7 @@ impl Board {
             StorePurpose::Collected
             | StorePurpose::Identity(None)
             | StorePurpose::Lineage(_)
-            | StorePurpose::DamageMark
+            | StorePurpose::DamageFlag
             | StorePurpose::StrongMeta
             | StorePurpose::Awaited
             | StorePurpose::Schedule => {}
@@ -172,9 +172,9 @@ impl Board {
                 .strong
                 .handle_group_stored(&mut self.cx, outcome.is_ok()),
             StorePurpose::Raise => self.files.on_raise_stored(&mut self.cx, outcome.err()),
-            StorePurpose::Mark { leader, cycle } => {
+            StorePurpose::Scan { leader, cycle } => {
                 self.files
-                    .on_mark_stored(&mut self.cx, (leader, cycle), outcome.is_ok())
+                    .on_scan_stored(&mut self.cx, (leader, cycle), outcome.is_ok())
             }
             StorePurpose::Data(purpose) => {
                 self.integrity

@@ -2,7 +2,7 @@
 
 use super::Board;
 use roundel_base::call::{CallError, CallId, Reply, StrongCall};
-use roundel_base::pair::{MarkCause, PairState, RouterQuery, RouterReply};
+use roundel_base::pair::{MandateCause, PairState, RouterQuery, RouterReply};
 use roundel_base::time::Now;
 
 impl Board {
@@ -42,8 +42,8 @@ impl Board {
         is_strict: bool,
     ) -> Result<Option<Reply>, CallError> {
         let cx = &mut self.cx;
-        let has_resigned = cx.pair.state == PairState::Marked(MarkCause::Resigned);
-        if let (Some(survivor), Some(lone)) = (cx.marked_survivor(), cx.pair.lone)
+        let has_resigned = cx.pair.state == PairState::Mandated(MandateCause::Resigned);
+        if let (Some(survivor), Some(lone)) = (cx.mandated_survivor(), cx.pair.lone)
             && (!is_strict || (has_resigned && survivor == cx.me))
         {
             let voters = self.strong.voters_view(cx);

@@ -81,7 +81,7 @@ impl Board {
             + emptied.len()
             + usize::from(self.cx.is_resyncing);
         let spare = match self.cx.pair.lone {
-            Some(_) => self.cx.marked_survivor().map(|_| 0),
+            Some(_) => self.cx.mandated_survivor().map(|_| 0),
             None if self.cx.pair.has_complete_replica && is_pair_online => Some(0),
             None => self.cx.missing_boards_max().checked_sub(missing),
         };

@@ -17,8 +17,8 @@
 //!
 //! ```text
 //! set        = SHA-256("roundel members 1" ‖ ids in order)
-//! commitment = SHA-256("roundel mark 1" ‖ set ‖ kid ‖ round ‖ id ‖ mark)
-//! outcome    = SHA-256("roundel fingerprint 1" ‖ set ‖ kid ‖ round ‖ (id ‖ mark)…)
+//! commitment = SHA-256("roundel mark 1" ‖ set ‖ kid ‖ round ‖ id ‖ nonce)
+//! outcome    = SHA-256("roundel fingerprint 1" ‖ set ‖ kid ‖ round ‖ (id ‖ nonce)…)
 //! ```
 //!
 //! The digits are the first eight bytes of the outcome, modulo one million. Nothing is sent once
@@ -64,7 +64,7 @@ use roundel_base::rng::{Rng, RngExt};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::key::Kid;
-use roundel_wire::peer::mark::{Mark, Note};
+use roundel_wire::peer::mark::{Mark as Nonce, Note};
 
 /// How long the member set must be stable before a nonce is generated. Thirty boards form a ring in
 /// 0.8 s.
@@ -115,11 +115,11 @@ pub struct Fingerprint {
 struct Round {
     number: u32,
     /// This board's nonce.
-    nonce: Mark,
+    nonce: Nonce,
     /// The first commitment of each board, including this one.
     commitments: Table<Id, [u8; 32]>,
     /// The nonces that match their commitments; this board's own once it is revealed.
-    nonces: Table<Id, Mark>,
+    nonces: Table<Id, Nonce>,
     /// Each board's outcome; this board's own once all nonces are known.
     outcomes: Table<Id, [u8; 32]>,
     digits: Option<Digits>,
@@ -299,7 +299,7 @@ impl Fingerprint {
         *round.commitments.entry(*from).or_insert(*commitment) == *commitment
     }
 
-    fn record_nonce(&mut self, from: &Id, nonce: Option<Mark>) {
+    fn record_nonce(&mut self, from: &Id, nonce: Option<Nonce>) {
         let (Some((group, set)), Some(round)) = (&self.group, &mut self.round) else {
             return;
         };
@@ -433,7 +433,7 @@ impl HashContext<'_> {
         hash
     }
 
-    fn commitment(&self, id: &Id, nonce: &Mark) -> [u8; 32] {
+    fn commitment(&self, id: &Id, nonce: &Nonce) -> [u8; 32] {
         let hash = self.hash(b"roundel mark 1");
         hash.chain_update(id.as_bytes())
             .chain_update(nonce)
@@ -441,7 +441,7 @@ impl HashContext<'_> {
             .into()
     }
 
-    fn outcome(&self, nonces: &Table<Id, Mark>) -> [u8; 32] {
+    fn outcome(&self, nonces: &Table<Id, Nonce>) -> [u8; 32] {
         let mut hash = self.hash(b"roundel fingerprint 1");
         for (id, nonce) in nonces {
             hash.update(id.as_bytes());

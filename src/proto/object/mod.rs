@@ -56,8 +56,8 @@ use roundel_base::version::Version;
 
 /// The board on which the procedures run.
 pub trait Ring: Clone + Send + Sync + 'static {
-    /// The board knows [`InternalCall::Claims`] and [`InternalCall::Incomplete`]. Otherwise claims and
-    /// locks are plain strong calls.
+    /// The board knows [`InternalCall::Claims`] and [`InternalCall::Incomplete`]. Otherwise claims
+    /// and locks are plain strong calls.
     #[doc(hidden)]
     const HAS_CLAIMS: bool = false;
 

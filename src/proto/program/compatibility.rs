@@ -1,8 +1,8 @@
 //! Definitions that boards without protocol 5 must not run.
 //!
 //! Such a board ignores JSON members that it does not know, so it would run a newer definition
-//! differently. The stored form of such a definition therefore ends with [`MARK`]. The older board
-//! cannot decode that: it keeps and forwards the definition, and counts it as unreadable.
+//! differently. The stored form of such a definition therefore ends with [`TAG_BYTE`]. The older
+//! board cannot decode that: it keeps and forwards the definition, and counts it as unreadable.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use tz::timezone::TimeZoneSettings;
 use roundel_base::program::{Definition, Kind};
 
 /// The byte that follows a definition which needs protocol 5.
-pub(super) const MARK: u8 = 5;
+pub(super) const TAG_BYTE: u8 = 5;
 
 #[derive(Deserialize)]
 struct Zoned {

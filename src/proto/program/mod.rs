@@ -424,7 +424,7 @@ fn decode_slot(wire_slot: &WireSlot) -> Option<Slot> {
 fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
     let mut body = postcard::to_allocvec(definition).expect("postcard can encode every definition");
     if new_feature(definition).is_some() {
-        body.push(compatibility::MARK);
+        body.push(compatibility::TAG_BYTE);
     }
     match body.len() <= limit::DEFINITION_BYTES_MAX {
         true => Ok(body.into()),
@@ -439,7 +439,7 @@ fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
 /// Decodes a definition. Returns `None` if a later release wrote it.
 fn decode_body(body: &[u8]) -> Option<Definition> {
     match postcard::take_from_bytes(body) {
-        Ok((definition, [] | [compatibility::MARK])) => Some(definition),
+        Ok((definition, [] | [compatibility::TAG_BYTE])) => Some(definition),
         _ => None,
     }
 }

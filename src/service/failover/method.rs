@@ -17,18 +17,18 @@ use crate::method::{Args, Outcome, flag};
 use crate::program::to_json;
 use crate::setting::Setting;
 
-/// The owner waits this often, and this long each time, for the mark to be stored.
+/// The owner waits this often, and this long each time, for the mandate to be stored.
 const POLLS: (u32, Duration) = (80, Duration::from_millis(50));
 
 impl Failover<'_> {
-    /// Gives the waiting board the mark, and returns once it serves.
+    /// Gives the waiting board the mandate, and returns once it serves.
     pub(crate) async fn carry_on(&self) -> Result<Reply, CallError> {
         self.service
             .board
             .call(Call::Check(InternalCall::CarryOn))
             .await?;
         for _ in 0..POLLS.0 {
-            if let PairState::Marked(_) = self.service.objects().pair_state().await {
+            if let PairState::Mandated(_) = self.service.objects().pair_state().await {
                 return Ok(Reply::Done);
             }
             self.service.sleep(POLLS.1).await;
@@ -117,7 +117,7 @@ impl Failover<'_> {
             PairState::Ordinary => ("ordinary", None),
             PairState::Deciding => ("deciding", None),
             PairState::Comparing => ("comparing", None),
-            PairState::Marked(_) => ("alone", None),
+            PairState::Mandated(_) => ("alone", None),
             PairState::Waiting { synced_ms } => ("waiting", synced_ms),
         };
         let (program, port) = (self.state.program(), self.service.env().endpoint.port());

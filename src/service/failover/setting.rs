@@ -14,7 +14,7 @@ use roundel_base::program::Program;
 
 use crate::setting::{Setting, Table};
 
-/// The owner forbids the mark.
+/// The owner forbids the mandate.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NoFailover {}
 

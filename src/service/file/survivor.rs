@@ -1,7 +1,7 @@
 //! Reads files from a board that is the only one left of its ring.
 //!
-//! Such a board serves every file that it has. But unless it has the mark (`proto/board/pair`), the
-//! others may still accept writes, so its listings and its "not found" may omit a file. A sync
+//! Such a board serves every file that it has. But unless it has the mandate (`proto/board/pair`),
+//! the others may still accept writes, so its listings and its "not found" may omit a file. A sync
 //! program would then delete its own copy. Only clients that ask for those answers get them.
 
 use std::sync::{Arc, OnceLock};

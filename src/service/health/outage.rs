@@ -3,7 +3,7 @@
 use roundel_base::activity::{Activity, Wait};
 use roundel_base::call::Overview;
 use roundel_base::member::Standing;
-use roundel_base::pair::COUNTER_MARKED;
+use roundel_base::pair::COUNTER_MANDATED;
 
 use super::alert::{Alert, AlertKind, Severity, Subject};
 use super::board::{name_of, own_name, prefix_of};
@@ -15,7 +15,7 @@ const STOPPED: &str = "Backups have stopped, and so have restores and the drive"
 
 /// Returns the sentence that follows the outage of a board, if the other one has taken over.
 pub(crate) fn reassurance(overview: &Overview) -> &'static str {
-    counter(overview, COUNTER_MARKED).map_or("", |_| " Backups go on with the other board.")
+    counter(overview, COUNTER_MANDATED).map_or("", |_| " Backups go on with the other board.")
 }
 
 /// Returns the alert of a board that refuses snapshots of restic.

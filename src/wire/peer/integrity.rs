@@ -23,7 +23,7 @@ pub enum IntegrityMessage {
     /// The sender's state as one of two boards, with its incarnation and a number that rises within
     /// that. Needs protocol 8.
     Pair(IncarnationId, u64, Box<PairStatus>),
-    /// The owner tells the receiver to take the mark. Needs protocol 8.
+    /// The owner tells the receiver to take the mandate. Needs protocol 8.
     CarryOn,
     /// The sender's store has reached this checkpoint. Needs protocol 8.
     Reached(Checkpoint),

@@ -15,11 +15,11 @@ pub struct Note {
     pub kid: [u8; 8],
     /// The number of the attempt for this set and key, from 0.
     pub round: u32,
-    /// The commitment to the sender's mark.
+    /// The commitment to the sender's nonce.
     pub commitment: [u8; 32],
-    /// The mark, once it is revealed.
+    /// The nonce, once it is revealed.
     pub mark: Option<Mark>,
-    /// The hash over all marks, once they have all arrived.
+    /// The hash over all nonces, once they have all arrived.
     pub outcome: Option<[u8; 32]>,
     /// Requests the receiver's own note in reply.
     pub want: bool,

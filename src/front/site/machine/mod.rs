@@ -7,8 +7,8 @@
 //! | `complete` | the times at which a copy with history was complete |
 //! | [`copy`] | a pass, which brings a copy up to date or restores one |
 //!
-//! `front/site/wire` has the messages. `front/site` pairs rings and checks rights, and `front/site/net`
-//! owns the connections.
+//! `front/site/wire` has the messages. `front/site` pairs rings and checks rights, and
+//! `front/site/net` owns the connections.
 
 pub mod collection;
 mod complete;

@@ -14,7 +14,7 @@ use roundel_base::id::Id;
 use roundel_base::site::{ADDRESSES_MAX, BOARDS_MAX, SiteName, TEXT_BYTES_MAX};
 
 /// The text before the version of an invitation.
-const MARK: &str = "roundel-site-";
+const SCHEME: &str = "roundel-site-";
 const CHECKSUM_BYTES: usize = 4;
 /// Bytes of the text of an invitation, including any white space that a mail program has added.
 const INVITATION_BYTES_MAX: usize = 8 * 1_024;
@@ -103,7 +103,7 @@ pub struct Invitation {
 pub enum InvitationError {
     /// The text is incomplete or was changed.
     #[error(
-        "the invitation is mistyped or incomplete; copy all of it again, from \"{MARK}1:\" to its \
+        "the invitation is mistyped or incomplete; copy all of it again, from \"{SCHEME}1:\" to its \
          end"
     )]
     Mistyped,
@@ -118,7 +118,7 @@ impl Invitation {
         let mut bytes = postcard::to_allocvec(self).expect("postcard can encode an invitation");
         let checksum = Id::of(&bytes);
         bytes.extend_from_slice(&checksum.as_bytes()[..CHECKSUM_BYTES]);
-        format!("{MARK}1:{}", URL_SAFE_NO_PAD.encode(bytes))
+        format!("{SCHEME}1:{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
     /// Parses the text form. Line breaks, quotation marks and whatever else a mail or chat program
@@ -129,7 +129,7 @@ impl Invitation {
     pub fn parse(text: &str) -> Result<Self, InvitationError> {
         let is_kept = |it: &char| it.is_ascii_alphanumeric() || "-_:".contains(*it);
         let text: String = (text.chars().take(INVITATION_BYTES_MAX).filter(is_kept)).collect();
-        let versioned = text.split_once(MARK).and_then(|it| it.1.split_once(':'));
+        let versioned = text.split_once(SCHEME).and_then(|it| it.1.split_once(':'));
         match versioned {
             Some(("1", encoded)) => Invitation::decode(encoded).ok_or(InvitationError::Mistyped),
             Some((version, _)) if version.parse::<u8>().is_ok() => Err(InvitationError::Version),

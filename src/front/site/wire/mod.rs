@@ -1,8 +1,8 @@
 //! The protocol between sites: its messages, and invitations.
 //!
-//! A link is TLS 1.3 with the ALPN protocol [`ALPN`]. It carries the frames of [`roundel_wire::frame`],
-//! with payloads in postcard. The side that dialled sends a [`Greeting`] and gets a [`Verdict`].
-//! After that both sides are equal, and each begins with a [`Hello`].
+//! A link is TLS 1.3 with the ALPN protocol [`ALPN`]. It carries the frames of
+//! [`roundel_wire::frame`], with payloads in postcard. The side that dialled sends a [`Greeting`]
+//! and gets a [`Verdict`]. After that both sides are equal, and each begins with a [`Hello`].
 //!
 //! A board that reaches a site through a server first sends [`VISIT`] and the ticket, in clear
 //! text. The hidden site dials back with [`ANSWER`] and the token of [`Message::Called`]. The

@@ -29,7 +29,7 @@ impl Bucket {
         )
     }
 
-    /// Reads a record from the one board of two that writes alone, with or without the mark.
+    /// Reads a record from the one board of two that writes alone, with or without the mandate.
     pub(in crate::board) fn read_alone(
         &mut self,
         cx: &mut Context,

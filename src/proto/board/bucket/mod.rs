@@ -441,7 +441,7 @@ impl Bucket {
         offline.extend(lone.filter(|_| !is_block_read).map(|it| it.absent));
         let mut read = match lone {
             _ if is_block_read => Read::of_immutable(sets.sets, cx.storage_member_ids(), offline),
-            Some(it) if consistency == Consistency::One || cx.marked_survivor().is_some() => {
+            Some(it) if consistency == Consistency::One || cx.mandated_survivor().is_some() => {
                 Read::new(vec![vec![it.survivor]], consistency, Vec::new(), offline)
             }
             _ => Read::new(sets.sets, consistency, substitutes, offline),

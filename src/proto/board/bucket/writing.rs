@@ -11,7 +11,7 @@ impl Bucket {
         };
         operation.restore_consistency();
         operation.lone = cx.lone().filter(|_| match operation.kind {
-            OperationKind::StrictWrite(_) => cx.marked_survivor().is_some(),
+            OperationKind::StrictWrite(_) => cx.mandated_survivor().is_some(),
             // The peer may still be paired, and would then lack this file.
             _ => !(operation.key.is_own() && cx.pair.state == PairState::Deciding),
         });

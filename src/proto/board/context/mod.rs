@@ -214,7 +214,7 @@ pub(in crate::board) enum LoadPurpose {
     Restamp(Key),
     StrongRows,
     /// A page of records or blocks for a freeing cycle.
-    Mark {
+    Scan {
         leader: Id,
         cycle: u64,
     },
@@ -261,7 +261,7 @@ pub(in crate::board) enum StorePurpose {
     Discarded,
     Collected,
     /// The metas that record damage to the store.
-    DamageMark,
+    DamageFlag,
     /// The record of the identity, with the address of the clone to which this board yields.
     Identity(Option<Box<SocketAddr>>),
     /// The checkpoints, with the one that is new.
@@ -275,13 +275,13 @@ pub(in crate::board) enum StorePurpose {
     Raise,
     Awaited,
     /// A step of a freeing cycle.
-    Mark {
+    Scan {
         leader: Id,
         cycle: u64,
     },
     Program,
     Data(DataStore),
-    /// The mark of a pair.
+    /// The mandate of a pair.
     Pair,
     /// The files that the comparison with this number brings back.
     Rescue(u64),

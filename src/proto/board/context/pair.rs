@@ -30,7 +30,7 @@ pub(in crate::board) struct Lone {
 pub(in crate::board) struct PairFlags {
     pub(in crate::board) state: PairState,
     pub(in crate::board) lone: Option<Lone>,
-    /// An online board is paired or marked, so a listing that includes it is complete.
+    /// An online board is paired or mandated, so a listing that includes it is complete.
     pub(in crate::board) has_complete_replica: bool,
     /// No record of a file is exchanged, because a removal could replace a file that is needed.
     pub(in crate::board) is_guarded: bool,
@@ -59,7 +59,7 @@ impl Context {
     }
 
     /// Returns the time after which the offline boards are removed. A single board cannot list its
-    /// files while its joiner is offline, and can take no mark either.
+    /// files while its joiner is offline, and can take no mandate either.
     pub(in crate::board) fn grace_time(&self) -> Duration {
         let is_joining = |id: &Id| self.standing_of(id) == Some(Standing::Joining);
         let holders = self.storage_members().filter(|id| !is_joining(id));
@@ -97,12 +97,12 @@ impl Context {
     }
 
     /// Returns the survivor, if it is the only replica of the files.
-    pub(in crate::board) fn marked_survivor(&self) -> Option<Id> {
-        let is_marked = matches!(self.pair.state, PairState::Marked(_));
+    pub(in crate::board) fn mandated_survivor(&self) -> Option<Id> {
+        let is_mandated = matches!(self.pair.state, PairState::Mandated(_));
         let lone = self
             .pair
             .lone
-            .filter(|_| is_marked || !Rule::ListingNeedsMark.is_enforced());
+            .filter(|_| is_mandated || !Rule::ListingNeedsMandate.is_enforced());
         lone.map(|it| it.survivor)
     }
 

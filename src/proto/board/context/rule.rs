@@ -16,7 +16,7 @@ pub(in crate::board) enum Rule {
     /// A board that returns to its former ring does not merge its old records into it.
     ReturnSetsAside,
     /// Freeing spares the blocks of records that are set aside.
-    FreeingMarksAside,
+    FreeingScansAside,
     /// Freeing stops after a loss.
     LossHoldsBlocks,
     /// A failed probe counts.
@@ -37,14 +37,14 @@ pub(in crate::board) enum Rule {
     KeptBlocksStayLocal,
     /// A full board drops a block only if two others have it.
     SheddingNeedsReplicas,
-    /// One board of two lists files alone only with the mark.
-    ListingNeedsMark,
-    /// A board that has lost its router takes no mark.
-    MarkNeedsRouter,
-    /// A board that has stalled takes no mark.
+    /// One board of two lists files alone only with the mandate.
+    ListingNeedsMandate,
+    /// A board that has lost its router takes no mandate.
+    MandateNeedsRouter,
+    /// A board that has stalled takes no mandate.
     StallEndsPairing,
-    /// A board is not paired while its peer has the mark.
-    MarkEndsPairing,
+    /// A board is not paired while its peer has the mandate.
+    MandateEndsPairing,
     /// A board is paired only once it was sent everything.
     PairingNeedsSync,
     /// A board remembers across restarts that it has written files alone.

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! From `Begin` on, each board notes in a Bloom filter every extent that its records refer to, that
-//! it stores a record or block of, or that one of its transfers holds (`mark`). When the last scan
+//! it stores a record or block of, or that one of its transfers holds (`scan`). When the last scan
 //! ends, every record on any disk is in some filter. A record that is then still in a message, or
 //! in the hands of a copy, arrives or is held within the delay. So an extent that is in no filter
 //! after the delay can never be referred to again. No wall clock takes part.
@@ -164,7 +164,7 @@ impl Files {
 
     fn begin_cycle_if_due(&mut self, cx: &mut Context) {
         let roster = cx.placement_digest();
-        let is_idle = self.marks.is_empty() && self.trigger.is_due(cx);
+        let is_idle = self.scans.is_empty() && self.trigger.is_due(cx);
         if !is_idle || !self.may_take_part(cx, roster) || !cx.offline_members().is_empty() {
             return;
         }
@@ -182,7 +182,7 @@ impl Files {
         self.send_requests(cx);
     }
 
-    /// Sends the request of the current step. `Begin` goes to all, which keeps their marks alive.
+    /// Sends the request of the current step. `Begin` goes to all, which keeps their scans alive.
     fn send_requests(&mut self, cx: &mut Context) {
         let Some(cycle) = &mut self.cycle else { return };
         cycle.last_request = cx.now.time;
@@ -257,8 +257,8 @@ impl Files {
         if self.cycle.as_ref().is_some_and(|it| it.number == number) {
             self.abort_cycle(cx);
         }
-        if self.marks.get(&from).is_some_and(|it| it.cycle == number) {
-            self.end_mark(cx, &from);
+        if self.scans.get(&from).is_some_and(|it| it.cycle == number) {
+            self.end_scan(cx, &from);
         }
     }
 

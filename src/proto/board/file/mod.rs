@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `raise` | changes the ring to the store format and protocol that own keys need |
 //! | `cycle` | decides, with all other boards, which extents are unused |
-//! | `mark` | this board's share in a cycle: finds the extents in use, and drops the others |
+//! | `scan` | this board's share in a cycle: finds the extents in use, and drops the others |
 //! | `awaited` | removed boards that may return with the only record of an object |
 //! | `usage` | the space that files take on all boards |
 //!
@@ -13,8 +13,8 @@
 
 mod awaited;
 mod cycle;
-mod mark;
 mod raise;
+mod scan;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub(super) struct Files {
     /// The cycle that this board leads.
     cycle: Option<cycle::Cycle>,
     /// This board's share in each cycle, by the board that leads it.
-    marks: Table<Id, mark::Mark>,
+    scans: Table<Id, scan::Scan>,
     awaited: awaited::Awaited,
     usage: usage::Survey,
     /// The result of the last survey, and its time.
@@ -90,7 +90,7 @@ impl Files {
             FileMessage::RaisedForHistory => self.on_peer_raised(cx, from, Format::History),
             _ if !cx.files.is_raised || !cx.is_member(&from) => {}
             FileMessage::Awaited(list) => self.merge_awaited(cx, from, list),
-            FileMessage::Begin { cycle, roster } => self.begin_mark(cx, (from, cycle), roster, 1),
+            FileMessage::Begin { cycle, roster } => self.begin_scan(cx, (from, cycle), roster, 1),
             FileMessage::Scanned(cycle) => self.on_scanned(cx, from, cycle),
             FileMessage::Collect(cycle) => self.send_filter(cx, (from, cycle), 0),
             FileMessage::InUse { cycle, filter } => self.on_filter(cx, from, (cycle, 0), &filter),
@@ -113,7 +113,7 @@ impl Files {
         match step {
             _ if !cx.files.is_raised || !cx.is_member(&from) => {}
             FreeingStep::Begin { roster, parts } => {
-                self.begin_mark(cx, (from, cycle), roster, parts)
+                self.begin_scan(cx, (from, cycle), roster, parts)
             }
             FreeingStep::Collect(part) => self.send_filter(cx, (from, cycle), part),
             FreeingStep::InUse(part, bits) => self.on_filter(cx, from, (cycle, part), &bits),
@@ -217,7 +217,7 @@ impl Files {
     /// Handles a member that went offline. Nothing is freed without it.
     pub(super) fn on_peer_down(&mut self, cx: &mut Context, peer: &Id) {
         self.abort_cycle(cx);
-        self.end_mark(cx, peer);
+        self.end_scan(cx, peer);
     }
 
     /// Runs everything that is due.
@@ -237,14 +237,14 @@ impl Files {
         self.tick_usage(cx);
         if cx.files.is_raised {
             self.tick_awaited(cx);
-            self.tick_marks(cx);
+            self.tick_scans(cx);
             self.tick_cycle(cx);
         }
         let is_busy = self.raise.is_busy()
             || self.usage.is_busy()
             || self.trigger.is_pending()
             || self.cycle.is_some()
-            || !self.marks.is_empty()
+            || !self.scans.is_empty()
             || !self.uncommitted.is_empty();
         if is_busy {
             self.tick_soon(cx);

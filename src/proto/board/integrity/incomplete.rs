@@ -16,7 +16,7 @@ use crate::object::incomplete::{MARKERS, outdated_marker, repaired_marker};
 use roundel_base::id::Id;
 use roundel_base::integrity::{COUNTER_BROKEN_REPOSITORIES, IncompleteFiles};
 use roundel_base::object::Extent;
-use roundel_base::pair::{MarkCause, PairState};
+use roundel_base::pair::{MandateCause, PairState};
 
 /// The files that are named when the owner is asked. `roundel check` lists all.
 const NAMED_MAX: usize = 10;
@@ -102,7 +102,7 @@ impl Gaps {
     /// Returns whether this board is alone, and has no evidence that its files are complete.
     pub(super) fn is_awaited(&self, cx: &Context) -> bool {
         let may_lack_blocks = match cx.pair.state {
-            PairState::Waiting { .. } | PairState::Marked(MarkCause::Owner) => true,
+            PairState::Waiting { .. } | PairState::Mandated(MandateCause::Owner) => true,
             _ => cx.data.without_room.contains(&cx.me),
         };
         may_lack_blocks && Absence::of(cx).is_some() && !self.is_current(cx)
@@ -138,7 +138,8 @@ impl Integrity {
     /// Records the owner's choice to go on without some files, and forgets it once none is missing.
     pub(super) fn advance_incomplete(&mut self, cx: &mut Context) {
         let (gaps, ledger) = (&self.audit.gaps, &mut self.ledger);
-        let is_chosen = cx.pair.state == PairState::Marked(MarkCause::Owner) && gaps.is_current(cx);
+        let is_chosen =
+            cx.pair.state == PairState::Mandated(MandateCause::Owner) && gaps.is_current(cx);
         if !ledger.hides_files && is_chosen && self.audit.offline.count > 0 {
             ledger.hides_files = true;
             self.save(cx);

@@ -26,7 +26,7 @@ impl Integrity {
         if ledger.unrepaired.is_none() && !ledger.has_lost {
             ledger.cause = Cause::Rollback;
         }
-        // The mark stays across restarts until the board is resynchronised.
+        // The flag stays across restarts until the board is resynchronised.
         ledger.damage_count += u64::from(ledger.unrepaired.is_none());
         ledger.unrepaired.get_or_insert(cx.clock.high_water());
         ledger.damage_kept_until = Some(ledger.hours + KEEP_HOURS);

@@ -2,7 +2,8 @@
 //!
 //! The board takes its verified blocks before it asks the others for any. Once it is in sync, it
 //! sets aside the records that it still lacks, and judges them as those of the previous board. It
-//! takes nothing else: no definitions, roster, votes, horizons or mark. Every step can be repeated.
+//! takes nothing else: no definitions, roster, votes, horizons or mandate. Every step can be
+//! repeated.
 //!
 //! A board that has yielded its identity to a clone has its records judged in the same way. They
 //! are in its own store already (`board/identity`).

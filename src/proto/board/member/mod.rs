@@ -218,7 +218,7 @@ impl Membership {
 }
 
 impl Member {
-    /// Starts membership from the stored roster and damage mark.
+    /// Starts membership from the stored roster and damage flag.
     pub(in crate::board) fn begin(
         &mut self,
         cx: &mut Context,
@@ -243,10 +243,10 @@ impl Member {
             let standing = roster.entry(&cx.me).map(|entry| entry.standing);
             cx.roster = Some(roster.around(cx.me));
             match (standing, &damage) {
-                (Some(standing), Some(mark)) if standing.belongs() => {
-                    self.resume_after_damage(cx, mark);
+                (Some(standing), Some(flag)) if standing.belongs() => {
+                    self.resume_after_damage(cx, flag);
                 }
-                (Some(_), Some(mark)) if mark != DAMAGE_EMPTIED => self.discard_damaged(cx),
+                (Some(_), Some(flag)) if flag != DAMAGE_EMPTIED => self.discard_damaged(cx),
                 (Some(standing), None) if standing.belongs() => self.resume(cx),
                 // The store lacks some items, but holds nothing out of date.
                 (Some(Standing::Left), _) => cx.discard(AsideReason::Left),

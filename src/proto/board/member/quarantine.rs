@@ -64,15 +64,15 @@ impl Member {
         matches!(self.membership.quarantine, Quarantine::Searching { .. })
     }
 
-    /// Resumes a board that is a member by its stored roster and whose store has the damage mark
-    /// `mark`.
-    pub(in crate::board) fn resume_after_damage(&mut self, cx: &mut Context, mark: &[u8]) {
+    /// Resumes a board that is a member by its stored roster and whose store has the damage flag
+    /// `flag`.
+    pub(in crate::board) fn resume_after_damage(&mut self, cx: &mut Context, flag: &[u8]) {
         cx.counters.count("logs_damaged");
         let is_alone = self.is_alone_in_roster(cx) && !self.membership.had_others;
         if is_alone || cx.is_diskless() {
             self.end_quarantine(cx);
             self.resume(cx);
-        } else if mark == DAMAGE_EMPTIED {
+        } else if flag == DAMAGE_EMPTIED {
             cx.is_resyncing = true;
             self.resume(cx);
         } else {
@@ -169,7 +169,7 @@ impl Member {
                 }
                 self.membership.quarantine = Quarantine::No;
                 cx.is_resyncing = true;
-                self.store_damage_mark(cx, Some(Bytes::from_static(DAMAGE_EMPTIED)));
+                self.store_damage_flag(cx, Some(Bytes::from_static(DAMAGE_EMPTIED)));
                 self.resume_linked(cx);
                 return;
             }
@@ -243,14 +243,14 @@ impl Member {
         cx.roster.as_ref().is_some_and(|roster| roster.has(id))
     }
 
-    /// Ends the quarantine or resynchronisation, and clears the damage mark.
+    /// Ends the quarantine or resynchronisation, and clears the damage flag.
     pub(in crate::board) fn end_quarantine(&mut self, cx: &mut Context) {
         self.membership.quarantine = Quarantine::No;
         cx.is_resyncing = false;
-        self.store_damage_mark(cx, None);
+        self.store_damage_flag(cx, None);
     }
 
-    pub(in crate::board) fn store_damage_mark(&mut self, cx: &mut Context, value: Option<Bytes>) {
+    pub(in crate::board) fn store_damage_flag(&mut self, cx: &mut Context, value: Option<Bytes>) {
         self.store_metas(cx, &[(META_DAMAGE, value)]);
     }
 
@@ -264,6 +264,6 @@ impl Member {
             high_water: None,
             patient: false,
         };
-        cx.store(batch, StorePurpose::DamageMark);
+        cx.store(batch, StorePurpose::DamageFlag);
     }
 }

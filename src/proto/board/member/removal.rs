@@ -130,12 +130,12 @@ impl Member {
     /// Returns the boards that vote on a removal: all storage members or, in mode `partial`, the
     /// board and its nearest neighbours. Joiners do not vote on a joiner. Otherwise as many joiners
     /// as members, going offline together, could never be removed. Nor do they vote on one
-    /// board of two, whose files the other may lack, unless that has the mark.
+    /// board of two, whose files the other may lack, unless that has the mandate.
     fn electorate(&self, cx: &Context, board: &Id) -> Vec<Id> {
         let mut voters = cx.storage_member_ids();
         let is_needed = cx.files.is_raised
             && cx.pair_boards().is_some_and(|it| it.contains(board))
-            && cx.marked_survivor().is_none();
+            && cx.mandated_survivor().is_none();
         if is_needed || cx.standing_of(board) == Some(Standing::Joining) {
             voters.retain(|id| cx.standing_of(id) != Some(Standing::Joining));
         }

@@ -13,12 +13,12 @@
 
 use super::*;
 
-/// The damage mark of a store that was rolled back.
+/// The damage flag of a store that was rolled back.
 const DAMAGE_ROLLBACK: &[u8] = b"it was put back from a copy";
 
-/// Returns whether a damage mark may have been set by the store itself.
-pub(in crate::board) fn is_corruption(mark: &[u8]) -> bool {
-    mark != DAMAGE_ROLLBACK && mark != DAMAGE_EMPTIED
+/// Returns whether a damage flag may have been set by the store itself.
+pub(in crate::board) fn is_corruption(flag: &[u8]) -> bool {
+    flag != DAMAGE_ROLLBACK && flag != DAMAGE_EMPTIED
 }
 
 impl Member {
@@ -157,7 +157,7 @@ impl Member {
         cx.counters.count("starts_forgotten");
         cx.settings.boot = seen.boot + 1;
         self.membership.own_boot = cx.settings.boot;
-        self.store_damage_mark(cx, Some(Bytes::from_static(DAMAGE_ROLLBACK)));
+        self.store_damage_flag(cx, Some(Bytes::from_static(DAMAGE_ROLLBACK)));
         cx.notify(Notice::Data(DataEvent::Damaged));
         cx.notify(Notice::Data(DataEvent::RolledBack));
         cx.notify(Notice::HandoffAborted);

@@ -1,5 +1,5 @@
-//! The claims of conditional writes and the locks of WebDAV, while a marked board serves the files
-//! and the strong keys have no quorum. They are in memory, and end when the peer is back.
+//! The claims of conditional writes and the locks of WebDAV, while a mandated board serves the
+//! files and the strong keys have no quorum. They are in memory, and end when the peer is back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

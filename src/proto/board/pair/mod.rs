@@ -1,22 +1,22 @@
-//! In a ring of two, one board takes a *mark* and serves the files without the other.
+//! In a ring of two, one board takes a *mandate* and serves the files without the other.
 //!
 //! Two boards cannot tell a dead peer from a silent one, and a listing that omits a file makes
 //! backup programs delete data. So at most one of them may list alone.
 //!
 //! | State | Stored | Without its peer, the board |
 //! |---|---|---|
-//! | paired | no | takes the mark if the peer resigns, or is silent while the router answers |
-//! | marked | yes | reads, lists and writes like a ring of one |
+//! | paired | no | takes the mandate if the peer resigns, or is silent while the router answers |
+//! | mandated | yes | reads, lists and writes like a ring of one |
 //! | waiting | only that it has written | reads and writes, but lists nothing |
 //!
-//! A board is paired once its peer has sent it everything, and neither has the mark. It waits after
-//! a start, a stall or a failed commit, when it resigns, and when it loses both peer and router. In
-//! a reunion, writes need both boards again, each sends the other everything, the mark is cleared
-//! on disk, and only then is the peer told.
+//! A board is paired once its peer has sent it everything, and neither has the mandate. It waits
+//! after a start, a stall or a failed commit, when it resigns, and when it loses both peer and
+//! router. In a reunion, writes need both boards again, each sends the other everything, the
+//! mandate is cleared on disk, and only then is the peer told.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `stored` | the mark on disk |
+//! | `stored` | the mandate on disk |
 //! | `watch` | the silence of the peer, and the probes of the router |
 //! | `status` | tells the other members and parts |
 //! | `rescue` | if both boards have written alone, a file beats its removal |
@@ -39,7 +39,7 @@ use crate::session::VERSION_FLOORS;
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::pair::{HOLDER, MarkCause, NO_FAILOVER, PairState, PairStatus};
+use roundel_base::pair::{HOLDER, MandateCause, NO_FAILOVER, PairState, PairStatus};
 use roundel_base::program::{Namespace, Program};
 use roundel_base::rng::RngExt;
 use roundel_base::store::StoreId;
@@ -49,7 +49,7 @@ use roundel_wire::peer::integrity::IntegrityMessage;
 
 /// The interval of the checks, which run on the timers of other parts unless something is pending.
 const TICK: Duration = Duration::from_millis(250);
-/// A board that has not run for this long may have missed its peer's mark.
+/// A board that has not run for this long may have missed its peer's mandate.
 const STALL_TIME: Duration = Duration::from_secs(5);
 
 /// The progress of sending everything to the peer, for one of its rounds.
@@ -75,7 +75,7 @@ pub(super) struct Pair {
     is_stopping: bool,
     has_resigned: bool,
     is_rejoining: bool,
-    /// The owner has switched the mark off.
+    /// The owner has switched the mandate off.
     is_off: bool,
     /// The board that has last taken over the ring's name and address.
     holder: Option<Id>,
@@ -125,7 +125,7 @@ impl Pair {
             }
             self.advance_sync(cx, peer);
             self.advance_pairing(cx, peer);
-            self.advance_mark(cx, peer);
+            self.advance_mandate(cx, peer);
         }
         self.stored.retry(cx);
         self.advance_rescue(cx);
@@ -140,7 +140,7 @@ impl Pair {
         }
     }
 
-    /// Gives up the right to the mark, until the peer has sent everything again.
+    /// Gives up the right to the mandate, until the peer has sent everything again.
     pub(super) fn start_waiting(&mut self, cx: &mut Context) {
         self.is_paired = false;
         self.round = cx.rng.random();
@@ -165,24 +165,24 @@ impl Pair {
         self.stored.save(cx, None, None);
     }
 
-    /// Gives the waiting board the mark, on the owner's word.
+    /// Gives the waiting board the mandate, on the owner's word.
     pub(super) fn carry_on(&mut self, cx: &mut Context) -> Result<(), CallError> {
         self.advance(cx);
         match (cx.pair.state, cx.pair.lone) {
             (PairState::Waiting { .. }, Some(it)) if it.survivor == cx.me => {
-                self.take_mark(cx, it.absent, MarkCause::Owner);
+                self.take_mandate(cx, it.absent, MandateCause::Owner);
                 self.advance(cx);
             }
             (PairState::Waiting { .. }, Some(it)) => {
                 cx.send(&it.survivor, &Message::Integrity(IntegrityMessage::CarryOn));
             }
-            (PairState::Marked(_), _) => {}
+            (PairState::Mandated(_), _) => {}
             _ => return Err(CallError::unavailable(self.obstacle(cx))),
         }
         Ok(())
     }
 
-    /// Returns the reason why the owner cannot give the mark.
+    /// Returns the reason why the owner cannot give the mandate.
     fn obstacle(&self, cx: &Context) -> &'static str {
         if cx.offline_storage_peers().is_empty() && cx.pair.lone.is_none() {
             "no board is offline, so there is nothing to carry on without; see `roundel status`"
@@ -200,7 +200,7 @@ impl Pair {
         }
     }
 
-    /// Returns whether the ring may have a mark.
+    /// Returns whether the ring may have a mandate.
     fn is_enabled(&self, cx: &Context) -> bool {
         cx.files.is_raised && cx.settings.writes_alone && !self.is_off
     }
@@ -232,15 +232,15 @@ impl Pair {
         let is_apart = |id: &Id| {
             peer == Some(*id) || [own, cx.standing_of(id)].contains(&Some(Standing::Forgotten))
         };
-        let mark = self
+        let mandate = self
             .stored
-            .mark
+            .mandate
             .filter(|it| is_enabled && peer == Some(it.peer))
             // Only the owner can choose to serve without some files.
-            .filter(|it| it.cause == MarkCause::Owner || !cx.data.lacks_content);
+            .filter(|it| it.cause == MandateCause::Owner || !cx.data.lacks_content);
         let written = written.filter(|it| cx.files.is_raised && is_apart(it));
         cx.pair.tracked = peer.filter(|_| is_enabled);
-        self.stored.save(cx, mark, written);
+        self.stored.save(cx, mandate, written);
     }
 
     /// Returns the status of a peer that takes part in writes. An older release says nothing.
@@ -306,13 +306,13 @@ impl Pair {
         let may_pair = self.is_enabled(cx)
             && is_current
             && is_intact(cx)
-            && self.stored.mark.is_none()
-            && !(theirs.has_mark && Rule::MarkEndsPairing.is_enforced())
+            && self.stored.mandate.is_none()
+            && !(theirs.has_mandate && Rule::MandateEndsPairing.is_enforced())
             && (has_received || !theirs.has_written);
         self.is_paired = may_pair && (self.is_paired || has_received);
     }
 
-    fn advance_mark(&mut self, cx: &mut Context, peer: Id) {
+    fn advance_mandate(&mut self, cx: &mut Context, peer: Id) {
         if !self.is_enabled(cx) {
             return;
         }
@@ -324,17 +324,17 @@ impl Pair {
             _ if !self.is_paired => {}
             watch::Verdict::CutOff => self.start_waiting(cx),
             _ if theirs.is_some_and(|it| it.has_resigned) => {
-                self.take_mark(cx, peer, MarkCause::Resigned);
+                self.take_mandate(cx, peer, MandateCause::Resigned);
             }
-            watch::Verdict::Dead => self.take_mark(cx, peer, MarkCause::Silent),
+            watch::Verdict::Dead => self.take_mandate(cx, peer, MandateCause::Silent),
             watch::Verdict::Open => {}
         }
     }
 
-    fn take_mark(&mut self, cx: &mut Context, peer: Id, cause: MarkCause) {
+    fn take_mandate(&mut self, cx: &mut Context, peer: Id, cause: MandateCause) {
         self.start_waiting(cx);
         let written = cx.pair.written_without;
         self.stored
-            .save(cx, Some(stored::Mark { peer, cause }), written);
+            .save(cx, Some(stored::Mandate { peer, cause }), written);
     }
 }

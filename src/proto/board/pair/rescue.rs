@@ -6,7 +6,7 @@
 //! above the removal. In a bucket with history that is a new version, as after an undo.
 //!
 //! A board of three records nothing when it writes with a majority. So the files are also compared
-//! when the owner has given the mark, and when a removed board returns to a ring of one or two.
+//! when the owner has given the mandate, and when a removed board returns to a ring of one or two.
 //! Then only the removals of the side without such a record are undone, unless it has written too.
 //!
 //! The comparison only adds records to the local store, so it may be cut short and repeated. No
@@ -27,7 +27,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::object::history::{Head, VersionId};
 use roundel_base::object::{Stored, key};
-use roundel_base::pair::MarkCause;
+use roundel_base::pair::MandateCause;
 use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -109,7 +109,7 @@ impl Pair {
             return None;
         } else if !has_statuses(cx, &other) {
             // The peer was rolled back, and cannot tell.
-            return self.stored.mark.map(|_| Some((other, Writer::Both)));
+            return self.stored.mandate.map(|_| Some((other, Writer::Both)));
         }
         let Some(theirs) = self.statuses.of(cx, &other) else {
             return Some(None);
@@ -117,11 +117,11 @@ impl Pair {
         // One comparison at a time, so that each file is written and reported once.
         let is_turn =
             !(theirs.is_guarded && other < cx.me) && self.present_status(cx, other).is_some();
-        // With two marks, a backup may have listed the files and not have written yet.
-        let has_two_marks = theirs.has_mark && self.stored.mark.is_some();
-        let writer = match theirs.has_written || has_two_marks {
+        // With two mandates, a backup may have listed the files and not have written yet.
+        let has_two_mandates = theirs.has_mandate && self.stored.mandate.is_some();
+        let writer = match theirs.has_written || has_two_mandates {
             true => Writer::Both,
-            false if self.stored.mark?.cause == MarkCause::Owner => Writer::Me,
+            false if self.stored.mandate?.cause == MandateCause::Owner => Writer::Me,
             false => return None,
         };
         Some(is_turn.then_some((other, writer)))

@@ -120,7 +120,7 @@ impl Pair {
                 !self.has_resigned && self.statuses.of(cx, peer).is_some_and(|it| it.has_resigned)
             }
             false => {
-                self.stored.mark.is_some()
+                self.stored.mandate.is_some()
                     || self.statuses.own.absent == Some(*peer)
                     || cx.counters.is_down_for(cx.now.time, peer, ALONE_TIME)
             }
@@ -138,10 +138,10 @@ impl Pair {
             };
         };
         let may_take_over =
-            self.stored.mark.is_some() || (self.is_paired && self.watch.has_router());
+            self.stored.mandate.is_some() || (self.is_paired && self.watch.has_router());
         let is_silent = self.watch.is_silent(cx.now.time) || !cx.is_linked(&peer);
         match (absent, self.stored.durable()) {
-            (Some(_), Some(mark)) => PairState::Marked(mark.cause),
+            (Some(_), Some(mandate)) => PairState::Mandated(mandate.cause),
             (Some(_), None) if may_take_over || self.is_paired => PairState::Deciding,
             (Some(_), None) if self.is_enabled(cx) && has_statuses(cx, &peer) && is_intact(cx) => {
                 PairState::Waiting {
@@ -161,7 +161,7 @@ impl Pair {
             round: self.round,
             sent_for: self.sent_for(),
             is_paired: self.is_paired,
-            has_mark: self.stored.may_be_on_disk,
+            has_mandate: self.stored.may_be_on_disk,
             has_written: self.peer.is_some() && cx.pair.written_without == self.peer,
             has_resigned: self.is_stopping || (self.has_resigned && self.peer.is_some()),
             is_guarded: cx.pair.is_guarded,
@@ -198,14 +198,14 @@ impl Pair {
         });
         let mut states = all.clone().map(|it| it.1.state);
         let pending = states.find(|it| matches!(it, PairState::Deciding | PairState::Comparing));
-        let is_complete = |it: PairStatus| (it.is_paired || it.has_mark) && it.is_intact;
+        let is_complete = |it: PairStatus| (it.is_paired || it.has_mandate) && it.is_intact;
         let has_complete_replica = self.peer.is_some() && all.map(|it| it.1).any(is_complete);
         cx.pair.has_complete_replica = has_complete_replica;
         cx.pair.state = lone.map(|it| it.1).or(pending).unwrap_or_default();
         if std::mem::replace(&mut cx.pair.lone, lone.map(|it| it.0)).is_some() != lone.is_some() {
             cx.notify(Notice::LoneChanged);
         }
-        if cx.marked_survivor().is_none() {
+        if cx.mandated_survivor().is_none() {
             self.claims.clear();
         }
     }
@@ -219,7 +219,7 @@ impl Pair {
             PairState::Ordinary => return None,
             PairState::Deciding => (pair::COUNTER_DECIDING, 1),
             PairState::Comparing => (pair::COUNTER_COMPARING, 1),
-            PairState::Marked(_) => (pair::COUNTER_MARKED, 1),
+            PairState::Mandated(_) => (pair::COUNTER_MANDATED, 1),
             PairState::Waiting { synced_ms } => (pair::COUNTER_WAITING, synced_ms.unwrap_or(0)),
         })
     }
@@ -252,7 +252,7 @@ impl Pair {
         }
         let has_majority = cx.storage_members().count() > 2 * cx.offline_storage_peers().len();
         let is_taking_over = cx.pair.lone.is_some() && self.is_paired && self.watch.has_own_link();
-        match cx.marked_survivor().is_some()
+        match cx.mandated_survivor().is_some()
             || is_taking_over
             || (elected.is_some() && has_majority && !cx.is_behind())
         {

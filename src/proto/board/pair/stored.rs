@@ -1,4 +1,5 @@
-//! The mark on disk. A board uses it only once it is stored, and admits to it until it is cleared.
+//! The mandate on disk. A board uses it only once it is stored, and admits to it until it is
+//! cleared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,18 +12,18 @@ use crate::board::context::{Context, Notice, StorePurpose};
 use crate::roster::Roster;
 use crate::session::VERSION_FLOORS;
 use roundel_base::id::Id;
-use roundel_base::pair::{META_MARK, META_WRITTEN, MarkCause};
+use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause};
 use roundel_base::store::{Batch, Change, StoreId};
 use roundel_base::time::Time;
 
 /// The delay before a failed store is repeated.
 const RETRY_TIME: Duration = Duration::from_secs(1);
 
-/// The value of the meta [`META_MARK`].
+/// The value of the meta [`META_MANDATE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Mark {
+pub(super) struct Mandate {
     pub(super) peer: Id,
-    pub(super) cause: MarkCause,
+    pub(super) cause: MandateCause,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,23 +35,23 @@ enum Progress {
     Failed(Time),
 }
 
-/// The mark, and whether the disk agrees.
+/// The mandate, and whether the disk agrees.
 #[derive(Debug, Default)]
 pub(super) struct Stored {
-    pub(super) mark: Option<Mark>,
+    pub(super) mandate: Option<Mandate>,
     pub(super) may_be_on_disk: bool,
     progress: Progress,
 }
 
 impl Stored {
-    /// Returns the mark if it may be used.
-    pub(super) fn durable(&self) -> Option<Mark> {
-        self.mark.filter(|_| self.progress == Progress::Durable)
+    /// Returns the mandate if it may be used.
+    pub(super) fn durable(&self) -> Option<Mandate> {
+        self.mandate.filter(|_| self.progress == Progress::Durable)
     }
 
-    /// Stores the mark and the board that lacks writes, if either changes.
-    pub(super) fn save(&mut self, cx: &mut Context, mark: Option<Mark>, written: Option<Id>) {
-        if (self.mark, cx.pair.written_without) == (mark, written) {
+    /// Stores the mandate and the board that lacks writes, if either changes.
+    pub(super) fn save(&mut self, cx: &mut Context, mandate: Option<Mandate>, written: Option<Id>) {
+        if (self.mandate, cx.pair.written_without) == (mandate, written) {
             return;
         }
         if std::mem::replace(&mut cx.pair.written_without, written) != written {
@@ -58,8 +59,8 @@ impl Stored {
             // The end of a pass clears the record of the partition.
             cx.notify(Notice::HandoffWanted);
         }
-        self.mark = mark;
-        self.may_be_on_disk |= mark.is_some();
+        self.mandate = mandate;
+        self.may_be_on_disk |= mandate.is_some();
         self.store(cx);
     }
 
@@ -70,8 +71,8 @@ impl Stored {
     }
 
     fn store(&mut self, cx: &mut Context) {
-        let value = self.mark.and_then(|it| postcard::to_allocvec(&it).ok());
-        let (name, value) = (META_MARK, value.map(Bytes::from));
+        let value = self.mandate.and_then(|it| postcard::to_allocvec(&it).ok());
+        let (name, value) = (META_MANDATE, value.map(Bytes::from));
         let batch = Batch {
             changes: vec![Change::Meta { name, value }, cx.written_meta()],
             ..Batch::default()
@@ -89,17 +90,17 @@ impl Pair {
         roster: Option<&Roster>,
     ) {
         self.checked = Some(cx.now);
-        self.stored.mark = metas
-            .get(META_MARK)
+        self.stored.mandate = metas
+            .get(META_MANDATE)
             .and_then(|it| postcard::from_bytes(it).ok());
-        self.stored.may_be_on_disk = self.stored.mark.is_some();
+        self.stored.may_be_on_disk = self.stored.mandate.is_some();
         let written = metas
             .get(META_WRITTEN)
             .and_then(|it| it[..].try_into().ok());
         cx.pair.written_without = written.map(Id::from_bytes);
         let last = roster.and_then(|it| it.contact(&cx.me));
         if !last.is_some_and(|it| it.lists_protocol(VERSION_FLOORS)) {
-            // An older release has ignored the mark, and may have met the peer since.
+            // An older release has ignored the mandate, and may have met the peer since.
             self.stored.save(cx, None, written.map(Id::from_bytes));
         }
     }
@@ -109,9 +110,10 @@ impl Pair {
         if stored.progress != Progress::Storing(id) {
             return;
         } else if is_durable {
-            (stored.progress, stored.may_be_on_disk) = (Progress::Durable, stored.mark.is_some());
+            (stored.progress, stored.may_be_on_disk) =
+                (Progress::Durable, stored.mandate.is_some());
         } else {
-            (stored.progress, stored.mark) = (Progress::Failed(cx.now.time + RETRY_TIME), None);
+            (stored.progress, stored.mandate) = (Progress::Failed(cx.now.time + RETRY_TIME), None);
         }
         self.advance(cx);
     }

@@ -1,7 +1,7 @@
 //! Tells a dead peer from a pulled cable, by asking the router while the peer is silent.
 //!
 //! Two boards that both reach their router are assumed to reach each other. So the one that is cut
-//! off gives up its right to the mark after seconds, long before the other takes it.
+//! off gives up its right to the mandate after seconds, long before the other takes it.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ impl Watch {
         }
         let is_unreachable = !cx.is_online(&peer) && !cx.is_linked(&peer);
         if now.since(self.peer_heard.max(self.router_heard)) >= CUT_OFF_TIME
-            && Rule::MarkNeedsRouter.is_enforced()
+            && Rule::MandateNeedsRouter.is_enforced()
         {
             Verdict::CutOff
         } else if now.since(self.peer_heard) >= DEAD_TIME && is_unreachable {

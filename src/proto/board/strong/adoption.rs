@@ -38,9 +38,9 @@ impl Strong {
         }
     }
 
-    /// Restores the stored mark up to which stray puts are reconciled.
-    pub(in crate::board) fn restore_stray_mark(&mut self, bytes: &[u8]) {
-        self.strays.restore_mark(bytes);
+    /// Restores the stored watermark up to which stray puts are reconciled.
+    pub(in crate::board) fn restore_stray_watermark(&mut self, bytes: &[u8]) {
+        self.strays.restore_watermark(bytes);
     }
 
     /// Requests the page of items to adopt that follows `after`, if this board is still the leader.

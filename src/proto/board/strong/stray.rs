@@ -6,9 +6,9 @@
 //! key has another value.
 //!
 //! Items from before the ring had strong keys were adopted by the first leader, and are still
-//! stored. They must not bring back a key that was removed since. So the board stores a mark: its
-//! own stamps up to the mark are reconciled. A board without a mark cannot tell the two kinds
-//! apart, and only reports.
+//! stored. They must not bring back a key that was removed since. So the board stores a watermark:
+//! its own stamps up to the watermark are reconciled. A board without a watermark cannot tell the
+//! two kinds apart, and only reports.
 //!
 //! ```text
 //! Idle ─the ring has strong keys─▶ Due ─▶ Scanning ⇄ Comparing ─▶ Done
@@ -48,7 +48,7 @@ const REJECTED_MAX: usize = 1_000;
 
 /// This board's ordinary puts with stamps up to `stamp` are reconciled with the keys of `ring`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Mark {
+struct Watermark {
     ring: ClusterId,
     stamp: Stamp,
 }
@@ -71,10 +71,10 @@ enum Stage {
 #[derive(Debug, Default)]
 pub(super) struct StrayPuts {
     stage: Stage,
-    mark: Option<Mark>,
+    watermark: Option<Watermark>,
     /// This board took part in founding the voters, whose first leader adopts all earlier puts.
     expects_adoption: bool,
-    /// A stray put was found, so the mark has to advance.
+    /// A stray put was found, so the watermark has to advance.
     has_found: bool,
     /// The keys of the puts that were not adopted.
     rejected: BTreeSet<Key>,
@@ -128,9 +128,9 @@ impl StrayPuts {
         })
     }
 
-    /// Restores the mark from storage. One that cannot be decoded counts as missing.
-    pub(super) fn restore_mark(&mut self, bytes: &[u8]) {
-        self.mark = postcard::from_bytes(bytes).ok();
+    /// Restores the watermark from storage. One that cannot be decoded counts as missing.
+    pub(super) fn restore_watermark(&mut self, bytes: &[u8]) {
+        self.watermark = postcard::from_bytes(bytes).ok();
     }
 
     /// Schedules the scan, once. The caller knows that the ring has strong keys.
@@ -141,7 +141,7 @@ impl StrayPuts {
         self.stage = if cx.is_diskless() {
             Stage::Done
         } else if self.expects_adoption {
-            self.store_mark(cx);
+            self.store_watermark(cx);
             Stage::Done
         } else {
             Stage::Due(cx.now.time + START_DELAY)
@@ -176,10 +176,10 @@ impl StrayPuts {
                 degraded: false,
                 ..
             }) if is_founded => {
-                let marked = self.marked_stamp(cx);
+                let reconciled = self.reconciled_stamp(cx);
                 items.retain(|item| {
                     let version = item.record.version;
-                    version.node == cx.me && Some(version.stamp) > marked
+                    version.node == cx.me && Some(version.stamp) > reconciled
                 });
                 self.has_found |= !items.is_empty();
                 self.stage = Stage::Comparing { items, next };
@@ -199,13 +199,13 @@ impl StrayPuts {
         cx: &mut Context,
         reply: ClientReply,
     ) -> Option<ClientOp> {
-        let has_mark = self.marked_stamp(cx).is_some();
+        let has_watermark = self.reconciled_stamp(cx).is_some();
         let Stage::Comparing { items, .. } = &mut self.stage else {
             return None;
         };
         let item = items.pop()?;
         // The key of a lock would never expire.
-        let may_adopt = has_mark && !item.key.as_str().starts_with(LOCKS);
+        let may_adopt = has_watermark && !item.key.as_str().starts_with(LOCKS);
         match (reply, item.record.value.clone()) {
             (ClientReply::Value { found: None, .. }, Some(value)) if may_adopt => {
                 let key = item.key.clone();
@@ -254,17 +254,19 @@ impl StrayPuts {
         if let Some(after) = next.take() {
             self.stage = Stage::Scanning(scan::request_page(cx, Some(after)));
         } else {
-            if self.has_found || self.marked_stamp(cx).is_none() {
-                self.store_mark(cx);
+            if self.has_found || self.reconciled_stamp(cx).is_none() {
+                self.store_watermark(cx);
             }
             self.stage = Stage::Done;
         }
         None
     }
 
-    fn marked_stamp(&self, cx: &Context) -> Option<Stamp> {
-        let mark = self.mark.filter(|mark| cx.is_own_ring(&mark.ring));
-        mark.map(|mark| mark.stamp)
+    fn reconciled_stamp(&self, cx: &Context) -> Option<Stamp> {
+        let watermark = self
+            .watermark
+            .filter(|watermark| cx.is_own_ring(&watermark.ring));
+        watermark.map(|watermark| watermark.stamp)
     }
 
     /// Reports a put that is not adopted. `kept` is the version of the strong key, if it exists.
@@ -280,14 +282,14 @@ impl StrayPuts {
         }
     }
 
-    fn store_mark(&mut self, cx: &mut Context) {
+    fn store_watermark(&mut self, cx: &mut Context) {
         let Some(ring) = cx.ring_id() else {
             return;
         };
         let stamp = cx.clock.high_water();
-        let mark = Mark { ring, stamp };
-        self.mark = Some(mark);
-        let bytes = postcard::to_allocvec(&mark).expect("a mark can be serialized");
+        let watermark = Watermark { ring, stamp };
+        self.watermark = Some(watermark);
+        let bytes = postcard::to_allocvec(&watermark).expect("a watermark can be serialized");
         let batch = Batch {
             changes: vec![Change::Meta {
                 name: META_RECONCILED,

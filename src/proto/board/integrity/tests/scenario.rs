@@ -439,7 +439,7 @@ fn each_disabled_rule_is_caught() {
             board_that_ran_alone_after_leaving_brings_back_only_its_new_writes,
         ),
         (
-            Rule::FreeingMarksAside,
+            Rule::FreeingScansAside,
             others_keep_the_blocks_of_a_file_that_a_small_board_has_set_aside,
         ),
         (

@@ -2,14 +2,15 @@
 //!
 //! In three seeds of four, boards that reach the router reach each other, and the owner is right:
 //!
-//! - At most one disk has the mark.
+//! - At most one disk has the mandate.
 //! - A listing has every acknowledged file, except those that the other board took while it waited.
 //!
 //! In all seeds, once the faults have ended:
 //!
 //! - The boards pair again, and either can then serve alone within 17 seconds.
 //! - Every acknowledged file has its last content, and every snapshot has all its packs.
-//! - A removed file is back only if both boards had the mark or wrote alone, and that is reported.
+//! - A removed file is back only if both boards had the mandate or wrote alone, and that is
+//!   reported.
 
 use std::collections::BTreeMap;
 
@@ -43,15 +44,15 @@ impl Run {
         world.is_running(at) && world.nodes[at].paused_until <= world.now
     }
 
-    fn check_marks(&mut self) {
-        let marks = [0, 1].map(|at| self.home.has_meta(at, META_MARK));
+    fn check_mandates(&mut self) {
+        let mandates = [0, 1].map(|at| self.home.has_meta(at, META_MANDATE));
         assert!(
-            !self.is_honest || marks != [true; 2],
-            "both boards have the mark"
+            !self.is_honest || mandates != [true; 2],
+            "both boards have the mandate"
         );
         (0..2).for_each(|at| self.wrote_alone[at] |= self.home.has_meta(at, META_WRITTEN));
-        if marks == [true; 2] {
-            self.wrote_alone = marks;
+        if mandates == [true; 2] {
+            self.wrote_alone = mandates;
         }
         if self.home.is_paired() {
             self.unshared.clear();
@@ -72,7 +73,7 @@ impl Run {
             self.last_id,
             result.is_ok()
         );
-        self.check_marks();
+        self.check_mandates();
         if was_waiting || is_waiting(&self.home) {
             self.unshared.insert(key.into());
         }
@@ -120,7 +121,8 @@ impl Run {
         let state = self.home.state(at);
         let listed = self.list(at).into_iter().flatten().rev();
         for key in listed.filter(|it| it.contains('/')) {
-            // With two marks, a prune that lists before a reunion and removes after it is unsafe.
+            // With two mandates, a prune that lists before a reunion and removes after it is
+            // unsafe.
             if (!self.is_honest && self.home.state(at) != state) || !self.write(at, &key, true) {
                 return;
             }
@@ -169,7 +171,7 @@ impl Run {
             }
             9 if is_awake => {
                 let is_other_off =
-                    !home.world.is_running(1 - at) && !home.has_meta(1 - at, META_MARK);
+                    !home.world.is_running(1 - at) && !home.has_meta(1 - at, META_MANDATE);
                 let _ = (is_other_off || !self.is_honest) && home.carry_on(at);
             }
             10 | 11 if is_quiet => {
@@ -189,10 +191,10 @@ impl Run {
     fn check_result(&mut self) {
         for _ in 0..45 {
             self.home.wait(1);
-            self.check_marks();
+            self.check_mandates();
         }
         self.home.reunite();
-        self.check_marks();
+        self.check_mandates();
         let (is_reported, at) = (self.home.reports_returns(), self.rng.random_range(0..2));
         // Without history there is nothing to tidy.
         let _ = self.home.run(at, async |it| it.tidy(&bucket(), true).await);
@@ -241,7 +243,7 @@ fn run(seed: u64) {
         run.inject();
         for _ in 0..run.pick(&[0, 1, 4, 7, 18, 18]) {
             run.home.wait(1);
-            run.check_marks();
+            run.check_mandates();
         }
         run.work();
     }
@@ -270,7 +272,7 @@ fn no_listing_omits_a_file_and_no_prune_destroys_a_backup() {
 }
 
 #[test]
-fn backup_that_has_only_listed_keeps_its_packs_when_two_marks_meet() {
+fn backup_that_has_only_listed_keeps_its_packs_when_two_mandates_meet() {
     run(8_051);
 }
 
@@ -278,17 +280,17 @@ fn backup_that_has_only_listed_keeps_its_packs_when_two_marks_meet() {
 fn campaign_notices_each_rule_that_is_switched_off() {
     use Rule::*;
     let mut rules = vec![
-        ListingNeedsMark,
-        MarkNeedsRouter,
+        ListingNeedsMandate,
+        MandateNeedsRouter,
         StallEndsPairing,
-        MarkEndsPairing,
+        MandateEndsPairing,
         PairingNeedsSync,
         LoneWritesAreStored,
         FileBeatsRemoval,
     ];
     if std::env::var_os("ROUNDEL_LONG").is_none() {
         // The other rules need hundreds of seeds in all.
-        rules.retain(|it| matches!(it, ListingNeedsMark | FileBeatsRemoval));
+        rules.retain(|it| matches!(it, ListingNeedsMandate | FileBeatsRemoval));
     }
     rules.retain(|rule| {
         BROKEN.set(Some(*rule));

@@ -93,7 +93,7 @@ fn snapshot_of_restic_is_refused_until_its_index_is_rewritten_without_the_pack()
 }
 
 #[test]
-fn paired_board_that_lacks_content_gives_its_mark_up() {
+fn paired_board_that_lacks_content_gives_its_mandate_up() {
     let mut home = with_file(0);
     home.stop(0);
     home.world.nodes[1]

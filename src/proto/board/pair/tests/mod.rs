@@ -18,7 +18,7 @@ use roundel_base::integrity::Finding;
 use roundel_base::internal::InternalCall;
 use roundel_base::object::history::Settings;
 use roundel_base::object::{BucketName, ObjectName};
-use roundel_base::pair::{META_MARK, META_WRITTEN, MarkCause, PairState};
+use roundel_base::pair::{META_MANDATE, META_WRITTEN, MandateCause, PairState};
 use roundel_security::hex;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -195,7 +195,7 @@ impl Home {
             self.world.is_running(at)
                 && self.world.board(at).pair.is_paired
                 && self.world.board(at).cx.offline_storage_peers().is_empty()
-                && !self.has_meta(at, META_MARK)
+                && !self.has_meta(at, META_MANDATE)
                 && !self.has_meta(at, META_WRITTEN)
         })
     }

@@ -11,7 +11,7 @@ fn start_new_ring(home: &mut Home) {
 }
 
 #[test]
-fn revoked_board_takes_neither_the_mark_nor_the_address() {
+fn revoked_board_takes_neither_the_mandate_nor_the_address() {
     let mut home = with_file(0);
     let without = Some(home.world.nodes[1].id);
     home.world.request(0, Call::Rotate { without }).unwrap();

@@ -50,16 +50,16 @@ fn silent_or_missing_router_is_known_before_a_board_dies() {
 }
 
 #[test]
-fn survivor_serves_after_a_stop_or_a_death_and_keeps_its_mark_without_the_router() {
+fn survivor_serves_after_a_stop_or_a_death_and_keeps_its_mandate_without_the_router() {
     for (at, cause) in [
-        (0, MarkCause::Resigned),
-        (1, MarkCause::Resigned),
-        (0, MarkCause::Silent),
-        (1, MarkCause::Silent),
+        (0, MandateCause::Resigned),
+        (1, MandateCause::Resigned),
+        (0, MandateCause::Silent),
+        (1, MandateCause::Silent),
     ] {
         let mut home = with_file(at as u64);
         match cause {
-            MarkCause::Resigned => home.stop(1 - at),
+            MandateCause::Resigned => home.stop(1 - at),
             _ => {
                 home.world.kill(1 - at);
                 home.wait(14);
@@ -73,7 +73,7 @@ fn survivor_serves_after_a_stop_or_a_death_and_keeps_its_mark_without_the_router
         home.unplug(at);
         home.world.start(at);
         home.wait(3);
-        assert_eq!(home.state(at), PairState::Marked(cause));
+        assert_eq!(home.state(at), PairState::Mandated(cause));
         assert_serves(&mut home, at);
         home.reunite();
         assert!(!home.reports_returns());
@@ -102,19 +102,19 @@ fn board_that_starts_alone_waits_for_the_owner() {
 }
 
 #[test]
-fn mark_ends_with_damage_an_older_release_or_the_setting() {
+fn mandate_ends_with_damage_an_older_release_or_the_setting() {
     let faults: [fn(&mut World); 3] = [
         |world| world.lose_table(0),
         |world| world.refuses_alone = true,
         |world| {
-            // The stand-in for an older release knows the mark, so it is put back.
-            let mark = world.nodes[0].storage.metas[META_MARK].clone();
+            // The stand-in for an older release knows the mandate, so it is put back.
+            let mandate = world.nodes[0].storage.metas[META_MANDATE].clone();
             world.nodes[0].lacks_reports = true;
             world.start(0);
             world.run_for(SECOND);
             world.kill(0);
             world.nodes[0].lacks_reports = false;
-            world.nodes[0].storage.metas.insert(META_MARK, mark);
+            world.nodes[0].storage.metas.insert(META_MANDATE, mandate);
         },
     ];
     for fault in faults {
@@ -124,7 +124,7 @@ fn mark_ends_with_damage_an_older_release_or_the_setting() {
         fault(&mut home.world);
         home.world.start(0);
         home.wait(20);
-        assert!(home.list(0).is_none() && !home.has_meta(0, META_MARK));
+        assert!(home.list(0).is_none() && !home.has_meta(0, META_MANDATE));
     }
 }
 

@@ -5,7 +5,7 @@
 //! | `a` | the [`LogHeader`]: the vote, and the position of the snapshot |
 //! | `e` + index | a [`Segment`] of the log that starts at that index |
 //! | `k` + name | the snapshot: the keys as of the start of the log |
-//! | `v` | the mark of a damaged store |
+//! | `v` | the flag of a damaged store |
 //!
 //! A segment overrides earlier ones from its first index on, so truncating the log rewrites no
 //! segment. A write that fails may or may not have reached the disk. Everything that has to be
@@ -190,7 +190,7 @@ impl Storage {
         })
     }
 
-    /// Returns the row that marks the log as damaged. The store has a mark of its own, but may
+    /// Returns the row that marks the log as damaged. The store has a flag of its own, but may
     /// clear that before the log is replaced.
     fn mark_damaged(&mut self) -> Change {
         self.is_damaged = true;

@@ -20,7 +20,7 @@ pub(super) struct RowReader {
     /// Each with its first index.
     segments: VecDeque<(u64, Segment)>,
     keys: Vec<(Bytes, Bytes)>,
-    has_damage_mark: bool,
+    has_damage_flag: bool,
     last_row: Option<Bytes>,
 }
 
@@ -46,7 +46,7 @@ impl RowReader {
                         .push_back((u64::from_be_bytes(first), segment));
                 }
                 Some(&KEY_PREFIX) => self.keys.push((name.slice(1..), value)),
-                Some(&DAMAGE_ROW) => self.has_damage_mark = true,
+                Some(&DAMAGE_ROW) => self.has_damage_flag = true,
                 _ => return Err(Damaged),
             }
         }
@@ -62,7 +62,7 @@ impl RowReader {
         self,
         storage: &mut Storage,
     ) -> Result<Option<(DurableState, State)>, Damaged> {
-        let is_damaged = self.has_damage_mark || storage.is_damaged;
+        let is_damaged = self.has_damage_flag || storage.is_damaged;
         storage.reset();
         let Some(header) = self.header else {
             return if is_damaged { Err(Damaged) } else { Ok(None) };
@@ -121,7 +121,7 @@ fn append_segment(log: &mut Log, first: u64, segment: Segment) -> Result<bool, D
 pub fn stored_strong_keys(rows: Vec<(Bytes, Bytes)>) -> Option<(Revision, Vec<(Key, Value)>)> {
     let mut reader = RowReader::default();
     reader.add_rows(rows).ok()?;
-    reader.has_damage_mark = false;
+    reader.has_damage_flag = false;
     let epoch = reader.header.as_ref()?.epoch;
     let (DurableState { entries, .. }, mut state) =
         reader.finish(&mut Storage::default()).ok()??;

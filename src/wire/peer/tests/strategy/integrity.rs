@@ -43,9 +43,9 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         ..Report::default()
     });
     let status = (any::<(u64, Option<u64>, bool)>(), option::of(id()));
-    let status = status.prop_map(|((round, synced_ms, has_mark), absent)| PairStatus {
+    let status = status.prop_map(|((round, synced_ms, has_mandate), absent)| PairStatus {
         round,
-        has_mark,
+        has_mandate,
         absent,
         state: PairState::Waiting { synced_ms },
         ..PairStatus::default()

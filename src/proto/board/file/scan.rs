@@ -6,7 +6,7 @@
 //!
 //! The filter lives in the context, where every write notes its extents. It keeps growing while
 //! blocks are dropped, which protects the extents that began after the filters were collected. A
-//! mark whose filter was discarded can only end.
+//! scan whose filter was discarded can only end.
 //!
 //! The scan also ends multipart uploads and parts that are older than seven days.
 
@@ -26,8 +26,8 @@ use roundel_wire::peer::block::FreeingStep;
 use roundel_wire::peer::file::FileMessage;
 
 /// Cycles in which a board takes part at once. Each costs a filter.
-const MARKS_MAX: usize = 3;
-/// A mark ends when its leader has been silent for the delay and this much more.
+const SCANS_MAX: usize = 3;
+/// A scan ends when its leader has been silent for the delay and this much more.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The age at which a multipart upload or a part is removed.
 const UPLOAD_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -58,7 +58,7 @@ enum Step {
 
 /// This board's state in one cycle.
 #[derive(Debug)]
-pub(super) struct Mark {
+pub(super) struct Scan {
     pub(super) cycle: u64,
     roster: PlacementDigest,
     step: Step,
@@ -85,41 +85,41 @@ impl Files {
             && self.awaited.active(cx).next().is_none()
     }
 
-    /// Returns the mark of a leader's cycle, if it still has its filter.
-    fn mark(&mut self, cx: &Context, leader: &Id, cycle: u64) -> Option<&mut Mark> {
-        let mark = self
-            .marks
+    /// Returns the scan of a leader's cycle, if it still has its filter.
+    fn scan(&mut self, cx: &Context, leader: &Id, cycle: u64) -> Option<&mut Scan> {
+        let scan = self
+            .scans
             .get_mut(leader)
-            .filter(|mark| mark.cycle == cycle);
-        mark.filter(|_| cx.files.filters.contains_key(leader))
+            .filter(|scan| scan.cycle == cycle);
+        scan.filter(|_| cx.files.filters.contains_key(leader))
     }
 
-    pub(super) fn begin_mark(
+    pub(super) fn begin_scan(
         &mut self,
         cx: &mut Context,
         (leader, cycle): (Id, u64),
         roster: PlacementDigest,
         parts: u8,
     ) {
-        if let Some(mark) = self.mark(cx, &leader, cycle) {
-            mark.last_heard = cx.now.time;
-            if matches!(mark.step, Step::Scanned) {
+        if let Some(scan) = self.scan(cx, &leader, cycle) {
+            scan.last_heard = cx.now.time;
+            if matches!(scan.step, Step::Scanned) {
                 self.send(cx, leader, FileMessage::Scanned(cycle));
             }
             return;
         }
-        let is_dropping = |mark: &Mark| matches!(mark.step, Step::Dropping(_));
-        if self.marks.get(&leader).is_some_and(is_dropping) {
+        let is_dropping = |scan: &Scan| matches!(scan.step, Step::Dropping(_));
+        if self.scans.get(&leader).is_some_and(is_dropping) {
             // The leader repeats its request.
             return;
         }
-        self.end_mark(cx, &leader);
+        self.end_scan(cx, &leader);
         let fits = (1..=ExtentFilter::PARTS_MAX).contains(&parts);
-        if !fits || self.marks.len() >= MARKS_MAX || !self.may_take_part(cx, roster) {
+        if !fits || self.scans.len() >= SCANS_MAX || !self.may_take_part(cx, roster) {
             self.send_awaited(cx, leader);
             return self.send(cx, leader, FileMessage::Abort(cycle));
         }
-        let mark = Mark {
+        let scan = Scan {
             cycle,
             roster,
             step: Step::Flushing,
@@ -129,37 +129,37 @@ impl Files {
             drop_began: cx.now.time,
             last_heard: cx.now.time,
         };
-        self.marks.insert(leader, mark);
+        self.scans.insert(leader, scan);
         cx.files
             .filters
             .insert(leader, ExtentFilter::with_parts(cycle, parts));
         // An empty batch writes nothing, and is answered after those that the filter has missed.
-        cx.store(Batch::default(), StorePurpose::Mark { leader, cycle });
+        cx.store(Batch::default(), StorePurpose::Scan { leader, cycle });
         self.tick_soon(cx);
     }
 
     /// Continues after the flush, or after a page of blocks was dropped.
-    pub(in crate::board) fn on_mark_stored(
+    pub(in crate::board) fn on_scan_stored(
         &mut self,
         cx: &mut Context,
         (leader, cycle): (Id, u64),
         is_stored: bool,
     ) {
-        let Some(mark) = self.mark(cx, &leader, cycle).filter(|_| is_stored) else {
-            return self.fail_mark(cx, leader, cycle);
+        let Some(scan) = self.scan(cx, &leader, cycle).filter(|_| is_stored) else {
+            return self.fail_scan(cx, leader, cycle);
         };
-        match &mut mark.step {
+        match &mut scan.step {
             Step::Flushing => {
-                mark.step = Step::Scanning(0);
+                scan.step = Step::Scanning(0);
                 load_records(cx, (leader, cycle), LETTERS[0], None);
             }
             Step::Dropping(next) => match next.take() {
                 Some(after) => load_blocks(cx, (leader, cycle), after),
                 None => {
-                    let began = mark.began;
-                    let read_time = mark.scan_time + cx.now.time.since(mark.drop_began);
+                    let began = scan.began;
+                    let read_time = scan.scan_time + cx.now.time.since(scan.drop_began);
                     self.trigger.complete(cx, began, read_time);
-                    self.end_mark(cx, &leader);
+                    self.end_scan(cx, &leader);
                 }
             },
             Step::Scanning(_) | Step::Scanned => {}
@@ -167,21 +167,21 @@ impl Files {
     }
 
     /// Handles a page of records or of blocks.
-    pub(in crate::board) fn on_mark_loaded(
+    pub(in crate::board) fn on_scan_loaded(
         &mut self,
         cx: &mut Context,
         (leader, cycle): (Id, u64),
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(mark) = self.mark(cx, &leader, cycle) else {
-            return self.fail_mark(cx, leader, cycle);
+        let Some(scan) = self.scan(cx, &leader, cycle) else {
+            return self.fail_scan(cx, leader, cycle);
         };
-        match (&mut mark.step, result) {
+        match (&mut scan.step, result) {
             (Step::Scanning(letter), Ok(Loaded::Page { items, next })) => {
                 let is_live = LETTERS[*letter] != ASIDE;
                 for item in &items {
                     if is_live
-                        || (!cx.data.keeps_blocks_apart && Rule::FreeingMarksAside.is_enforced())
+                        || (!cx.data.keeps_blocks_apart && Rule::FreeingScansAside.is_enforced())
                     {
                         cx.files.note_item(&item.key, item.record.value.as_ref());
                     }
@@ -190,8 +190,8 @@ impl Files {
                 match LETTERS.get(*letter) {
                     Some(letter) => load_records(cx, (leader, cycle), letter, next),
                     None => {
-                        mark.step = Step::Scanned;
-                        mark.scan_time = cx.now.time.since(mark.began);
+                        scan.step = Step::Scanned;
+                        scan.scan_time = cx.now.time.since(scan.began);
                         self.send(cx, leader, FileMessage::Scanned(cycle));
                     }
                 }
@@ -201,7 +201,7 @@ impl Files {
             }
             (Step::Dropping(after), Ok(Loaded::Heads { heads, next })) => {
                 *after = next;
-                mark.last_heard = cx.now.time;
+                scan.last_heard = cx.now.time;
                 let in_use = cx.files.filters.get(&leader);
                 let is_unused = |key: &Key| {
                     key::extent_of(key)
@@ -220,9 +220,9 @@ impl Files {
                 };
                 cx.counters
                     .count_many("blocks_freed", batch.changes.len() as u64);
-                cx.store(batch, StorePurpose::Mark { leader, cycle });
+                cx.store(batch, StorePurpose::Scan { leader, cycle });
             }
-            _ => self.fail_mark(cx, leader, cycle),
+            _ => self.fail_scan(cx, leader, cycle),
         }
     }
 
@@ -251,8 +251,8 @@ impl Files {
     }
 
     pub(super) fn send_filter(&mut self, cx: &mut Context, (leader, cycle): (Id, u64), part: u8) {
-        let mark = self.mark(cx, &leader, cycle);
-        let roster = mark
+        let scan = self.scan(cx, &leader, cycle);
+        let roster = scan
             .filter(|it| matches!(it.step, Step::Scanned))
             .map(|it| it.roster);
         let filter = cx.files.filters.get(&leader);
@@ -263,7 +263,7 @@ impl Files {
             (Some(roster), Some((parts, bits))) if self.may_take_part(cx, roster) => {
                 self.send_step(cx, leader, (cycle, parts), FreeingStep::InUse(part, bits));
             }
-            _ => self.fail_mark(cx, leader, cycle),
+            _ => self.fail_scan(cx, leader, cycle),
         }
     }
 
@@ -275,15 +275,15 @@ impl Files {
         part: u8,
         bits: &[u8],
     ) {
-        if let Some(mark) = self.mark(cx, &leader, cycle)
-            && matches!(mark.step, Step::Scanned)
-            && mark.merged_parts == part
+        if let Some(scan) = self.scan(cx, &leader, cycle)
+            && matches!(scan.step, Step::Scanned)
+            && scan.merged_parts == part
             && let Some(filter) = cx.files.filters.get_mut(&leader)
             && filter.merge_part(part, bits)
         {
-            (mark.merged_parts, mark.last_heard) = (part + 1, cx.now.time);
-            if mark.merged_parts == filter.parts() {
-                (mark.step, mark.drop_began) = (Step::Dropping(None), cx.now.time);
+            (scan.merged_parts, scan.last_heard) = (part + 1, cx.now.time);
+            if scan.merged_parts == filter.parts() {
+                (scan.step, scan.drop_began) = (Step::Dropping(None), cx.now.time);
                 cx.files.is_freeing = true;
                 load_blocks(cx, (leader, cycle), key::before(key::BLOCKS));
             }
@@ -292,35 +292,35 @@ impl Files {
         }
     }
 
-    pub(super) fn tick_marks(&mut self, cx: &mut Context) {
-        let is_over = |(leader, mark): &(&Id, &Mark)| {
+    pub(super) fn tick_scans(&mut self, cx: &mut Context) {
+        let is_over = |(leader, scan): &(&Id, &Scan)| {
             !cx.files.filters.contains_key(*leader)
-                || cx.now.time.since(mark.last_heard) > delay(cx) + SILENCE_MAX
+                || cx.now.time.since(scan.last_heard) > delay(cx) + SILENCE_MAX
         };
-        let over = self.marks.iter().filter(is_over);
-        for (leader, cycle) in Vec::from_iter(over.map(|(leader, mark)| (*leader, mark.cycle))) {
-            self.fail_mark(cx, leader, cycle);
+        let over = self.scans.iter().filter(is_over);
+        for (leader, cycle) in Vec::from_iter(over.map(|(leader, scan)| (*leader, scan.cycle))) {
+            self.fail_scan(cx, leader, cycle);
         }
     }
 
     /// Ends this board's share in a cycle, and tells the leader. A later cycle does the work.
-    fn fail_mark(&mut self, cx: &mut Context, leader: Id, cycle: u64) {
+    fn fail_scan(&mut self, cx: &mut Context, leader: Id, cycle: u64) {
         if self
-            .marks
+            .scans
             .get(&leader)
-            .is_some_and(|mark| mark.cycle == cycle)
+            .is_some_and(|scan| scan.cycle == cycle)
         {
-            self.end_mark(cx, &leader);
+            self.end_scan(cx, &leader);
             self.note_garbage(cx);
         }
         self.send(cx, leader, FileMessage::Abort(cycle));
     }
 
-    pub(super) fn end_mark(&mut self, cx: &mut Context, leader: &Id) {
-        self.marks.remove(leader);
+    pub(super) fn end_scan(&mut self, cx: &mut Context, leader: &Id) {
+        self.scans.remove(leader);
         cx.files.filters.remove(leader);
-        let is_dropping = |mark: &Mark| matches!(mark.step, Step::Dropping(_));
-        cx.files.is_freeing = self.marks.values().any(is_dropping);
+        let is_dropping = |scan: &Scan| matches!(scan.step, Step::Dropping(_));
+        cx.files.is_freeing = self.scans.values().any(is_dropping);
     }
 }
 
@@ -338,7 +338,7 @@ fn load_records(cx: &mut Context, (leader, cycle): (Id, u64), letter: &str, afte
             bytes_max: limit::PAGE_BYTES_MAX,
         },
     };
-    cx.load(load, LoadPurpose::Mark { leader, cycle });
+    cx.load(load, LoadPurpose::Scan { leader, cycle });
 }
 
 fn load_blocks(cx: &mut Context, (leader, cycle): (Id, u64), after: Key) {
@@ -349,5 +349,5 @@ fn load_blocks(cx: &mut Context, (leader, cycle): (Id, u64), after: Key) {
         items_max: PAGE_BLOCKS,
         whole_max: 0,
     };
-    cx.load(load, LoadPurpose::Mark { leader, cycle });
+    cx.load(load, LoadPurpose::Scan { leader, cycle });
 }
