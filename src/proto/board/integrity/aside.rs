@@ -1,5 +1,8 @@
-//! Reviews the records that were set aside (`repair/discard.rs`), once this board is a member again
-//! and has received what the others have.
+//! A record that only this board has may be the last replica, or may have been removed on purpose.
+//! For example, an old SD card holds a photo that the ring lacks.
+//!
+//! This module reviews the records that were set aside (`repair/discard.rs`), once this board is a
+//! member again and has received what the others have.
 //!
 //! ```text
 //! Surveying ──▶ Loading a page ──▶ Local lookup ──▶ Remote lookup ──▶ Storing the verdicts

@@ -1,3 +1,6 @@
+//! A file can be listed although a part of its content is gone, for example after two disks have
+//! lost the same block. The owner must learn that before a restore fails.
+//!
 //! The audit: finds the files with a block that no board has.
 //!
 //! A board walks its own records of files and their versions, and looks each block up: first in its

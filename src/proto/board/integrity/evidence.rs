@@ -1,4 +1,7 @@
-//! Derives problems and risks from this board's state and the reports of the others.
+//! A board that answers is not yet a replica. For example, one whose disk has died still answers
+//! from memory, and `status` must not count it.
+//!
+//! This module derives problems and risks from this board's state and the reports of the others.
 //!
 //! Two boards count as replicas of each other only while each reports a working disk and an open
 //! horizon for the other. A board requests whichever of that is missing.

@@ -1,4 +1,7 @@
-//! Notices a disk that has stopped answering. It counts as failed until it answers again.
+//! A disk can fail without an error: a stalled USB adapter, for example, never completes a write.
+//!
+//! This module notices a disk that has stopped answering. It counts as failed until it answers
+//! again.
 
 use std::time::Duration;
 

@@ -1,3 +1,7 @@
+//! Once a tombstone is collected, a removed record looks like one that never arrived. For example,
+//! B returns with a key from Monday that A lacks. If A had received all of B's records up to
+//! Tuesday, the key was removed.
+//!
 //! Sync horizons: for each other board, the timestamp up to which this one has received its
 //! records. A replica that lacks a record below its horizon is a *witness* of its removal.
 //!
@@ -11,8 +15,9 @@
 //! The witness keeps the horizon, because the store of a damaged board cannot be trusted to. A
 //! board confirms nothing while it has undecided records, so horizons never pass over those.
 //!
-//! A horizon names a board, but a copy of that board's store may have earned it. So it counts only
-//! for the records that the store in question has seen confirmed.
+//! Two stores can have the same board's identity, for example a card and its clone. A's horizon for
+//! B may come from the clone, and then says nothing about the records of the original. So B trusts
+//! it only for the records of which its own store has seen A's confirmation.
 //!
 //! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 

@@ -1,3 +1,6 @@
+//! A board that is left alone may list files that it cannot read. For example, its peer dies while
+//! a new disk is still being filled.
+//!
 //! The files of which only the absent board of two has the content.
 //!
 //! Records arrive before blocks, so a board that was catching up or full may have such files. When

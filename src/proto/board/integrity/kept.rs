@@ -1,4 +1,7 @@
-//! Keeps the blocks of removed files on the one board that has their records set aside.
+//! A record that is set aside can be restored only with its content. For example, an old disk
+//! returns with a video that the ring has removed, and the owner may want it back.
+//!
+//! This module keeps the blocks of removed files on the one board that has their records set aside.
 //!
 //! Such blocks would look like any other to anti-entropy, and fill every disk. So a board offers
 //! no blocks until its records have their verdicts, and then has the store keep those blocks apart

@@ -1,4 +1,7 @@
-//! Checks the boards that will hold this board's data, before it announces a leave.
+//! A board that leaves may take the only good replica with it. For example, the owner retires one
+//! board of two, while the other has a bad sector that nobody has read yet.
+//!
+//! This module checks the boards that will hold this board's data, before it announces a leave.
 //!
 //! Equal hash trees prove too little: a board whose disk has died answers from memory, and a tree
 //! knows nothing of a damaged block. So every receiver must pass a probe with a write. That

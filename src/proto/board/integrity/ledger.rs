@@ -1,3 +1,6 @@
+//! Checks that take weeks must not start again with every boot. For example, a board that is
+//! switched off each night would never finish its scrub.
+//!
 //! The state of the integrity part that survives a restart, and when it is stored.
 //!
 //! Periods are counted in hours of running time, because a board may have no clock.

@@ -1,5 +1,8 @@
-//! Reads the versions of a list of keys, each from chosen boards. It uses the reads of replicas,
-//! which every release answers.
+//! A verdict needs each board's own answer, and not a quorum's. For example, a block is lost only
+//! if every board denies having it.
+//!
+//! This module reads the versions of a list of keys, each from chosen boards. It uses the reads of
+//! replicas, which every release answers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! Decides whether damage to the store was repaired, or has cost records.
+//! The owner must learn when a repair may be incomplete. For example, a board loses the end of its
+//! log while its peer is offline, and with it the only replica of the latest writes.
+//!
+//! This module decides whether damage to the store was repaired, or has cost records.
 //!
 //! A damaged store does not know what it lacks. The damage counts as repaired only if the boards
 //! that resynchronised it had everything: one that stayed up and in sync until this board stopped,

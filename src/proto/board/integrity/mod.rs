@@ -1,3 +1,6 @@
+//! Disks lose data silently, and old disks come back. For example, a board starts from last month's
+//! copy of its card, with files that were removed since, and one that the others have lost.
+//!
 //! Integrity: a board never destroys what no other board has, and reports health only on evidence.
 //!
 //! | Module | Purpose |

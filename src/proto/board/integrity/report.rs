@@ -1,4 +1,7 @@
-//! Probes this board's disk, and exchanges reports with the other boards.
+//! The owner asks any board, but only each board can test its own disk. For example, the page of
+//! one board must show that the disk of another refuses writes.
+//!
+//! This module probes this board's disk, and exchanges reports with the other boards.
 //!
 //! A board reports on request, and to all members when its findings change. The last report of an
 //! offline board is kept, because it may say why the board stopped.

@@ -1,4 +1,7 @@
-//! Tracks which boards have no room for files.
+//! The smallest disk must not stop the whole ring. For example, two boards have large disks, and
+//! the third only its SD card.
+//!
+//! This module tracks which boards have no room for files.
 //!
 //! Such a board keeps its keys, records and vote, and the others stop sending it blocks. That is a
 //! problem, unless the owner accepts two replicas for files and the ring can give them that many.

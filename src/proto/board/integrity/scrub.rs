@@ -1,4 +1,8 @@
-//! Schedules the scrub, which reads everything on this board's disk and verifies its checksums.
+//! Damage to data that nobody reads stays unnoticed until every replica has it. An old backup, for
+//! example, may not be read for years.
+//!
+//! This module schedules the scrub, which reads everything on this board's disk and verifies its
+//! checksums.
 //!
 //! The store does the work one [`ScrubStep`] at a time, and starts the repair of what it finds. A
 //! pass is spread over one burst a day, each a thirtieth of the data. After damage it runs to its

@@ -1,3 +1,6 @@
+//! A full board cannot even record a removal, for example after another program has filled its
+//! disk.
+//!
 //! A board whose disk has no room left for records gives up blocks that two other boards have.
 //!
 //! It stops as soon as records fit. Blocks need much more free space, so they do not come back.

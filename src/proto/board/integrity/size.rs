@@ -1,4 +1,7 @@
-//! Notices that the ring has fewer replicas than it had, because it has lost a board.
+//! A ring looks healthy again once it has removed a dead board. For example, the last board of two
+//! has no offline member, but every file now exists only once.
+//!
+//! This module notices that the ring has fewer replicas than it had, because it has lost a board.
 //!
 //! Every member decides that from its roster, whoever has removed the board. It lasts until as many
 //! boards are members again, or the owner dismisses it. An orderly leave is no loss, but does not

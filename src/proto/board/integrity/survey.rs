@@ -1,4 +1,6 @@
-//! Sends one action to every online storage member, and collects their reports.
+//! Some requests concern every disk, for example the owner's request to check the data.
+//!
+//! This module sends one action to every online storage member, and collects their reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

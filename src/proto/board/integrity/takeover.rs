@@ -1,4 +1,8 @@
-//! Takes over a previous store of this ring, such as that of a dead SD card on the same disk.
+//! A disk can outlive its board's identity. For example, the owner replaces a dead SD card, and the
+//! disk still has terabytes that need not be copied again.
+//!
+//! This module takes over a previous store of this ring, such as that of a dead SD card on the same
+//! disk.
 //!
 //! The board takes its verified blocks before it asks the others for any. Once it is in sync, it
 //! sets aside the records that it still lacks, and judges them as those of the previous board. It

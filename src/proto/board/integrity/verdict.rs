@@ -1,4 +1,7 @@
-//! Decides what happens to one record that was set aside.
+//! Restoring an old record may undo a removal, and dropping it may lose data. For example, a key
+//! that no other board has may be dropped only if one of them has witnessed its removal.
+//!
+//! This module decides what happens to one record that was set aside.
 //!
 //! | The replicas have | Verdict |
 //! |---|---|

@@ -1,3 +1,6 @@
+//! Boards without configuration must end up in one ring. For example, three new boards are switched
+//! on together, and none knows whether a ring exists.
+//!
 //! Bootstrap: tracks discovery hints, and decides whether a board without a ring probes others,
 //! waits for a lower id, or founds a ring.
 //!

@@ -1,3 +1,6 @@
+//! A board that returns must not answer as if it were current. For example, it would report that a
+//! key from last night does not exist.
+//!
 //! Catching up after being offline. Until it has synced with enough other boards, this board may
 //! lack writes that they acknowledged.
 

@@ -1,3 +1,6 @@
+//! A board that knows only its neighbours cannot tell whether it is in the majority. For example, a
+//! failed switch cuts 20 boards off from 200.
+//!
 //! The census: counts the ring in mode `partial` before an offline board is removed.
 //!
 //! The board's neighbourhood has voted, but the minority side of a partition has neighbourhoods

@@ -1,3 +1,6 @@
+//! A retired board can bring removed data back, for example if it is plugged in a month later,
+//! founds a ring, and merges with its former one.
+//!
 //! A board that left its ring or was removed, and starts again with that ring's records set aside.
 //!
 //! Only its ring knows which of them were removed since, so the board waits for it. After the grace

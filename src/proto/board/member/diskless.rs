@@ -1,3 +1,6 @@
+//! A board without storage must still be able to say what is wrong, for example that its SD card
+//! has become read-only.
+//!
 //! Diskless boards, which store no replicas because their data partition is missing or not
 //! writable.
 //!

@@ -1,3 +1,6 @@
+//! Boards with different rosters look for a key in different places. For example, one has admitted
+//! a new board, of which the others have not heard yet.
+//!
 //! Roster gossip. Changes are pushed at once, and digests are compared when two boards connect and
 //! periodically with a random member.
 //!

@@ -1,3 +1,6 @@
+//! A new board must not count as a replica before it has the data. For example, two empty boards
+//! would form a quorum that finds no key.
+//!
 //! Joining: requesting admission from a member, adopting its roster, and catching up to become a
 //! full member.
 //!

@@ -1,3 +1,6 @@
+//! A board must be able to go without costing a replica, for example when the owner replaces it by
+//! a newer model.
+//!
 //! Orderly and immediate leave, and manual removal of an offline board from the roster.
 //!
 //! SIGTERM causes a leave by default, because owners retire boards without reading the manual, and

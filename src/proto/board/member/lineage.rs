@@ -1,4 +1,8 @@
-//! Detects a store that was replaced by a copy of itself, however often that has started since.
+//! A boot count cannot expose every old store. For example, a card is restored from a backup, and
+//! started alone until its count has passed the one that its peers remember.
+//!
+//! This module detects a store that was replaced by a copy of itself, however often that has
+//! started since.
 //!
 //! A store records a *checkpoint* in each start in which it meets its peers, and again after
 //! writes, sooner than a tombstone can be collected. Each peer stores the last one, and names it

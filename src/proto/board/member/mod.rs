@@ -1,3 +1,6 @@
+//! Boards must agree on who stores the data, without an administrator. For example, a third board
+//! is plugged in, receives its share, and is removed again when it has died.
+//!
 //! Membership: founding, joining, merging, leaving and removing boards.
 //!
 //! ```text

@@ -1,4 +1,7 @@
-//! Tracks partitions from other members, and rejoins the ring after a removal.
+//! A board that was cut off has both new writes and outdated items. For example, its cable is loose
+//! for a day, while it stores a reading and the others remove a key. Only the reading may spread.
+//!
+//! This module tracks partitions from other members, and rejoins the ring after a removal.
 //!
 //! While all members are online and all replicas are confirmed, the ring has every item that this
 //! board has, and nothing is recorded. When members go offline, the board records which and since

@@ -1,3 +1,6 @@
+//! A damaged store can look valid, but be old. For example, a bad sector hides the last week of its
+//! log, with the removal of a key.
+//!
 //! Quarantine of a board whose log was damaged in the middle, so that its store opened in an
 //! earlier state.
 //!

@@ -1,3 +1,6 @@
+//! A dead board keeps its keys one replica short until it is removed. But a board with a loose
+//! cable, for example, must not remove all the others.
+//!
 //! Automatic removal of boards that stay offline, by a majority vote.
 //!
 //! This costs nothing while all boards are online. The timer runs only while a board is offline,

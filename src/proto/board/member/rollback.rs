@@ -1,6 +1,9 @@
-//! Detects a rollback: a board whose SD card was restored from a backup, or that lost the end of
-//! its log. Either the others have seen a later start than the board remembers, or it has
-//! acknowledged a write with a timestamp that its clock has never reached.
+//! A board cannot tell by itself that its store is old, for example after the owner has written
+//! last month's image to its card.
+//!
+//! This module detects a rollback: a board whose SD card was restored from a backup, or that lost
+//! the end of its log. Either the others have seen a later start than the board remembers, or it
+//! has acknowledged a write with a timestamp that its clock has never reached.
 //!
 //! The second case is reported as the first, which every release understands: the board is told
 //! that its boot count was already seen, with another incarnation.

@@ -1,3 +1,6 @@
+//! Locks need the strong keys, and those need both boards of two. Without a substitute, an office
+//! program could not save to the drive while one board is dead, for example.
+//!
 //! The claims of conditional writes and the locks of WebDAV, while a mandated board serves the
 //! files and the strong keys have no quorum. They are in memory, and end when the peer is back.
 

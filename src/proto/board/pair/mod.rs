@@ -1,3 +1,6 @@
+//! Backups must go on when one board of two fails. restic, for example, begins with a listing, for
+//! which a quorum would need both.
+//!
 //! In a ring of two, one board takes a *mandate* and serves the files without the other.
 //!
 //! Two boards cannot tell a dead peer from a silent one, and a listing that omits a file makes

@@ -1,3 +1,6 @@
+//! When two boards meet again, the later write is not always the right one. For example, one has
+//! pruned a pack that a new snapshot on the other still uses.
+//!
 //! If both boards have written files alone, a file beats its removal.
 //!
 //! A backup on one board may rely on files that a prune has removed on the other. So a board that

@@ -1,4 +1,8 @@
-//! Exchanges statuses with the other boards, and publishes the result to the other parts.
+//! A board must know its peer's state before that peer fails. For example, it may serve alone only
+//! if the peer has sent it everything.
+//!
+//! This module exchanges statuses with the other boards, and publishes the result to the other
+//! parts.
 //!
 //! The peer gets every change. Other members get those that concern lone writes, and then send
 //! their requests to the survivor. They also learn of a stop, so that the ring's address moves.

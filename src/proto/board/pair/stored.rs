@@ -1,3 +1,6 @@
+//! The right to serve alone must survive a restart. After a power cut, for example, the survivor
+//! must go on, and its outdated peer must wait.
+//!
 //! The mandate on disk. A board uses it only once it is stored, and admits to it until it is
 //! cleared.
 

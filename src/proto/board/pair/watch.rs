@@ -1,4 +1,8 @@
-//! Tells a dead peer from a pulled cable, by asking the router while the peer is silent.
+//! Silence looks the same from both sides. If a cable is pulled, for example, each board sees its
+//! peer vanish, and only one may go on.
+//!
+//! This module tells a dead peer from a pulled cable, by asking the router while the peer is
+//! silent.
 //!
 //! Two boards that both reach their router are assumed to reach each other. So the one that is cut
 //! off gives up its right to the mandate after seconds, long before the other takes it.
