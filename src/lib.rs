@@ -1,8 +1,22 @@
 //! roundel: a replicated store of keys and files for boards that discover each other on a LAN.
 //!
+//! The **core** finds boards over SSDP, joins them in a ring, replicates keys and files, and
+//! answers JSON-RPC and UPnP: [`base`], [`wire`], [`proto`], [`service`] and [`runtime`]. The
+//! **front ends** in `src/front/` are optional. The core knows none of them, nor do they know each
+//! other. `node/front.rs` has their list.
+//!
+//! | Front end | Offers |
+//! |---|---|
+//! | [`s3`](roundel_s3), [`webdav`](roundel_webdav) | files, to backup programs and as a drive |
+//! | [`media`](roundel_media) | public files, to televisions |
+//! | [`etcd`](roundel_etcd) | strong keys, to etcd's clients |
+//! | [`decube`](roundel_decube) | deltas of counters, sets and maps, to foreign peers |
+//! | [`site`](roundel_site) | links to other rings, and off-site copies |
+//! | [`council`](roundel_council) | keys on which several sites agree |
+//!
 //! This page describes the architecture: the layers, the contract between them, and the
 //! invariants. `docs/decisions.md` gives the reasons and the rejected alternatives.
-//! `docs/contributing.md` has a glossary, and explains how to add a method, a part or a layer.
+//! `docs/contributing.md` has a glossary, and explains how to add a method, a front end or a part.
 //!
 //! # Overview
 //!
@@ -13,9 +27,8 @@
 //! 3. The same membership, failure detection and replication code therefore runs on a real board
 //!    and in the simulator (`tests/sim`), which runs many boards in one process with seeded faults.
 //! 4. The **service** ([`service`]) turns client requests into calls on the board, and replies into
-//!    responses. It stores nothing itself, but holds volatile state: sessions, quotas, caches,
-//!    etcd's watches, links to sites, running copies, and the council's state machine.
-//!    `tests/service` runs the last four on real boards in virtual time.
+//!    responses. It stores nothing itself, but holds volatile state: sessions, quotas and caches.
+//!    `tests/service` runs it, with the front ends, on real boards in virtual time.
 //! 5. The **node** ([`node`]) builds all of this from the configuration.
 //!
 //! The path of a put, from the socket to the disk and back:
@@ -64,7 +77,7 @@
 //!
 //! # Layers
 //!
-//! Each layer is a crate in its own folder of `src/`, with a module here for its exports. Its
+//! Each layer is a crate in its own folder of `src/`, and `src/export/` lists its public names. Its
 //! `Cargo.toml` lists the layers that it may use, so the compiler keeps sockets, the database and
 //! upper layers out of `proto`. Imports point strictly downward, and layers of the same height do
 //! not import each other. `tests/tidy` enforces both rules, and refuses clocks, sockets, files and
@@ -78,10 +91,10 @@
 //! | L1 | [`telemetry`] | process-wide counters | their readers |
 //! | L1 | [`config`] | the configuration and its validation | files, the environment |
 //! | L2 | [`proto`] | the state machines | sockets, files, clocks, entropy |
-//! | L2 | [`council`] | the state machine of agreement between sites | the same |
 //! | L2 | [`script`] | script jobs, and the trait that runs them | the purpose of a job |
 //! | L3 | [`service`] | methods, access control, error codes | transports |
 //! | L4 | [`runtime`] | sockets, files, clocks, threads | the meaning of messages |
+//! | L4½ | `front/*` | one front end each | each other; I/O outside a module `net` |
 //! | L5 | [`node`] | composition, start and shutdown | the command line |
 //! | L6 | [`cli`] | one module for each verb | the state of the ring |
 //!
@@ -115,23 +128,18 @@
 //! | the list of problems, and the verdict | `service/health/` |
 //! | strong keys, transactions, leases, locks | `proto/consensus/`, `proto/board/strong/` |
 //! | etcd's API: calls, their execution | `base/strong/etcd/`, `proto/consensus/state/etcd/` |
-//! | etcd's API: messages; gRPC, gateway, watches | `front/etcd/wire/`; `front/etcd/` |
-//! | DeCube peers: deltas, syncs, frames | `front/decube/wire/`, `front/decube/`, `runtime/decube` |
 //! | files: records, procedures, freeing | `{base,proto}/object/`, `proto/board/file/` |
 //! | files: history, undo | `{base,proto}/object/history`, `service/file/history/` |
-//! | files: transfers, media server | `service/{file,upnp/media}/` |
-//! | sites: links, copies; rights; connections | `site/` in `proto`; `service`; `runtime` |
-//! | the council | `front/council/wire/`; `council/`; `front/council/` |
+//! | files: transfers; folders and locks | `service/file/`; `proto/object/folder/` |
 //! | replication of scripts and rules | `proto/program/`, `proto/board/program/` |
 //! | when and where timers and triggers run | `proto/schedule/`, `proto/board/schedule/` |
 //! | ZeroMQ, ZRE, the message log | `zmtp`, `zre` and `relay` in `proto/` and `runtime/` |
 //! | the typed entry: rights, limits, audit, triggers | `service/call/`, `service/quota/` |
+//! | what a front end registers | `service/front/` |
 //! | HTTP routes and authentication | `service/http/` |
 //! | keys over HTTP; requests to webhooks | `service/http/kv`; `service/http/webhook` |
 //! | revocable tokens, webhooks, labels | `service/program/{credential,hook,label}` |
 //! | JSON-RPC and its table of methods | `service/rpc/`, `service/method/` |
-//! | WebDAV | `front/webdav/wire/`, `proto/object/folder/`, `front/webdav/` |
-//! | S3 | `front/s3/wire/`, `security/sigv4`, `front/s3/` |
 //! | UPnP; the web page | `service/upnp/`; `service/web/` |
 //! | defining and running scripts | `service/program/`, `runtime/worker/`, `runtime/device/` |
 //! | listeners and connection limits | `runtime/{door,reception,http,tls,udp}` |
