@@ -6,7 +6,8 @@ mod wrapper;
 
 /// Exports the listed names of each layer. Its other public names serve only the layers above it.
 macro_rules! export {
-    ($($module:ident = $($layer:ident)::+ { $($name:ident)* } $(+ $from:path as $alias:ident)*;)*) => {$(
+    ($($module:ident = $($layer:ident)::+ { $($name:ident)* }
+       $(+ $from:path as $alias:ident)*;)*) => {$(
         #[doc = concat!("The exported names of [`", stringify!($($layer)::+), "`].")]
         pub mod $module {
             pub use $($layer)::+::{$($name),*};

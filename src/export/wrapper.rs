@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use roundel_base::call::{Call, Event, Reply};
 use roundel_base::id::Id;
-use roundel_base::program::{Firing, Misfire};
+use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::time::Now;
 use roundel_council::CouncilDriver;
 use roundel_decube::Deltas;

@@ -60,7 +60,7 @@ fn damaged_board_is_resynchronised_and_resurrects_nothing() {
         assert_latest_state(&mut world, at, 3);
     }
     assert_eq!(world.counter(3, "stores_emptied"), 1);
-    assert!(!world.has_damage_flag(3), "the mark goes once it is filled");
+    assert!(!world.has_damage_flag(3), "the flag goes once it is filled");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn restored_card_resurrects_no_removed_key() {
         settle(&mut world);
         assert_nothing_came_back(&mut world, count);
         assert_eq!(world.replicas_of("kept"), count.min(3));
-        assert!(!world.has_damage_flag(1), "the mark goes once it is filled");
+        assert!(!world.has_damage_flag(1), "the flag goes once it is filled");
         assert!(world.overview(0).health.filling.is_empty());
     }
 }

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use roundel_base::call::{Call, Consistency};
-use roundel_base::id::Id;
+use roundel_base::object::Stored;
 use roundel_base::object::history::{BucketRecord, Totals, Versioning, Warning};
-use roundel_base::object::{BucketName, Stored};
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_base::site::Share;
 use roundel_base::version::Stamp;
 use roundel_proto::object::ListRequest;
 use roundel_proto::object::history::{Purge, Selector};

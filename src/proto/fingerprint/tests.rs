@@ -328,7 +328,7 @@ impl Victim {
     }
 
     /// Delivers a message from the peer, and returns the board's last resulting message.
-    fn send(&mut self, round: u32, commitment: [u8; 32], mark: Option<Mark>) -> Option<Note> {
+    fn send(&mut self, round: u32, commitment: [u8; 32], mark: Option<Nonce>) -> Option<Note> {
         let note = Note {
             set: set_digest(&self.group.members),
             kid: KID.0,
@@ -345,7 +345,7 @@ impl Victim {
     }
 
     /// Returns the board's own nonce, once it is revealed.
-    fn revealed(&self) -> Option<Mark> {
+    fn revealed(&self) -> Option<Nonce> {
         self.board
             .round
             .as_ref()?
@@ -354,7 +354,7 @@ impl Victim {
             .copied()
     }
 
-    fn commitment(&self, round: u32, mark: &Mark) -> [u8; 32] {
+    fn commitment(&self, round: u32, mark: &Nonce) -> [u8; 32] {
         let set = set_digest(&self.group.members);
         let context = HashContext {
             set: &set,
@@ -365,11 +365,11 @@ impl Victim {
     }
 
     /// Returns the digits that the board would show.
-    fn would_show(&self, round: u32, own: Mark, mark: Mark) -> Digits {
+    fn would_show(&self, round: u32, own: Nonce, mark: Nonce) -> Digits {
         Digits::of(&self.outcome(round, own, mark))
     }
 
-    fn outcome(&self, round: u32, own: Mark, mark: Mark) -> [u8; 32] {
+    fn outcome(&self, round: u32, own: Nonce, mark: Nonce) -> [u8; 32] {
         let set = set_digest(&self.group.members);
         let context = HashContext {
             set: &set,
@@ -380,7 +380,7 @@ impl Victim {
     }
 
     /// Runs a whole round in which the peer uses this nonce.
-    fn complete(&mut self, mark: Mark) -> Digits {
+    fn complete(&mut self, mark: Nonce) -> Digits {
         let commitment = self.commitment(0, &mark);
         assert!(self.send(0, commitment, None).unwrap().mark.is_some());
         self.send(0, commitment, Some(mark));

@@ -31,7 +31,7 @@ pub enum Author {
 
 /// A hash that stands for an [`Author`]. The default is for an unknown one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct AuthorTag(pub(crate) u32);
+pub struct AuthorTag(pub u32);
 
 impl AuthorTag {
     pub(crate) fn of(author: Option<&Author>) -> Self {

@@ -103,8 +103,8 @@ pub struct Invitation {
 pub enum InvitationError {
     /// The text is incomplete or was changed.
     #[error(
-        "the invitation is mistyped or incomplete; copy all of it again, from \"{SCHEME}1:\" to its \
-         end"
+        "the invitation is mistyped or incomplete; copy all of it again, from \"{SCHEME}1:\" to \
+         its end"
     )]
     Mistyped,
     /// The invitation has another version.

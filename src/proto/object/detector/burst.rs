@@ -42,7 +42,7 @@ pub struct Burst {
 
 impl Losses {
     /// Adds the bursts that follow the known ones.
-    pub(crate) fn extend(&self, bursts: &mut Vec<Burst>) {
+    pub fn extend(&self, bursts: &mut Vec<Burst>) {
         let since_ms = |all: &[Burst]| all.last().map_or(0, |it| it.end_ms).max(self.0.since_ms);
         while let Some(new) = self.burst(since_ms(bursts)) {
             match bursts.last_mut() {

@@ -41,7 +41,7 @@ impl Pattern {
         !self.replaces && self.has_foreign && self.age_ms < age_ms
     }
 
-    pub(crate) fn covers(&self, other: &Pattern) -> bool {
+    pub fn covers(&self, other: &Pattern) -> bool {
         self.author == other.author
             && self.replaces >= other.replaces
             && self.removes >= other.removes
