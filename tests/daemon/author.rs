@@ -65,3 +65,24 @@ fn undo_ends_the_warning_about_a_cleanup_and_reports_junk_that_another_key_has_s
         obey 'to undo' --yes; grep 'left out: 2 files that another key' done
         has doc12 good; warnings 0"#);
 }
+
+#[test]
+fn purge_does_not_guess_which_of_two_keys_did_the_damage() {
+    run(r#"
+        put $other doc 12 good; put $other pic 12 good
+        put $laptop doc 12 junk; put $phone pic 12 edit; put $phone new 1 good
+        warnings 1; obey 'to undo' --yes; warnings 0
+        obey written-after --yes || true; grep 'several keys' done
+        obey written-after '--yes --by laptop'; grep 'dropped 12 ' done
+        roundel undo ring:box/new1 --yes; has new1 good"#);
+}
+
+#[test]
+fn warning_outlasts_forgetting_what_is_normal_and_an_undo_that_restores_nothing() {
+    run(r#"
+        put $other doc 12 good; put $laptop doc 12 junk
+        roundel history ring:box --forget-normal; warnings 1
+        put $phone doc 12 junk
+        obey 'to undo' --yes; grep 'nothing was brought back' done
+        roundel history ring:box --now | grep 'warning:.*laptop'"#);
+}
