@@ -35,7 +35,8 @@ struct Cleanup<'a>(&'a CouncilDriver<'a>, fn(&mut Tables));
 
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        (self.1)(&mut self.0.tables());
+        let Self(driver, clear) = self;
+        clear(&mut driver.tables());
     }
 }
 
@@ -63,10 +64,10 @@ impl CouncilDriver<'_> {
     /// online, another one serves reads and applies for new boards.
     async fn choose_driver(&self) -> bool {
         let (online, seat) = (self.service.online_boards().await, self.membership());
-        let is_outside = |id: &Id| !seat.as_ref().is_ok_and(|it| it.boards.contains(id));
+        let is_outside = |id: &Id| !seat.as_ref().is_ok_and(|seat| seat.boards.contains(id));
         let driver = online.iter().copied().min_by_key(is_outside);
         self.tables().driver = driver;
-        self.drive(|it, now| it.retain_routes(now, &|_, board| online.contains(&board)));
+        self.drive(|driving, now| driving.retain_routes(now, &|_, board| online.contains(&board)));
         driver == Some(self.service.env().id)
     }
 
@@ -87,7 +88,7 @@ impl CouncilDriver<'_> {
                     failure.reason()
                 );
 
-                self.with_driving(|it| it.error = Some(error));
+                self.with_driving(|driving| driving.error = Some(error));
                 if self.service.now().time.since(began) > STABLE_TIME {
                     pauses = PAUSES;
                 }
@@ -127,10 +128,15 @@ impl CouncilDriver<'_> {
         let storing = async {
             let mut inputs = self.state.inputs.subscribe();
             loop {
-                match self.with_driving(|it| it.running()?.poll_store()).flatten() {
+                match self
+                    .with_driving(|driving| driving.running()?.poll_store())
+                    .flatten()
+                {
                     Some(write) => {
                         version = self.store_rows(council, &write, version).await?;
-                        self.drive(|it, now| it.running().map(|it| it.handle_stored(now)));
+                        self.drive(|driving, now| {
+                            driving.running().map(|machine| machine.handle_stored(now))
+                        });
                     }
                     None => wait(&mut inputs).await,
                 }
@@ -152,11 +158,13 @@ impl CouncilDriver<'_> {
         loop {
             let (now, due) = (
                 self.service.now().time,
-                self.with_driving(|it| it.running()?.poll_timeout()),
+                self.with_driving(|driving| driving.running()?.poll_timeout()),
             );
             match due.flatten() {
                 Some(at) if at <= now => {
-                    self.drive(|it, now| it.running().map(|it| it.handle_timeout(now)));
+                    self.drive(|driving, now| {
+                        driving.running().map(|machine| machine.handle_timeout(now))
+                    });
                 }
                 Some(at) => self.wait_for(&mut inputs, at.since(now)).await,
                 None => wait(&mut inputs).await,
@@ -167,7 +175,7 @@ impl CouncilDriver<'_> {
     /// Returns if incomplete rows change before a snapshot has replaced them.
     async fn await_other_rows(&self, council: Id, incomplete: Option<Loaded>) {
         let lacks_ledger = || {
-            self.with_driving(|it| it.running()?.ledger().map(drop))
+            self.with_driving(|driving| driving.running()?.ledger().map(drop))
                 .flatten()
                 .is_none()
         };
@@ -200,7 +208,7 @@ impl CouncilDriver<'_> {
             let mut inputs = self.state.inputs.subscribe();
             loop {
                 let send = |(board, frames)| self.ask_board(board, council, Request::Send(frames));
-                join_all(take(is_local).map(|(board, it)| send((board, it.frames)))).await;
+                join_all(take(is_local).map(|(board, batch)| send((board, batch.frames)))).await;
                 wait(&mut inputs).await;
             }
         };
@@ -215,7 +223,8 @@ impl CouncilDriver<'_> {
         loop {
             let warnings = self.warnings();
             let problems: Vec<String> = warnings.iter().map(|it| it.text.clone()).collect();
-            let height = self.with_driving(|it| Some(it.machine.as_ref()?.ledger()?.height()));
+            let height =
+                self.with_driving(|driving| Some(driving.machine.as_ref()?.ledger()?.height()));
             let news = Some((height, problems.clone()));
             if std::mem::replace(&mut last, news) != last {
                 informed.clear();
@@ -235,7 +244,7 @@ impl CouncilDriver<'_> {
             }
             // A site that is ignored for a minute again and again raises one event.
             raised.retain(|key: &String| {
-                key.starts_with("muted") || warnings.iter().any(|it| it.key == *key)
+                key.starts_with("muted") || warnings.iter().any(|warning| warning.key == *key)
             });
             for warning in warnings {
                 if raised.insert(warning.key) {

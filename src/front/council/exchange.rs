@@ -101,7 +101,9 @@ impl CouncilDriver<'_> {
 
     fn answer_board(&self, council: Id, request: Request) -> Answer {
         let answer = match request {
-            Request::Key => (self.identity()).map(|it| Answer::Key(it.public_key().into())),
+            Request::Key => {
+                (self.identity()).map(|identity| Answer::Key(identity.public_key().into()))
+            }
             _ if self.council_id() != Some(council) => None,
             Request::Notice(problems, needs_links) => {
                 let mut tables = self.tables();
@@ -116,11 +118,12 @@ impl CouncilDriver<'_> {
                 Some(Answer::Done)
             }
             Request::Report(board, links, frames) => {
-                let done = self.drive(|it, now| it.handle_report(now, board, &links, &frames));
+                let done =
+                    self.drive(|driving, now| driving.handle_report(now, board, &links, &frames));
                 done.map(|()| Answer::Problems(self.tables().problems.clone()))
             }
             Request::Query(Query::Status) => self.describe_council(council).map(Answer::Status),
-            Request::Query(query) => self.drive(|it, now| it.answer(now, query)),
+            Request::Query(query) => self.drive(|driving, now| driving.answer(now, query)),
         };
         answer.unwrap_or_else(|| unavailable("the board that runs it is starting"))
     }
@@ -187,13 +190,13 @@ impl Driving {
     }
 
     fn handle_report(&mut self, now: Time, board: Id, links: &Links, frames: &[(Id, Bytes)]) {
-        self.retain_routes(now, &|pairing, it| {
-            it != board || links.contains_key(pairing)
+        self.retain_routes(now, &|pairing, holder| {
+            holder != board || links.contains_key(pairing)
         });
         for (pairing, opened) in links {
             // Two boards may each have a link for a while. A report without frames announces new
             // links, and the link on which frames arrive is alive.
-            let is_current = frames.iter().all(|it| it.0 == *pairing);
+            let is_current = frames.iter().all(|(sender, _)| *sender == *pairing);
             if (is_current || !self.routes.contains_key(pairing))
                 && self.routes.insert(*pairing, (board, *opened)) != Some((board, *opened))
                 && let Some(machine) = self.running()
@@ -215,10 +218,13 @@ impl Driving {
             (Query::Prove(key), _) => ledger.map(|it| Answer::Proof(it.prove(&key).map(Box::new))),
             (Query::Submit(submission), Some(machine)) => {
                 let progress = machine.submit(now, submission);
-                let absent = machine.members().into_iter().filter(|it| it.is_absent);
+                let absent = machine
+                    .members()
+                    .into_iter()
+                    .filter(|member| member.is_absent);
                 Some(Answer::Progress(
                     progress,
-                    absent.map(|it| it.name).collect(),
+                    absent.map(|member| member.name).collect(),
                 ))
             }
             (Query::Application(pairing), Some(machine)) => ledger.map(|ledger| {

@@ -62,7 +62,10 @@ impl CouncilDriver<'_> {
     ) -> Result<(), Failure> {
         let (epoch, has_record) = self.clear_rows(id).await?;
         if !has_record {
-            let write = first.map_or_else(|| Write::join(epoch), |it| Write::found(it, epoch));
+            let write = first.map_or_else(
+                || Write::join(epoch),
+                |charter| Write::found(charter, epoch),
+            );
             self.store_rows(id, &write, None).await?;
         }
         let membership = Membership {
@@ -127,8 +130,11 @@ impl CouncilDriver<'_> {
     ) -> Result<Value, Failure> {
         let id = self.membership()?.id;
         if !flag(args, "force")? {
-            let advise = |it: Failure| {
-                let reason = format!("{}. To leave without the others, add --force", it.reason());
+            let advise = |failure: Failure| {
+                let reason = format!(
+                    "{}. To leave without the others, add --force",
+                    failure.reason()
+                );
                 Failure::new(Code::Unavailable, reason)
             };
             self.resign().await.map_err(advise)?;

@@ -41,11 +41,13 @@ impl Driving {
         let known = self.removals_since..=ledger.height();
         let since = selection.since.filter(|it| known.contains(it));
         let is_wanted = |key: &str, at: u64| key.starts_with(&selection.prefix) && Some(at) > since;
-        let removed = (self.removals.iter()).filter(|it| since.is_some() && is_wanted(it.0, *it.1));
+        let removed =
+            (self.removals.iter()).filter(|(key, at)| since.is_some() && is_wanted(key, **at));
         let removed: Vec<_> = removed.map(|(key, at)| (key.clone(), *at)).collect();
-        let mut bytes: usize = removed.iter().map(|it| it.0.len()).sum();
+        let mut bytes: usize = removed.iter().map(|(key, _)| key.len()).sum();
         let (mut entries, mut has_more) = (Vec::new(), bytes > PAGE_BYTES_MAX);
-        for entry in (ledger.entries(&selection.after)).filter(|it| is_wanted(&it.key, it.version))
+        for entry in
+            (ledger.entries(&selection.after)).filter(|entry| is_wanted(&entry.key, entry.version))
         {
             bytes += entry.key.len() + entry.value.len();
             has_more = bytes > PAGE_BYTES_MAX || entries.len() == selection.limit;

@@ -46,9 +46,9 @@ impl CouncilDriver<'_> {
     pub(super) fn warnings(&self) -> Vec<Warning> {
         let (sites, now) = (&*self.sites, self.service.now().time);
         let mut warnings = self
-            .with_driving(|it| it.warnings(sites, now))
+            .with_driving(|driving| driving.warnings(sites, now))
             .unwrap_or_default();
-        warnings.retain(|it| it.key != "bottleneck");
+        warnings.retain(|warning| warning.key != "bottleneck");
         warnings
     }
 
@@ -57,31 +57,33 @@ impl CouncilDriver<'_> {
         let (sites, now) = (&*self.sites, self.service.now().time);
         let tables = self.tables();
         let driving = tables.driving.as_ref();
-        let driving = driving.filter(|it| it.machine.is_some() || it.error.is_some())?;
+        let driving =
+            driving.filter(|driving| driving.machine.is_some() || driving.error.is_some())?;
         let machine = driving.machine.as_ref();
         let ledger = machine.and_then(Council::ledger);
         let members = machine.map(Council::members).unwrap_or_default();
         let is_applicant = |pairing| {
-            let application = machine.and_then(|it| it.name().and(it.application(pairing)));
+            let application =
+                machine.and_then(|machine| machine.name().and(machine.application(pairing)));
             application.is_some_and(|(_, seat)| seat.is_none())
         };
         let paired = sites.paired();
-        let applicants = paired.iter().filter(|it| is_applicant(it.pairing));
+        let applicants = paired.iter().filter(|site| is_applicant(site.pairing));
         let problems: Vec<_> = driving
             .warnings(sites, now)
             .into_iter()
-            .map(|it| it.text)
+            .map(|warning| warning.text)
             .collect();
         let (members, motions): (Vec<_>, Vec<_>) = ledger.map_or_else(Default::default, |ledger| {
             (
                 members
                     .iter()
-                    .map(|it| describe_member(ledger, it, now))
+                    .map(|member| describe_member(ledger, member, now))
                     .collect(),
                 ledger
                     .motions()
                     .iter()
-                    .map(|it| describe_motion(ledger, it))
+                    .map(|motion| describe_motion(ledger, motion))
                     .collect(),
             )
         });
@@ -103,13 +105,14 @@ impl CouncilDriver<'_> {
 fn describe_member(ledger: &Ledger, member: &Member, now: Time) -> Value {
     let mut row = json!({
         "name": member.name,
-        "boards": ledger.charter().seat(&member.name).map(|it| it.keys.len()),
+        "boards": ledger.charter().seat(&member.name).map(|seat| seat.keys.len()),
         "linked": member.is_linked,
         "heard_ago_s": member.heard.map(|at| now.since(at).as_secs()),
-        "entries": ledger.entries("").filter(|it| it.by == member.name).count(),
+        "entries": ledger.entries("").filter(|entry| entry.by == member.name).count(),
     });
     if let Some(evidence) = &member.evidence {
-        let (height, round, _) = evidence.signed[0].0.step();
+        let (first, _) = &evidence.signed[0];
+        let (height, round, _) = first.step();
         row["lied"] = json!({"height": height, "round": round, "signed": evidence.signed});
     }
     row
@@ -131,8 +134,8 @@ fn describe_motion(ledger: &Ledger, motion: &Motion) -> Value {
 impl Driving {
     fn warnings(&self, sites: &dyn SiteLinks, now: Time) -> Vec<Warning> {
         let machine = self.machine.iter();
-        let problems = machine.clone().flat_map(|it| it.problems(now));
-        let mut warnings: Vec<_> = problems.map(|it| explain(&it, sites)).collect();
+        let problems = machine.clone().flat_map(|machine| machine.problems(now));
+        let mut warnings: Vec<_> = problems.map(|problem| explain(&problem, sites)).collect();
         if let Some(error) = &self.error {
             warnings.push((
                 "store".into(),
@@ -140,8 +143,11 @@ impl Driving {
             ));
         }
         if let Some(machine) = machine.clone().find(|it| it.is_stalled()) {
-            let absent = machine.members().into_iter().filter(|it| it.is_absent);
-            let absent: Vec<_> = absent.map(|it| it.name.to_string()).collect();
+            let absent = machine
+                .members()
+                .into_iter()
+                .filter(|member| member.is_absent);
+            let absent: Vec<_> = absent.map(|member| member.name.to_string()).collect();
             let text = format!(
                 "a change waits for the votes of {}; see `roundel site` there",
                 if absent.is_empty() {

@@ -32,9 +32,13 @@ impl CouncilDriver<'_> {
         if overview.cluster.is_none() {
             return Err(CallError::unavailable("this board is in no ring yet; try again").into());
         }
-        let members = overview.members.iter().filter(|it| it.standing.belongs());
-        let members = members.filter(|it| it.id != me && (it.alive || seat.contains(&it.id)));
-        let mut boards: Vec<Id> = members.map(|it| it.id).chain([me]).collect();
+        let members = overview
+            .members
+            .iter()
+            .filter(|member| member.standing.belongs());
+        let members =
+            members.filter(|member| member.id != me && (member.alive || seat.contains(&member.id)));
+        let mut boards: Vec<Id> = members.map(|member| member.id).chain([me]).collect();
         boards.sort_by_key(|id| (*id != me, !seat.contains(id), *id));
         boards.truncate(SEAT_KEYS_MAX);
         boards.sort();
@@ -99,7 +103,7 @@ impl CouncilDriver<'_> {
                 continue;
             };
             let differs = !seat.is_empty() && wanted != current;
-            self.with_driving(|it| it.needs_motion = differs && !may_change);
+            self.with_driving(|driving| driving.needs_motion = differs && !may_change);
             if wanted == offered && !(differs && may_change) {
                 continue;
             }
@@ -108,7 +112,11 @@ impl CouncilDriver<'_> {
                 .await;
             let keys = self.wanted_keys(&seat).await.unwrap_or_default();
             if board_ids(&keys) == wanted {
-                self.drive(|it, now| it.running().map(|it| it.set_keys(now, keys.clone())));
+                self.drive(|driving, now| {
+                    driving
+                        .running()
+                        .map(|machine| machine.set_keys(now, keys.clone()))
+                });
                 offered = wanted;
                 if differs && may_change {
                     let _ = self.decide(Action::SetKeys(keys)).await;

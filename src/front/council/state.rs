@@ -112,10 +112,10 @@ impl Driving {
         };
         let old = self.ledger.replace(new.clone());
         self.removals.retain(|key, _| new.get(key).is_none());
-        let removed = old.iter().flat_map(|it| it.entries(""));
-        let removed = removed.filter(|it| new.get(&it.key).is_none());
-        (self.removals).extend(removed.map(|it| (it.key.clone(), new.height())));
-        if self.removals.len() > REMOVALS_MAX || old.is_none_or(|it| it.height() > new.height()) {
+        let removed = old.iter().flat_map(|ledger| ledger.entries(""));
+        let removed = removed.filter(|entry| new.get(&entry.key).is_none());
+        (self.removals).extend(removed.map(|entry| (entry.key.clone(), new.height())));
+        if self.removals.len() > REMOVALS_MAX || old.is_none_or(|old| old.height() > new.height()) {
             (self.removals, self.removals_since) = (BTreeMap::new(), new.height());
         }
         true

@@ -72,9 +72,13 @@ impl Ledger {
     /// Returns the proof of a key's entry.
     pub fn prove(&self, key: &str) -> Option<Proof> {
         let (entry, commit) = (self.get(key)?, self.commit.as_ref()?);
-        let index = self.state.entries.keys().position(|it| **it == *key)?;
+        let index = self
+            .state
+            .entries
+            .keys()
+            .position(|stored| **stored == *key)?;
         let mut charters = self.chain.charters.clone();
-        (charters.amendments).retain(|it| it.block.height < self.height());
+        (charters.amendments).retain(|amendment| amendment.block.height < self.height());
         Some(Proof {
             entry: entry.clone(),
             path: path(&self.state.leaves(), index),

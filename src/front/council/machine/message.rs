@@ -37,7 +37,10 @@ impl Council {
             return;
         }
         let message = Message::decode(bytes).map_err(|_| Invalid);
-        if message.and_then(|it| self.dispatch(from, it)).is_err() {
+        if message
+            .and_then(|message| self.dispatch(from, message))
+            .is_err()
+        {
             self.mute(from);
         }
         self.settle();
@@ -142,7 +145,10 @@ impl Council {
             self.verify(charter, &signed)?;
         }
         let mut prevotes = proposal.prevotes.iter();
-        ensure(prevotes.all(|it| self.verifier.certifies(charter, Kind::PreVote, header, it)))?;
+        ensure(prevotes.all(|certificate| {
+            self.verifier
+                .certifies(charter, Kind::PreVote, header, certificate)
+        }))?;
         self.verify_block(&ledger, &proposal.block)?;
         self.forward(Some(from), &Message::Propose(Box::new(proposal.clone())));
         self.add_proposal(&ledger, proposal);
@@ -155,11 +161,17 @@ impl Council {
         let (earlier, block) = (proposal.prevotes.as_ref(), &proposal.block);
         let is_current = proposal.round == self.record.ballot.round;
         if let Some(round) = self.round.as_mut().filter(|_| is_current) {
-            round.handle_proposal(signed.statement.hash, earlier.map(|it| it.round));
+            round.handle_proposal(
+                signed.statement.hash,
+                earlier.map(|certificate| certificate.round),
+            );
         }
         let site = block.change.change.site.clone();
         self.pool.entry(site).or_insert(block.change.clone());
-        if let Some(certificate) = earlier.filter(|it| self.tally.is_later(it.round)).cloned() {
+        if let Some(certificate) = earlier
+            .filter(|certificate| self.tally.is_later(certificate.round))
+            .cloned()
+        {
             let block = block.clone();
             self.set_valid(Certified { block, certificate });
         }
@@ -198,11 +210,15 @@ impl Council {
     }
 
     fn add_statement(&mut self, signed: &Signed) -> bool {
-        let seats = self.ledger.iter().flat_map(|it| &it.charter().seats);
+        let seats = self
+            .ledger
+            .iter()
+            .flat_map(|ledger| &ledger.charter().seats);
         if let Some(site) = seats.map(|it| it.name.clone()).nth(signed.seat.into()) {
             self.heard.insert(site.clone(), self.now);
             if let Some(other) = self.tally.conflict(signed) {
-                let signed = [other, signed].map(|it| (it.statement, it.signature.clone()));
+                let signed =
+                    [other, signed].map(|signed| (signed.statement, signed.signature.clone()));
                 self.accuse(Evidence { site, signed });
             }
         }
@@ -217,13 +233,14 @@ impl Council {
         };
         let signed = signed(ledger.signers().seats.len());
         let other = self.last_tally.conflict(&signed);
-        let other = other.filter(|it| it.statement.height == signed.statement.height);
+        let other = other.filter(|other| other.statement.height == signed.statement.height);
         let seat = ledger.signers().seats.get(usize::from(signed.seat));
         if let Some((other, seat)) = other.zip(seat)
             && self.is_news(&seat.name, signed.statement.height)
         {
             self.verify(ledger.signers(), &signed)?;
-            let signed = [other, &signed].map(|it| (it.statement, it.signature.clone()));
+            let signed =
+                [other, &signed].map(|signed| (signed.statement, signed.signature.clone()));
             let site = seat.name.clone();
             self.accuse(Evidence { site, signed });
         }
@@ -288,10 +305,13 @@ impl Council {
         let Some(ledger) = self.ledger.clone() else {
             return;
         };
+        let (first, _) = &evidence.signed[0];
         // The sender may know other keys of that site, so a wrong signature proves nothing.
-        if self.is_news(&evidence.site, evidence.signed[0].0.height) && self.charge_request(from) {
+        if self.is_news(&evidence.site, first.height) && self.charge_request(from) {
             let seat = ledger.charter().seat(&evidence.site);
-            if (evidence.signed.iter()).all(|it| self.verifier.is_signed(seat, &it.0, &it.1)) {
+            if (evidence.signed.iter())
+                .all(|(statement, signature)| self.verifier.is_signed(seat, statement, signature))
+            {
                 self.accuse(evidence);
             }
         }
@@ -299,13 +319,15 @@ impl Council {
 
     /// Returns whether evidence of this height would be the first against a member's boards.
     fn is_news(&self, site: &SiteName, height: u64) -> bool {
-        let account = (self.ledger.as_ref()).and_then(|it| it.state.members.accounts.get(site));
+        let account =
+            (self.ledger.as_ref()).and_then(|ledger| ledger.state.members.accounts.get(site));
         account.is_some_and(|it| it.admitted < height) && !self.evidence.contains_key(site)
     }
 
     /// Stores verified evidence and passes it on, once for each site.
     fn accuse(&mut self, evidence: Evidence) {
-        if !self.is_news(&evidence.site, evidence.signed[0].0.height) {
+        let (first, _) = &evidence.signed[0];
+        if !self.is_news(&evidence.site, first.height) {
             return;
         }
         let height = self.ledger.as_ref().map_or(0, |it| it.height());

@@ -141,7 +141,7 @@ impl Council {
         // The first snapshot replaces all rows of an incomplete ledger.
         let stale = rows
             .keys()
-            .filter(|it| ledger.is_none() && *it != RECORD && *it != EVIDENCE);
+            .filter(|name| ledger.is_none() && *name != RECORD && *name != EVIDENCE);
         let mut record = Record::load(rows, config.epoch);
         record
             .ballot
@@ -189,7 +189,9 @@ impl Council {
         self.settle();
         let stored = self.stored.as_ref().map_or(0, |it| it.height());
         match progress {
-            Progress::Decided(it) if it.height > stored => Progress::Waiting(since.unwrap_or(0)),
+            Progress::Decided(decision) if decision.height > stored => {
+                Progress::Waiting(since.unwrap_or(0))
+            }
             // The block may yet be lost, so the client's number must not pass it.
             Progress::Waiting(serial) if serial > stored => {
                 (since.or_else(|| self.stored_serial())).map_or(Progress::NoSeat, Progress::Waiting)

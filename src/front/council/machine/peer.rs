@@ -64,8 +64,8 @@ impl Council {
             is_linked,
             budget: old
                 .as_ref()
-                .map_or(Pace::new(now, BUDGET_BURST), |it| it.budget),
-            muted_until: old.as_ref().map_or(Time::ZERO, |it| it.muted_until),
+                .map_or(Pace::new(now, BUDGET_BURST), |peer| peer.budget),
+            muted_until: old.as_ref().map_or(Time::ZERO, |peer| peer.muted_until),
             asked: None,
             hello: None,
             name: None,
@@ -74,7 +74,7 @@ impl Council {
         };
         self.peers.insert(pairing, peer);
         self.download.take_if(|it| it.from == pairing);
-        if old.is_some_and(|it| it.name.is_some()) {
+        if old.is_some_and(|peer| peer.name.is_some()) {
             self.send_status_to_all();
         }
         if is_linked && self.charge_request(pairing) {
@@ -88,7 +88,7 @@ impl Council {
     pub fn set_keys(&mut self, now: Time, keys: Vec<Octets>) {
         self.now = now;
         if std::mem::replace(&mut self.keys, keys) != self.keys {
-            (self.pairings(|it| it.is_linked).into_iter()).for_each(|to| self.greet(to, true));
+            (self.pairings(|peer| peer.is_linked).into_iter()).for_each(|to| self.greet(to, true));
         }
     }
 
@@ -100,7 +100,7 @@ impl Council {
     /// Returns whether a message of this pairing is handled.
     pub(super) fn accepts_from(&mut self, from: Id) -> bool {
         let peer = self.peers.get(&from);
-        let peer = peer.filter(|it| it.is_linked && it.muted_until <= self.now);
+        let peer = peer.filter(|peer| peer.is_linked && peer.muted_until <= self.now);
         if let Some(name) = peer.and_then(|it| it.name.clone()) {
             self.heard.insert(name, self.now);
         }
@@ -117,7 +117,7 @@ impl Council {
     }
 
     pub(super) fn has_budget(&self, pairing: Id) -> bool {
-        (self.peers.get(&pairing)).is_some_and(|it| it.budget.ready_at() <= self.now)
+        (self.peers.get(&pairing)).is_some_and(|peer| peer.budget.ready_at() <= self.now)
     }
 
     pub(super) fn charge(&mut self, pairing: Id, bytes: usize) {
@@ -146,7 +146,7 @@ impl Council {
     /// Sends a message to all members, once everything before it is stored.
     pub(super) fn broadcast(&mut self, message: &Message) {
         let bytes = message.encode();
-        for to in self.pairings(|it| it.name.is_some()) {
+        for to in self.pairings(|peer| peer.name.is_some()) {
             let bytes = bytes.clone();
             self.outbox.send(Transmit { to, bytes });
         }
@@ -154,7 +154,7 @@ impl Council {
 
     /// Passes on a message that has no vote of this site. It waits only for an earlier Commit.
     pub(super) fn forward(&mut self, from: Option<Id>, message: &Message) {
-        let (bytes, members) = (message.encode(), self.pairings(|it| it.name.is_some()));
+        let (bytes, members) = (message.encode(), self.pairings(|peer| peer.name.is_some()));
         for to in members.into_iter().filter(|to| Some(*to) != from) {
             let bytes = bytes.clone();
             match self.is_ledger_stored() {
@@ -168,14 +168,17 @@ impl Council {
     pub(super) fn announce(&mut self, commit: Certified) {
         let height = Some(commit.block.header.height);
         let message = Message::Commit(Box::new(commit));
-        for to in self.pairings(|it| it.name.is_some() && it.height() < height) {
+        for to in self.pairings(|peer| peer.name.is_some() && peer.height() < height) {
             self.send(to, &message);
         }
     }
 
     /// Records that a site has sent the block of this height.
     pub(super) fn note_height(&mut self, from: Id, height: u64) {
-        let status = self.peers.get_mut(&from).and_then(|it| it.status.as_mut());
+        let status = self
+            .peers
+            .get_mut(&from)
+            .and_then(|peer| peer.status.as_mut());
         if let Some((known, _)) = status.and_then(|it| it.head.as_mut()) {
             *known = height.max(*known);
         }
@@ -217,21 +220,24 @@ impl Council {
     /// Looks up each peer's key in the charter, and returns whether a result has changed. A key of
     /// this site does not count: its hello could have been sent back.
     pub(super) fn identify_peers(&mut self) -> bool {
-        let seats = self.ledger.iter().flat_map(|it| &it.charter().seats);
+        let seats = self
+            .ledger
+            .iter()
+            .flat_map(|ledger| &ledger.charter().seats);
         let is_own = |key: &Octets| {
             let own = seats
                 .clone()
-                .find(|it| Some(&it.name) == self.record.name.as_ref());
-            **key == *self.signer.public_key() || own.is_some_and(|it| it.keys.contains(key))
+                .find(|seat| Some(&seat.name) == self.record.name.as_ref());
+            **key == *self.signer.public_key() || own.is_some_and(|seat| seat.keys.contains(key))
         };
         let mut has_changed = false;
         for peer in self.peers.values_mut() {
             let key = peer
                 .hello
                 .as_ref()
-                .map(|it| &it.key)
-                .filter(|it| !is_own(it));
-            let seat = key.and_then(|key| seats.clone().find(|it| it.keys.contains(key)));
+                .map(|hello| &hello.key)
+                .filter(|key| !is_own(key));
+            let seat = key.and_then(|key| seats.clone().find(|seat| seat.keys.contains(key)));
             let name = seat.map(|it| it.name.clone());
             has_changed |= std::mem::replace(&mut peer.name, name) != peer.name;
         }
@@ -243,7 +249,7 @@ impl Council {
         let mut names: Vec<_> = self
             .peers
             .values()
-            .filter_map(|it| it.name.clone())
+            .filter_map(|peer| peer.name.clone())
             .collect();
         names.sort();
         names.dedup();
@@ -251,7 +257,7 @@ impl Council {
     }
 
     fn send_status(&mut self, to: Id, wants_reply: bool) {
-        let is_member = self.peers.get(&to).is_some_and(|it| it.name.is_some());
+        let is_member = self.peers.get(&to).is_some_and(|peer| peer.name.is_some());
         let status = Status {
             head: self.ledger.as_ref().map(|it| it.head()),
             is_member,
@@ -265,7 +271,7 @@ impl Council {
     }
 
     pub(super) fn send_status_to_all(&mut self) {
-        for to in self.pairings(|it| it.hello.is_some()) {
+        for to in self.pairings(|peer| peer.hello.is_some()) {
             self.send_status(to, false);
         }
     }
@@ -273,7 +279,7 @@ impl Council {
     /// Asks a site for the messages that this one lacks.
     pub(super) fn ask(&mut self, pairing: Id) {
         let (now, peer) = (self.now, self.peers.get_mut(&pairing));
-        let is_due = |it: &&mut Peer| it.asked.is_none_or(|at| now.since(at) >= ASK_PAUSE_MIN);
+        let is_due = |peer: &&mut Peer| peer.asked.is_none_or(|at| now.since(at) >= ASK_PAUSE_MIN);
         if let Some(peer) = peer.filter(is_due) {
             peer.asked = Some(now);
             self.send_status(pairing, true);
@@ -281,22 +287,26 @@ impl Council {
     }
 
     pub(super) fn ask_all(&mut self) {
-        for to in self.pairings(|it| it.hello.is_some()) {
+        for to in self.pairings(|peer| peer.hello.is_some()) {
             self.send_status(to, true);
         }
     }
 
     pub(super) fn handle_status(&mut self, from: Id, status: Status) {
-        let Some(peer) = self.peers.get_mut(&from).filter(|it| it.hello.is_some()) else {
+        let Some(peer) = self
+            .peers
+            .get_mut(&from)
+            .filter(|peer| peer.hello.is_some())
+        else {
             return;
         };
         let (head, wants_reply, is_member) = (status.head, status.wants_reply, peer.name.is_some());
         let own = self.ledger.as_ref().map(|it| it.head());
         peer.status = Some(status);
-        let is_ahead = peer.is_ahead_of(own.map(|it| it.0));
+        let is_ahead = peer.is_ahead_of(own.map(|(height, _)| height));
         let lag = own
             .zip(head)
-            .and_then(|(own, its)| own.0.checked_sub(its.0));
+            .and_then(|((own, _), (theirs, _))| own.checked_sub(theirs));
         let is_fork = lag == Some(0) && own != head;
         if (wants_reply || is_fork) && self.charge_request(from) {
             let mut messages = Vec::new();
@@ -306,10 +316,16 @@ impl Council {
             }
             if is_member && wants_reply && matches!(lag, Some(0 | 1)) {
                 messages.extend(self.current_messages());
-                let evidence = self.evidence.values().map(|it| Box::new(it.1.clone()));
+                let evidence = self
+                    .evidence
+                    .values()
+                    .map(|(_, evidence)| Box::new(evidence.clone()));
                 messages.extend(evidence.map(Message::Evidence));
             }
-            let bytes = messages.iter().map(|it| self.send(from, it)).sum();
+            let bytes = messages
+                .iter()
+                .map(|message| self.send(from, message))
+                .sum();
             self.charge(from, bytes);
             if wants_reply {
                 self.send_status(from, false);
@@ -317,7 +333,7 @@ impl Council {
         }
         let lead = own
             .zip(head)
-            .and_then(|(own, its)| its.0.checked_sub(own.0));
+            .and_then(|((own, _), (theirs, _))| theirs.checked_sub(own));
         if is_ahead && lead == Some(1) && self.record.fork.is_none() {
             self.ask(from);
         }
@@ -333,17 +349,17 @@ impl Council {
         let changes = self
             .pool
             .values()
-            .map(|it| Message::Change(ballot.height - 1, it.clone()));
+            .map(|pooled| Message::Change(ballot.height - 1, pooled.clone()));
         let votes = self
             .tally
             .votes()
-            .filter(|it| it.statement.round == ballot.round);
+            .filter(|vote| vote.statement.round == ballot.round);
         let [opening, votes] = [ballot.opening.clone(), votes.cloned().collect()]
-            .map(|it| (!it.is_empty()).then_some(Message::Votes(it)));
+            .map(|votes| (!votes.is_empty()).then_some(Message::Votes(votes)));
         let proposals = self
             .tally
             .proposals(ballot.round)
-            .map(|it| Box::new(it.1.clone()));
+            .map(|(_, proposal)| Box::new(proposal.clone()));
         let lock = self.tally.valid.clone().map(Box::new);
         (changes
             .chain(opening)
@@ -365,7 +381,8 @@ impl Council {
     }
 
     pub(super) fn schedule_repetition(&mut self) {
-        let is_needed = self.is_deciding() || self.peers.values().any(|it| self.is_unsettled(it));
+        let is_needed =
+            self.is_deciding() || self.peers.values().any(|peer| self.is_unsettled(peer));
         let next = self.repetition.unwrap_or((self.now + PAUSES.0, PAUSES.0));
         self.repetition = (is_needed && is_enforced(Rule::MessagesRepeated)).then_some(next);
     }
@@ -384,9 +401,15 @@ impl Council {
         let pause = (2 * pause).min(PAUSES.1);
         self.repetition = Some((self.now + pause, pause));
         let is_deciding = self.is_deciding();
-        for to in self.pairings(|it| self.is_unsettled(it) || (is_deciding && it.name.is_some())) {
+        for to in
+            self.pairings(|peer| self.is_unsettled(peer) || (is_deciding && peer.name.is_some()))
+        {
             // Either side's hello may have been lost.
-            match self.peers.get(&to).is_some_and(|it| it.status.is_none()) {
+            match self
+                .peers
+                .get(&to)
+                .is_some_and(|peer| peer.status.is_none())
+            {
                 true => self.greet(to, true),
                 false => self.send_status(to, true),
             }

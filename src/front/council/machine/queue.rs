@@ -82,7 +82,8 @@ impl Queue {
         if since < self.known_since {
             return Progress::Forgotten;
         }
-        let index = (self.waiting.iter()).position(|it| it.0.ticket == submission.ticket);
+        let index =
+            (self.waiting.iter()).position(|(queued, _)| queued.ticket == submission.ticket);
         match index {
             Some(index) => self.waiting[index] = (submission, now),
             None if self.waiting.len() < WAITING_MAX => self.waiting.push_back((submission, now)),
@@ -92,8 +93,11 @@ impl Queue {
     }
 
     fn decision(&self, ticket: u64) -> Option<&Decision> {
-        let found = self.decisions.iter().find(|it| it.1 == ticket);
-        found.map(|it| &it.2)
+        let found = self
+            .decisions
+            .iter()
+            .find(|(_, decided, _)| *decided == ticket);
+        found.map(|(_, _, decision)| decision)
     }
 
     /// Records the outcome of one of this site's changes.
@@ -108,7 +112,7 @@ impl Queue {
         {
             self.known_since = self.known_since.max(oldest.height);
         }
-        self.waiting.retain(|it| it.0.ticket != ticket);
+        self.waiting.retain(|(queued, _)| queued.ticket != ticket);
     }
 
     /// Follows the site's account in a new ledger, which may have skipped changes.
@@ -135,12 +139,12 @@ impl Queue {
     /// Removes the next change, and returns it with its serial number.
     pub(super) fn pop(&mut self, now: Time) -> Option<(u64, Submission)> {
         let (serial, known_since) = (self.serial?, Some(self.known_since));
-        let is_wanted = |(it, polled): &(Submission, Time)| {
-            now.since(*polled) <= POLL_PAUSE_MAX && it.since >= known_since
+        let is_wanted = |(submission, polled): &(Submission, Time)| {
+            now.since(*polled) <= POLL_PAUSE_MAX && submission.since >= known_since
         };
         self.waiting.retain(is_wanted);
         // A client may have seen a later state on another board.
-        let index = (self.waiting.iter()).position(|it| it.0.since <= Some(serial))?;
+        let index = (self.waiting.iter()).position(|(queued, _)| queued.since <= Some(serial))?;
         self.waiting.remove(index).map(|(next, _)| (serial, next))
     }
 }

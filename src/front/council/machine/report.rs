@@ -55,13 +55,19 @@ impl Council {
     pub fn members(&self) -> Vec<Member> {
         let linked = self.linked_members();
         let voters: BTreeSet<u8> = self.tally.votes().map(|vote| vote.seat).collect();
-        let seats = self.ledger.iter().flat_map(|it| &it.charter().seats);
+        let seats = self
+            .ledger
+            .iter()
+            .flat_map(|ledger| &ledger.charter().seats);
         let members = seats.zip(0..).map(|(seat, position)| Member {
             name: seat.name.clone(),
             is_linked: linked.contains(&seat.name),
             heard: self.heard.get(&seat.name).copied(),
             is_absent: self.round.is_some() && !voters.contains(&position),
-            evidence: self.evidence.get(&seat.name).map(|it| it.1.clone()),
+            evidence: self
+                .evidence
+                .get(&seat.name)
+                .map(|(_, evidence)| evidence.clone()),
         });
         members.collect()
     }
@@ -75,7 +81,7 @@ impl Council {
     /// Returns whether another member has confirmed the stored height.
     pub fn is_confirmed(&self) -> bool {
         let height = self.stored.as_ref().map(|it| it.height());
-        (self.peers.values()).any(|it| it.name.is_some() && it.height() >= height)
+        (self.peers.values()).any(|peer| peer.name.is_some() && peer.height() >= height)
     }
 
     /// Returns whether the messages of the current height were repeated three times in vain.
@@ -92,12 +98,12 @@ impl Council {
         let statuses = self
             .peers
             .values()
-            .filter_map(|it| it.name.as_ref().and(it.status.as_ref()));
+            .filter_map(|peer| peer.name.as_ref().and(peer.status.as_ref()));
         let own = self.ledger.as_ref().map(|it| it.head());
         let mut later = statuses
-            .filter(|it| it.head.map(|it| it.0) > own.map(|it| it.0))
+            .filter(|status| status.head.map(|(height, _)| height) > own.map(|(height, _)| height))
             .peekable();
-        let is_unrecognised = later.peek().is_some() && later.all(|it| !it.is_member);
+        let is_unrecognised = later.peek().is_some() && later.all(|status| !status.is_member);
         let own_state = match &record.fork {
             Some(fork) => Some(Problem::Fork(fork.block.header.height)),
             None if self.ledger.is_none() => Some(Problem::NoState),
@@ -105,7 +111,7 @@ impl Council {
             None if is_unrecognised => Some(Problem::Unrecognised),
             None => (record.abstention > 0).then_some(Problem::Abstaining(record.abstention)),
         };
-        let muted = self.peers.iter().filter(|(_, it)| it.muted_until > now);
+        let muted = self.peers.iter().filter(|(_, peer)| peer.muted_until > now);
         (own_state.into_iter())
             .chain(self.evidence.keys().cloned().map(Problem::Lied))
             .chain(muted.map(|(pairing, _)| Problem::Muted(*pairing)))
@@ -122,18 +128,23 @@ impl Council {
             let peer = self
                 .peers
                 .values()
-                .find(|it| it.name.as_ref() == Some(name));
-            peer.and_then(|it| it.status.as_ref()).map(|it| &it.links)
+                .find(|peer| peer.name.as_ref() == Some(name));
+            peer.and_then(|peer| peer.status.as_ref())
+                .map(|status| &status.links)
         };
         let leads_further = |name: &SiteName| {
-            links_of(name).map(|it| it.iter().any(|it| it != own && !neighbours.contains(it)))
+            links_of(name).map(|links| {
+                links
+                    .iter()
+                    .any(|site| site != own && !neighbours.contains(site))
+            })
         };
         let mut exits = neighbours
             .iter()
-            .filter(|it| leads_further(it) != Some(false));
+            .filter(|neighbour| leads_further(neighbour) != Some(false));
         let only = exits
             .next()
-            .filter(|it| exits.next().is_none() && links_of(it).is_some());
+            .filter(|neighbour| exits.next().is_none() && links_of(neighbour).is_some());
         let seats = self.ledger.as_ref()?.charter().seats.len();
         only.filter(|_| seats >= 4).cloned()
     }

@@ -65,7 +65,7 @@ impl Round {
             needs_value: false,
         };
         let locked = ballot.lock.as_ref().map(|it| it.certificate.round);
-        let is_between = |it: u32| locked < Some(it) && it < ballot.round;
+        let is_between = |round: u32| locked < Some(round) && round < ballot.round;
         let valid = valid.filter(|it| is_between(it.certificate.round));
         // Prevotes that arrive after this site's vote make a block valid without locking it.
         for (certified, has_voted) in [(ballot.lock.as_ref(), false), (valid, true)] {
@@ -193,7 +193,9 @@ impl Round {
             self.needs_value |= matches!(output, Output::GetValue(..));
             self.effects.extend(match output {
                 Output::NewRound(_, Number::Some(round)) => Some(Effect::Enter(round)),
-                Output::Propose(it) => Some(Effect::Propose(it.value.0, it.earlier.as_u32())),
+                Output::Propose(proposal) => {
+                    Some(Effect::Propose(proposal.value.0, proposal.earlier.as_u32()))
+                }
                 Output::Vote(vote) => {
                     let kind = match vote.kind {
                         VoteType::Prevote => Kind::PreVote,

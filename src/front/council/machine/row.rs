@@ -44,9 +44,9 @@ fn amendment_name(index: usize) -> String {
     format!("{AMENDMENT}{index:03}")
 }
 
-fn entry_row(it: &Entry, has_value: bool) -> (String, Option<Bytes>) {
-    let value = has_value.then(|| encode(&(&it.by, it.version, it.is_json, &it.value)));
-    (format!("{ENTRY}{}", it.key), value)
+fn entry_row(entry: &Entry, has_value: bool) -> (String, Option<Bytes>) {
+    let value = has_value.then(|| encode(&(&entry.by, entry.version, entry.is_json, &entry.value)));
+    (format!("{ENTRY}{}", entry.key), value)
 }
 
 /// Decodes a row that exists and has a value.
@@ -56,7 +56,10 @@ pub(super) fn read<T: serde::de::DeserializeOwned>(rows: &Rows, name: &str) -> O
 
 /// Removes the head and the latest amendment from the rows, and returns them.
 pub(super) fn take_head(rows: &mut Rows) -> Rows {
-    let amendment = rows.keys().rfind(|it| it.starts_with(AMENDMENT)).cloned();
+    let amendment = rows
+        .keys()
+        .rfind(|name| name.starts_with(AMENDMENT))
+        .cloned();
     let names = amendment.as_deref().into_iter().chain([HEAD]);
     names.filter_map(|name| rows.remove_entry(name)).collect()
 }
@@ -70,7 +73,7 @@ impl Chain {
         rows: &Rows,
         verifier: Option<&Verifier>,
     ) -> Option<Chain> {
-        let first = || read(rows, FIRST).filter(|it: &Charter| it.hash() == council);
+        let first = || read(rows, FIRST).filter(|charter: &Charter| charter.hash() == council);
         let mut chain = known.cloned().or_else(|| first().map(Chain::new))?;
         while let Some(amendment) = read(rows, &amendment_name(chain.charters.amendments.len()))
             && chain.extend(amendment, verifier)
@@ -89,20 +92,20 @@ impl Ledger {
         );
         let first = (amendments.is_none()).then(|| (FIRST.to_owned(), encode(&charters.first)));
         let later = (charters.amendments.iter().enumerate()).skip(amendments.unwrap_or(0));
-        let later = later.map(|(index, it)| (amendment_name(index), encode(it)));
+        let later = later.map(|(index, amendment)| (amendment_name(index), encode(amendment)));
         let rows = later.chain(first).chain([head]);
         rows.map(|(name, value)| (name, Some(value))).collect()
     }
 
     /// Returns the rows that differ from those of an earlier ledger.
     pub(super) fn changed_rows(&self, old: Option<&Ledger>) -> Rows {
-        let mut rows = self.charter_rows(old.map(|it| it.chain.charters.amendments.len()));
+        let mut rows = self.charter_rows(old.map(|ledger| ledger.chain.charters.amendments.len()));
         let (none, new) = (Entries::new(), &self.state.entries);
-        let old = old.map_or(&none, |it| &it.state.entries);
+        let old = old.map_or(&none, |ledger| &ledger.state.entries);
         let removed = old.iter().filter(|(key, _)| !new.contains_key(*key));
         rows.extend(removed.map(|(_, leaf)| entry_row(&leaf.entry, false)));
-        let put =
-            (new.iter()).filter(|(key, it)| old.get(*key).is_none_or(|old| old.hash != it.hash));
+        let put = (new.iter())
+            .filter(|(key, entry)| old.get(*key).is_none_or(|old| old.hash != entry.hash));
         rows.extend(put.map(|(_, leaf)| entry_row(&leaf.entry, true)));
         rows
     }
@@ -160,7 +163,7 @@ impl Ledger {
     pub(super) fn snapshot(&self, fetch: &Fetch) -> Bytes {
         let amendments = Some(fetch.amendments as usize).filter(|count| *count > 0);
         let mut rows = self.charter_rows(amendments);
-        rows.extend((self.entries("")).map(|it| entry_row(it, it.version > fetch.since)));
+        rows.extend((self.entries("")).map(|entry| entry_row(entry, entry.version > fetch.since)));
         let rows: Vec<Bytes> = rows.iter().map(|row| encode(&row)).collect();
         rows.concat().into()
     }

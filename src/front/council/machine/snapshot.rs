@@ -40,16 +40,22 @@ pub(super) struct Download {
 
 impl Council {
     pub(super) fn handle_fetch(&mut self, from: Id, fetch: Fetch) {
-        let is_member = self.peers.get(&from).is_some_and(|it| it.name.is_some());
+        let is_member = self
+            .peers
+            .get(&from)
+            .is_some_and(|peer| peer.name.is_some());
         let Some(ledger) = self
             .ledger
             .clone()
-            .filter(|it| is_member && it.height() > 0)
+            .filter(|ledger| is_member && ledger.height() > 0)
         else {
             return;
         };
         let first = Fetch { offset: 0, ..fetch };
-        let upload = self.peers.get_mut(&from).and_then(|it| it.upload.take());
+        let upload = self
+            .peers
+            .get_mut(&from)
+            .and_then(|peer| peer.upload.take());
         let bytes = match upload.filter(|it| it.fetch == first) {
             _ if !self.charge_request(from) => return,
             Some(upload) => upload.bytes,
@@ -84,7 +90,7 @@ impl Council {
             return;
         }
         let height = self.ledger.as_ref().map(|it| it.height());
-        let next = Some(height.map_or(0, |it| it.saturating_add(1)));
+        let next = Some(height.map_or(0, |height| height.saturating_add(1)));
         let later = self
             .peers
             .range((Bound::Excluded(self.last_source), Bound::Unbounded));
@@ -93,7 +99,10 @@ impl Council {
         let Some(from) = source.map(|(id, _)| *id) else {
             return;
         };
-        let amendments = self.chain.as_ref().map(|it| it.charters.amendments.len());
+        let amendments = self
+            .chain
+            .as_ref()
+            .map(|chain| chain.charters.amendments.len());
         let fetch = Fetch {
             since: height.unwrap_or(0),
             amendments: amendments.unwrap_or(0) as u32,
@@ -122,7 +131,8 @@ impl Council {
         offset: u32,
         part: &[u8],
     ) -> Result<(), Invalid> {
-        let is_requested = |it: &mut Download| (it.from, it.fetch.offset) == (from, offset);
+        let is_requested =
+            |download: &mut Download| (download.from, download.fetch.offset) == (from, offset);
         let Some(mut download) = self.download.take_if(is_requested) else {
             return Ok(());
         };
@@ -135,11 +145,11 @@ impl Council {
         }
         let snapshot = Snapshot::decode(&download.bytes).ok_or(Invalid)?;
         let known = self.ledger.as_deref();
-        let is_stale = known.is_some_and(|it| snapshot.height <= it.height())
+        let is_stale = known.is_some_and(|ledger| snapshot.height <= ledger.height())
             || self
                 .chain
                 .as_ref()
-                .is_some_and(|it| snapshot.height < it.height());
+                .is_some_and(|chain| snapshot.height < chain.height());
         if is_stale || self.record.fork.is_some() {
             self.forget_status(from);
             return Ok(());
@@ -160,7 +170,7 @@ impl Council {
     }
 
     pub(super) fn snapshot_timeout(&self) -> Option<Time> {
-        let uploads = self.peers.values().filter_map(|it| it.upload.as_ref());
+        let uploads = self.peers.values().filter_map(|peer| peer.upload.as_ref());
         let download = self.download.as_ref().map(|it| it.deadline);
         uploads.map(|it| it.deadline).chain(download).min()
     }
@@ -176,7 +186,7 @@ impl Council {
 
     /// Returns the bytes of the snapshots that are being sent or received.
     pub(super) fn snapshot_bytes(&self) -> usize {
-        let uploads = self.peers.values().filter_map(|it| it.upload.as_ref());
+        let uploads = self.peers.values().filter_map(|peer| peer.upload.as_ref());
         let download = self.download.as_ref().map(|it| it.bytes.len());
         uploads.map(|it| it.bytes.len()).chain(download).sum()
     }

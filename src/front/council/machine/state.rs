@@ -154,7 +154,8 @@ impl State {
     /// and a newcomer's only source may be such a quorum.
     pub(super) fn is_possible(&self, amendments: usize) -> bool {
         let (seats, members) = (self.charter.seats.iter(), &self.members);
-        let is_valid = |it: &Entry| Key::new(&it.key).is_ok() && it.value.len() <= VALUE_BYTES_MAX;
+        let is_valid =
+            |entry: &Entry| Key::new(&entry.key).is_ok() && entry.value.len() <= VALUE_BYTES_MAX;
         seats.map(|seat| &seat.name).eq(members.accounts.keys())
             && members.amendments as usize == amendments
             && self.entries.values().all(|leaf| is_valid(&leaf.entry))
@@ -240,8 +241,10 @@ impl Transition {
                 .map_or(Outcome::Missing, |_| Outcome::Done);
         };
         let others = entries.values().map(|leaf| &leaf.entry);
-        let others = others.filter(|it| it.by == *site && it.key != key);
-        let sizes: Vec<usize> = others.map(|it| it.key.len() + it.value.len()).collect();
+        let others = others.filter(|entry| entry.by == *site && entry.key != key);
+        let sizes: Vec<usize> = others
+            .map(|entry| entry.key.len() + entry.value.len())
+            .collect();
         let bytes = sizes.iter().sum::<usize>() + key.len() + value.len();
         if sizes.len() >= ENTRIES_MAX || bytes > ENTRY_BYTES_MAX {
             return Outcome::Full;
@@ -262,8 +265,8 @@ impl Transition {
             return objection;
         }
         let (motions, height) = (&mut self.state.members.motions, self.state.height);
-        let same = motions.iter().find(|it| it.subject == *subject);
-        let number = same.map_or(height, |it| it.number);
+        let same = motions.iter().find(|motion| motion.subject == *subject);
+        let number = same.map_or(height, |motion| motion.number);
         if number == height {
             motions.retain(|it| it.by != *site);
             motions.push(Motion {

@@ -29,14 +29,17 @@ impl Tally {
     /// Returns whether a statement is new, and its site has not filled the step.
     pub(super) fn has_room(&self, signed: &Signed) -> bool {
         self.signed.get(&slot(signed)).is_none_or(|known| {
-            known.len() < STATEMENTS_MAX && known.iter().all(|it| it.statement != signed.statement)
+            known.len() < STATEMENTS_MAX
+                && known
+                    .iter()
+                    .all(|other| other.statement != signed.statement)
         })
     }
 
     /// Returns another statement of the same site for the same step.
     pub(super) fn conflict(&self, signed: &Signed) -> Option<&Signed> {
         let mut known = self.signed.get(&slot(signed))?.iter();
-        known.find(|it| it.statement != signed.statement)
+        known.find(|other| other.statement != signed.statement)
     }
 
     /// Adds a statement, and returns false if there is no room for it.
@@ -57,26 +60,33 @@ impl Tally {
 
     /// Drops the messages of rounds below `round`.
     pub(super) fn prune(&mut self, round: u32) {
-        self.signed.retain(|(it, ..), _| *it >= round);
-        self.proposals.retain(|(_, it)| it.round >= round);
+        self.signed
+            .retain(|(signed_round, ..), _| *signed_round >= round);
+        self.proposals
+            .retain(|(_, proposal)| proposal.round >= round);
     }
 
     pub(super) fn proposals(&self, round: u32) -> impl Iterator<Item = &(Id, Proposal)> {
-        self.proposals.iter().filter(move |it| it.1.round == round)
+        self.proposals
+            .iter()
+            .filter(move |(_, proposal)| proposal.round == round)
     }
 
     /// Iterates over the prevotes and votes, by ascending round.
     pub(super) fn votes(&self) -> impl Iterator<Item = &Signed> {
         let signed = self.signed.values().flatten();
-        signed.filter(|it| matches!(it.statement.kind, Kind::PreVote | Kind::Vote))
+        signed.filter(|signed| matches!(signed.statement.kind, Kind::PreVote | Kind::Vote))
     }
 
     /// Returns one vote of each site that has voted in a round, of any kind or of the given one.
     pub(super) fn voters(&self, round: u32, kind: Option<Kind>) -> Vec<Signed> {
         let mut seats = BTreeSet::new();
-        let votes = self.votes().filter(|it| it.statement.round == round);
-        let votes = votes.filter(|it| kind.is_none_or(|kind| it.statement.kind == kind));
-        votes.filter(|it| seats.insert(it.seat)).cloned().collect()
+        let votes = self.votes().filter(|vote| vote.statement.round == round);
+        let votes = votes.filter(|vote| kind.is_none_or(|kind| vote.statement.kind == kind));
+        votes
+            .filter(|vote| seats.insert(vote.seat))
+            .cloned()
+            .collect()
     }
 
     /// Returns the rounds that have messages.
@@ -86,19 +96,23 @@ impl Tally {
 
     /// Returns whether prevotes of this round would be the latest quorum.
     pub(super) fn is_later(&self, round: u32) -> bool {
-        (self.valid.as_ref()).is_none_or(|it| it.certificate.round < round)
+        (self.valid.as_ref()).is_none_or(|prevoted| prevoted.certificate.round < round)
     }
 
     /// Returns a known block for which `quorum` sites have signed this kind of vote in a round.
     pub(super) fn certified(&self, kind: Kind, round: u32, quorum: usize) -> Option<Certified> {
         let slots = (round, kind.number(), 0)..=(round, kind.number(), u8::MAX);
         let signed = self.signed.range(slots).flat_map(|(_, signed)| signed);
-        let for_block = |hash: Id| signed.clone().filter(move |it| it.statement.hash == hash);
-        let mut hashes = signed.clone().map(|it| it.statement.hash);
+        let for_block = |hash: Id| {
+            signed
+                .clone()
+                .filter(move |vote| vote.statement.hash == hash)
+        };
+        let mut hashes = signed.clone().map(|vote| vote.statement.hash);
         let hash = hashes.find(|hash| *hash != Id::ZERO && for_block(*hash).count() >= quorum)?;
-        let votes = for_block(hash).take(quorum).map(|it| Vote {
-            seat: it.seat,
-            signature: it.signature.clone(),
+        let votes = for_block(hash).take(quorum).map(|vote| Vote {
+            seat: vote.seat,
+            signature: vote.signature.clone(),
         });
         let votes = votes.collect();
         Some(Certified {
@@ -108,9 +122,13 @@ impl Tally {
     }
 
     fn block(&self, hash: Id) -> Option<&Block> {
-        let proposed = self.proposals.iter().find(|it| it.0 == hash);
+        let proposed = self
+            .proposals
+            .iter()
+            .find(|(proposed_hash, _)| *proposed_hash == hash);
         let valid = self.valid.as_ref().map(|it| &it.block);
-        (proposed.map(|it| &it.1.block)).or_else(|| valid.filter(|it| it.header.hash() == hash))
+        (proposed.map(|(_, proposal)| &proposal.block))
+            .or_else(|| valid.filter(|block| block.header.hash() == hash))
     }
 
     /// Returns the number of statements.

@@ -48,7 +48,10 @@ impl Verifier {
         statement: &Statement,
         signature: &[u8],
     ) -> bool {
-        let (bytes, mut keys) = (self.bytes(statement), seat.iter().flat_map(|it| &it.keys));
+        let (bytes, mut keys) = (
+            self.bytes(statement),
+            seat.iter().flat_map(|seat| &seat.keys),
+        );
         keys.any(|key| (self.verify)(key, &bytes, signature))
     }
 
@@ -77,7 +80,8 @@ impl Verifier {
         block.charter == charter.hash()
             && votes.len() >= quorum(charter.seats.len())
             && (votes.is_sorted_by(|a, b| a.seat < b.seat) || !is_enforced(Rule::SeatCountedOnce))
-            && (votes.iter()).all(|it| self.is_signed(seat(it.seat), &statement, &it.signature))
+            && (votes.iter())
+                .all(|vote| self.is_signed(seat(vote.seat), &statement, &vote.signature))
     }
 }
 
@@ -105,7 +109,7 @@ impl Chain {
     /// Returns the height of the last amendment, or 0.
     pub(super) fn height(&self) -> u64 {
         let last = self.charters.amendments.last();
-        last.map_or(0, |it| it.block.height)
+        last.map_or(0, |amendment| amendment.block.height)
     }
 
     /// Appends an amendment, and returns false if it does not follow. Without a verifier its
@@ -116,8 +120,9 @@ impl Chain {
             true => &self.current,
             false => &next,
         };
-        let is_certified =
-            |it: &Verifier| it.certifies(signers, Kind::Vote, block, &amendment.certificate);
+        let is_certified = |verifier: &Verifier| {
+            verifier.certifies(signers, Kind::Vote, block, &amendment.certificate)
+        };
         let follows = block.height > self.height()
             && (1..=SEATS_MAX).contains(&next.seats.len())
             && block.next_charter == next.hash()

@@ -40,10 +40,10 @@ impl Council {
         };
         let (rounds, quorum) = (self.tally.rounds(), quorum(ledger.charter().seats.len()));
         let certified = |kind, round: &u32| self.tally.certified(kind, *round, quorum);
-        let mut later = rounds.iter().filter(|it| self.tally.is_later(**it));
-        if let Some(commit) = rounds.iter().find_map(|it| certified(Kind::Vote, it)) {
+        let mut later = rounds.iter().filter(|round| self.tally.is_later(**round));
+        if let Some(commit) = rounds.iter().find_map(|round| certified(Kind::Vote, round)) {
             self.commit(&ledger, commit);
-        } else if let Some(valid) = later.find_map(|it| certified(Kind::PreVote, it)) {
+        } else if let Some(valid) = later.find_map(|round| certified(Kind::PreVote, round)) {
             self.set_valid(valid);
         } else if let Some(effect) = self.round.as_mut().and_then(Round::poll_effect) {
             self.handle_effect(&ledger, seat, effect);
@@ -78,8 +78,8 @@ impl Council {
 
     /// Returns the change of the site that was served longest ago, preferring one within the rate.
     fn next_change(&self) -> Option<&SignedChange> {
-        let is_early = |it: &Change| self.ready_at(&it.site) > self.now;
-        (self.pool.values()).min_by_key(|it| (is_early(&it.change), it.change.serial))
+        let is_early = |change: &Change| self.ready_at(&change.site) > self.now;
+        (self.pool.values()).min_by_key(|pooled| (is_early(&pooled.change), pooled.change.serial))
     }
 
     /// Signs the next change of a client, if this site has none under way.
@@ -87,7 +87,7 @@ impl Council {
         let site = self.record.name.clone();
         let site = site.filter(|it| !self.pool.contains_key(it) && self.is_ledger_stored());
         let Some((site, (serial, next))) =
-            site.and_then(|it| Some((it, self.queue.pop(self.now)?)))
+            site.and_then(|site| Some((site, self.queue.pop(self.now)?)))
         else {
             return false;
         };
@@ -114,7 +114,7 @@ impl Council {
         let votes = self
             .tally
             .votes()
-            .filter(|it| it.statement.round >= self.record.ballot.round);
+            .filter(|vote| vote.statement.round >= self.record.ballot.round);
         if let Some(round) = &mut self.round {
             votes.for_each(|vote| round.handle_vote(vote));
         }
@@ -145,10 +145,16 @@ impl Council {
     /// proposal, which this site may lack.
     fn feed_valid(&mut self) {
         let current = self.record.ballot.round;
-        let valid = (self.tally.valid.as_ref()).filter(|it| it.certificate.round >= current);
+        let valid =
+            (self.tally.valid.as_ref()).filter(|prevoted| prevoted.certificate.round >= current);
         if let Some((valid, round)) = valid.zip(self.round.as_mut()) {
             let (hash, number) = (valid.block.header.hash(), valid.certificate.round);
-            if number == current && self.tally.proposals(current).all(|it| it.0 != hash) {
+            if number == current
+                && self
+                    .tally
+                    .proposals(current)
+                    .all(|(proposed_hash, _)| *proposed_hash != hash)
+            {
                 round.handle_proposal(hash, None);
             }
             round.handle_prevotes(number, hash);
@@ -183,12 +189,16 @@ impl Council {
     /// Returns the block with this hash and a quorum of prevotes in this round.
     fn prevoted(&self, hash: Id, round: u32) -> Option<Certified> {
         let mut known = self.tally.valid.iter().chain(&self.record.ballot.lock);
-        (known.find(|it| (it.certificate.round, it.block.header.hash()) == (round, hash))).cloned()
+        (known.find(|prevoted| {
+            (prevoted.certificate.round, prevoted.block.header.hash()) == (round, hash)
+        }))
+        .cloned()
     }
 
     fn propose(&mut self, ledger: &Ledger, hash: Id, earlier: Option<u32>) {
         let found = match earlier {
-            Some(round) => (self.prevoted(hash, round)).map(|it| (it.block, Some(it.certificate))),
+            Some(round) => (self.prevoted(hash, round))
+                .map(|prevoted| (prevoted.block, Some(prevoted.certificate))),
             None => self.new_block(ledger).map(|block| (block, None)),
         };
         let Some((block, prevotes)) = found.filter(|_| self.record.ballot.proposal.is_none())
@@ -255,11 +265,11 @@ impl Council {
         let pace = self.paces.entry(change.site.clone());
         (pace.or_insert(Pace::new(now, CHANGE_BURST))).add(now, CHANGE_TIME_S, 1);
         if self.seat.is_some() && self.record.name.as_ref() == Some(&change.site) {
-            let counts = (commit.certificate.votes.len(), ledger.charter().seats.len());
+            let (votes, seats) = (commit.certificate.votes.len(), ledger.charter().seats.len());
             let decision = Decision {
                 height: next.height(),
                 outcome,
-                signers: Some((counts.0 as u8, counts.1 as u8)),
+                signers: Some((votes as u8, seats as u8)),
             };
             self.queue.record(change.serial, change.ticket, decision);
         }
@@ -292,19 +302,22 @@ impl Council {
         let accounts = &ledger.state.members.accounts;
         let is_same_seat = |site| {
             old.as_ref()
-                .is_some_and(|it| it.charter().seat(site) == charter.seat(site))
+                .is_some_and(|old| old.charter().seat(site) == charter.seat(site))
         };
         let pool = std::mem::take(&mut self.pool);
         let waiting = (pool.iter())
-            .filter(|(site, it)| ledger.state.is_next(&it.change) && is_same_seat(site));
+            .filter(|(site, pooled)| ledger.state.is_next(&pooled.change) && is_same_seat(site));
         self.pool = waiting
-            .map(|(site, it)| (site.clone(), it.clone()))
+            .map(|(site, pooled)| (site.clone(), pooled.clone()))
             .collect();
         self.paces.retain(|site, _| accounts.contains_key(site));
         self.heard.retain(|site, _| accounts.contains_key(site));
         let count = self.evidence.len();
-        let is_current =
-            |site: &_, found: u64| accounts.get(site).is_some_and(|it| it.admitted <= found);
+        let is_current = |site: &_, found: u64| {
+            accounts
+                .get(site)
+                .is_some_and(|account| account.admitted <= found)
+        };
         self.evidence
             .retain(|site, (found, _)| is_current(site, *found));
         if self.evidence.len() != count {
@@ -329,10 +342,13 @@ impl Council {
             _ => is_name_lost.then_some(2),
         };
         let seats = ledger.charter().seats.iter().enumerate();
-        let own =
-            seats.filter(|(_, it)| it.keys.iter().any(|key| **key == *self.signer.public_key()));
+        let own = seats.filter(|(_, seat)| {
+            seat.keys
+                .iter()
+                .any(|key| **key == *self.signer.public_key())
+        });
         let found = own
-            .filter_map(|(position, it)| Some((rank(&it.name)?, position, &it.name)))
+            .filter_map(|(position, seat)| Some((rank(&seat.name)?, position, &seat.name)))
             .min();
         self.seat = found.map(|(_, position, _)| position as u8);
         if let Some((.., name)) = found {

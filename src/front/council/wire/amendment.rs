@@ -29,8 +29,9 @@ pub struct Charters {
 impl Charters {
     /// Returns whether all parts are within their limits.
     pub fn is_valid(&self) -> bool {
-        let is_valid = |it: &Amendment| {
-            (it.seat.keys.is_empty() || are_keys(&it.seat.keys)) && it.certificate.is_valid()
+        let is_valid = |amendment: &Amendment| {
+            (amendment.seat.keys.is_empty() || are_keys(&amendment.seat.keys))
+                && amendment.certificate.is_valid()
         };
         matches!(&self.first.seats[..], [founder] if are_keys(&founder.keys))
             && self.amendments.len() <= AMENDMENTS_MAX

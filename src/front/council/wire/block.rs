@@ -77,7 +77,10 @@ impl Action {
     pub fn is_valid(&self) -> bool {
         match self {
             Action::Write { key, value, .. } => {
-                Key::new(key).is_ok() && value.iter().all(|it| it.1.len() <= VALUE_BYTES_MAX)
+                Key::new(key).is_ok()
+                    && value
+                        .iter()
+                        .all(|(_, bytes)| bytes.len() <= VALUE_BYTES_MAX)
             }
             Action::Move(Subject::Admit(Seat { keys, .. })) | Action::SetKeys(keys) => {
                 are_keys(keys)

@@ -101,7 +101,8 @@ impl Proposal {
     }
 
     fn is_valid(&self) -> bool {
-        let is_earlier = |it: &Certificate| it.round < self.round && it.is_valid();
+        let is_earlier =
+            |certificate: &Certificate| certificate.round < self.round && certificate.is_valid();
         self.block.is_valid()
             && self.signature.is_signature()
             && self.round <= ROUND_MAX
@@ -174,13 +175,13 @@ impl Message {
             Message::Change(_, change) => change.is_valid(),
             Message::Propose(proposal) => proposal.is_valid(),
             Message::Votes(votes) => {
-                let step = |it: &Signed| (it.statement.height, it.statement.round);
+                let step = |signed: &Signed| (signed.statement.height, signed.statement.round);
                 (1..=4 * SEATS_MAX).contains(&votes.len())
-                    && votes.iter().all(|it| {
-                        matches!(it.statement.kind, Kind::PreVote | Kind::Vote)
-                            && it.signature.is_signature()
-                            && it.statement.round <= ROUND_MAX
-                            && step(it) == step(&votes[0])
+                    && votes.iter().all(|vote| {
+                        matches!(vote.statement.kind, Kind::PreVote | Kind::Vote)
+                            && vote.signature.is_signature()
+                            && vote.statement.round <= ROUND_MAX
+                            && step(vote) == step(&votes[0])
                     })
             }
             Message::Lock(certified) | Message::Commit(certified) => certified.is_valid(),

@@ -135,6 +135,9 @@ impl Evidence {
         matches!(one.kind, Kind::Propose(_) | Kind::PreVote | Kind::Vote)
             && one.step() == other.step()
             && one.to_bytes(Id::ZERO) != other.to_bytes(Id::ZERO)
-            && self.signed.iter().all(|it| it.1.is_signature())
+            && self
+                .signed
+                .iter()
+                .all(|(_, signature)| signature.is_signature())
     }
 }
