@@ -160,7 +160,8 @@ fn check_mutation(mutation: &Mutation, now_ms: Option<u64>) -> Result<(), MergeE
 }
 
 fn check_signature(signed: Option<Signed>) -> Result<(), Failure> {
-    match signed.is_none_or(|it| verify(&it.public_key, &it.message, &it.signature)) {
+    match signed.is_none_or(|signed| verify(&signed.public_key, &signed.message, &signed.signature))
+    {
         true => Ok(()),
         false => Err(Failure::params(
             "the signature is wrong; sign with ECDSA P-256 and SHA-256, over the JSON text exactly \

@@ -205,8 +205,10 @@ impl RecentSyncs {
         if source.class == Class::Exempt {
             return Ok(());
         }
-        let of_class = || recent.iter().filter(|it| it.1 == source.class);
-        if of_class().any(|it| it.0 == source.address) || of_class().count() >= SYNC_SOURCES_MAX {
+        let of_class = || recent.iter().filter(|(_, class, _)| *class == source.class);
+        if of_class().any(|(address, _, _)| *address == source.address)
+            || of_class().count() >= SYNC_SOURCES_MAX
+        {
             let reason = "a board accepts one sync from each host in ten seconds, from up to 32 \
                 hosts; try again in ten seconds";
             return Err(Failure::new(Code::Unavailable, reason));

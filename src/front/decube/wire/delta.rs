@@ -80,7 +80,8 @@ impl Delta {
         let texts = [&*node_id, &*type_name, &*key, data.text()];
         let message = || signature::of_delta(texts, nanos.unwrap_or(0), &clock);
         let signed = Signed::parse(&delta, &message)?;
-        if (signed.as_ref()).is_some_and(|it| Id::of(&it.public_key).to_string() != node_id) {
+        if (signed.as_ref()).is_some_and(|signed| Id::of(&signed.public_key).to_string() != node_id)
+        {
             let rule = "the SHA-256 of public_key in lower-case hex, if the delta is signed";
             return Err(wrong("node_id", rule));
         }
