@@ -155,7 +155,8 @@ impl Session {
 
     /// Returns a header with the leader's current revision.
     pub(super) async fn current_header(&self) -> Result<ResponseHeader, RpcError> {
-        Ok(self.call(EtcdCall::Txn(Txn::default())).await?.0)
+        let (header, _) = self.call(EtcdCall::Txn(Txn::default())).await?;
+        Ok(header)
     }
 
     /// Returns the state of the ring as this board knows it, without asking the leader.

@@ -71,7 +71,7 @@ impl EtcdServer<'_> {
     ) -> Result<AdmittedCall, RpcError> {
         let method = Method::at(grpc_path).ok_or_else(|| RpcError::unimplemented(grpc_path))?;
         let mut tokens = [names.token, "authorization"].into_iter();
-        let token = tokens.find_map(|name| request.header(name).filter(|it| !it.is_empty()));
+        let token = tokens.find_map(|name| request.header(name).filter(|token| !token.is_empty()));
         // Clients send their expired token along when they ask for a new one.
         let token = token.filter(|_| method != Method::Unary(Unary::Authenticate));
         let requires_leader = request.header(names.has_leader) == Some("true");

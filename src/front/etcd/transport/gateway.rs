@@ -63,7 +63,8 @@ impl EtcdServer<'_> {
         if let Err(error) = self.check_etcd_enabled() {
             return error_answer(404, &error);
         }
-        let (path, method) = (request.path_and_query().0, request.head.method.as_str());
+        let (path, _) = request.path_and_query();
+        let method = request.head.method.as_str();
         let reads = matches!(method, "GET" | "HEAD");
         match (path, grpc_path_of(path)) {
             // Clients ask before they authenticate, so a private ring answers too.
@@ -206,7 +207,7 @@ fn json_of(before: &str, message: Framed, after: &str) -> Bytes {
 
 fn version_answer() -> StreamAnswer {
     // etcd reports a cluster's version without the patch level.
-    let minor = ETCD_VERSION.trim_end_matches(|it: char| it.is_ascii_digit());
+    let minor = ETCD_VERSION.trim_end_matches(|character: char| character.is_ascii_digit());
     let text = format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{minor}0"}}"#);
     StreamAnswer::new(200, JSON, text)
 }

@@ -79,7 +79,7 @@ impl WatchStream {
     pub(crate) fn is_empty(&self) -> bool {
         self.hub
             .lock()
-            .serve(self.id, &*self.host, |it, _| it.len() == 0)
+            .serve(self.id, &*self.host, |subscriber, _| subscriber.len() == 0)
     }
 
     /// Takes a request, if [`WatchStream::accepts_requests`]. An empty one is ignored, as in etcd.
@@ -120,16 +120,20 @@ impl WatchStream {
         self.poll_tick(hub, context)?;
         loop {
             hub.poll_shared(&*self.host);
-            let failure = hub.serve(self.id, &*self.host, |it, _| it.failure.take());
+            let failure = hub.serve(self.id, &*self.host, |subscriber, _| {
+                subscriber.failure.take()
+            });
             if let Some(status) = failure.and_then(|it| it.status(self.requires_leader)) {
                 return Poll::Ready(Err(status));
             }
             let step = match &mut self.activity {
                 Activity::Ready if self.request.is_some() => self.begin_request(hub),
-                Activity::Ready => match hub.serve(self.id, &*self.host, |it, to| it.step(to)) {
-                    Step::Idle => return Poll::Pending,
-                    step => step,
-                },
+                Activity::Ready => {
+                    match hub.serve(self.id, &*self.host, |subscriber, to| subscriber.step(to)) {
+                        Step::Idle => return Poll::Pending,
+                        step => step,
+                    }
+                }
                 Activity::Paused(delay) => {
                     ready!(delay.as_mut().poll(context));
                     self.activity = Activity::Ready;
@@ -165,7 +169,9 @@ impl WatchStream {
             self.host.check_access()?;
             self.ticks = (self.ticks + 1) % PROGRESS_TICKS;
             if self.ticks == 0 {
-                hub.serve(self.id, &*self.host, |it, _| it.notify_progress());
+                hub.serve(self.id, &*self.host, |subscriber, _| {
+                    subscriber.notify_progress()
+                });
             }
         }
         Ok(())
@@ -182,12 +188,16 @@ impl WatchStream {
             Some(Request::Create(..)) => self.read(hub, None, EtcdCall::Txn(Txn::default())),
             // The shared read does not return for a revision without events, so this one moves the
             // window.
-            Some(Request::Progress) if hub.serve(self.id, host, |it, _| it.len() > 0) => {
+            Some(Request::Progress)
+                if hub.serve(self.id, host, |subscriber, _| subscriber.len() > 0) =>
+            {
                 self.read(hub, None, EtcdCall::Events(hub.query(Duration::ZERO)));
             }
             Some(Request::Cancel(id)) => {
                 self.request = None;
-                let response = hub.serve(self.id, host, |it, outlet| it.cancel(id, outlet));
+                let response = hub.serve(self.id, host, |subscriber, outlet| {
+                    subscriber.cancel(id, outlet)
+                });
                 return response.map_or(Step::Idle, Step::Send);
             }
             Some(Request::Progress) | None => self.request = None,
@@ -201,8 +211,8 @@ impl WatchStream {
             return Step::Send(self.create(hub, id, cursor, current));
         }
         hub.absorb(origin, reply);
-        hub.serve(self.id, &*self.host, |it, _| {
-            it.progress_target = it.progress_target.or(Some(current));
+        hub.serve(self.id, &*self.host, |subscriber, _| {
+            subscriber.progress_target = subscriber.progress_target.or(Some(current));
         });
         Step::Idle
     }

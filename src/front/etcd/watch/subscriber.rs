@@ -138,7 +138,9 @@ impl Subscriber {
 
     /// Marks one watch as having lost events, or all watches.
     pub(super) fn compact(&mut self, id: Option<i64>, oldest: Revision) {
-        for (_, watch) in (self.watches.iter_mut()).filter(|it| id.is_none_or(|id| id == *it.0)) {
+        for (_, watch) in
+            (self.watches.iter_mut()).filter(|(watch_id, _)| id.is_none_or(|id| id == **watch_id))
+        {
             watch.compacted = Some(oldest);
         }
         self.progress_target = self.progress_target.filter(|_| id.is_some());

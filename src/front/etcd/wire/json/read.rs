@@ -122,11 +122,13 @@ impl<'de> Visitor<'de> for Root<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "an object with the fields of {}", self.1.name)
+        let Self(_, schema) = self;
+        write!(f, "an object with the fields of {}", schema.name)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<(), A::Error> {
-        self.0.add_fields(self.1, object)
+        let Self(output, schema) = self;
+        output.add_fields(schema, object)
     }
 
     /// serde's own error would quote the whole string.

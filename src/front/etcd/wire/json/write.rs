@@ -52,7 +52,9 @@ fn write_number(kind: Kind, number: u64, json: &mut String) {
     let _ = match kind {
         Kind::Bool => write!(json, "{}", number != 0),
         Kind::Uint64 => write!(json, "\"{number}\""),
-        Kind::Enumeration(names) => match usize::try_from(number).ok().and_then(|it| names.get(it))
+        Kind::Enumeration(names) => match usize::try_from(number)
+            .ok()
+            .and_then(|index| names.get(index))
         {
             Some(name) => write!(json, "\"{name}\""),
             None => write!(json, "{signed}"),
