@@ -180,7 +180,9 @@ impl MediaServer<'_> {
                 .await
                 .map_err(ActionError::Overload)?;
             let buckets = self.media_buckets().await?;
-            let entries = buckets.iter().map(|it| Entry::folder(format!("{it}/")));
+            let entries = buckets
+                .iter()
+                .map(|bucket| Entry::folder(format!("{bucket}/")));
             return Ok((window.of(entries).collect(), buckets.len()));
         };
         let folder = self.folder(path, &bucket, prefix).await?;

@@ -113,7 +113,10 @@ pub(super) fn describe(cluster: &Cluster) -> Description {
             model_number: env!("CARGO_PKG_VERSION").to_owned(),
             udn: udn(cluster),
             icons: device::icons(),
-            services: SERVICES.iter().map(|it| it.description_entry()).collect(),
+            services: SERVICES
+                .iter()
+                .map(|service| service.description_entry())
+                .collect(),
             devices: Vec::new(),
             presentation_path: Some(PRESENTATION_PATH.to_owned()),
         },
@@ -121,7 +124,7 @@ pub(super) fn describe(cluster: &Cluster) -> Description {
     description.draw_config_id(|unset| {
         SERVICES
             .iter()
-            .flat_map(|it| it.scpd(unset).emit())
+            .flat_map(|service| service.scpd(unset).emit())
             .collect()
     });
     description

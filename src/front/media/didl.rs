@@ -112,8 +112,8 @@ impl Entry {
         let name = |key: &str| key.strip_prefix(prefix).unwrap_or_default().to_owned();
         let mut folders = listing.folders.iter().peekable();
         let mut entries = Vec::new();
-        for file in listing.entries.iter().filter(|it| is_media(&it.name)) {
-            while let Some(folder) = folders.next_if(|it| **it < file.name) {
+        for file in listing.entries.iter().filter(|entry| is_media(&entry.name)) {
+            while let Some(folder) = folders.next_if(|folder| **folder < file.name) {
                 entries.push(Entry::folder(name(folder)));
             }
             entries.push(Entry {
@@ -215,8 +215,10 @@ impl Document {
 
 /// Returns the state variable SourceProtocolInfo: the formats that the server lists.
 pub(super) fn source_protocols() -> String {
-    let types = known_types().filter(|it| class_of(it).is_some());
-    let protocols: Vec<_> = types.map(|it| format!("http-get:*:{it}:*")).collect();
+    let types = known_types().filter(|content_type| class_of(content_type).is_some());
+    let protocols: Vec<_> = types
+        .map(|content_type| format!("http-get:*:{content_type}:*"))
+        .collect();
     protocols.join(",")
 }
 
@@ -227,13 +229,17 @@ fn is_media(key: &str) -> bool {
 /// Returns the content type and the UPnP class of a media file.
 fn kind_of(key: &str) -> Option<(&'static str, &'static str)> {
     // macOS keeps the attributes of `NAME` in `._NAME`.
-    let name = key.rsplit('/').next().filter(|it| !it.starts_with("._"))?;
+    let name = key
+        .rsplit('/')
+        .next()
+        .filter(|name| !name.starts_with("._"))?;
     let content_type = player_type(type_of_extension(name)?);
     Some((content_type, class_of(content_type)?))
 }
 
 fn class_of(content_type: &str) -> Option<&'static str> {
-    match content_type.split_once('/')?.0 {
+    let (top_level, _) = content_type.split_once('/')?;
+    match top_level {
         "video" => Some("videoItem"),
         "audio" => Some("audioItem.musicTrack"),
         "image" => Some("imageItem.photo"),

@@ -129,13 +129,14 @@ struct Cached {
 
 impl Cache {
     pub(super) fn get(&mut self, path: &Path, now: Time) -> Option<Arc<Folder>> {
-        self.0.retain(|it| now.since(it.listed_at) < CACHE_TIME);
-        let found = self.0.iter().find(|it| it.path == *path);
-        found.map(|it| it.folder.clone())
+        self.0
+            .retain(|cached| now.since(cached.listed_at) < CACHE_TIME);
+        let found = self.0.iter().find(|cached| cached.path == *path);
+        found.map(|cached| cached.folder.clone())
     }
 
     pub(super) fn insert(&mut self, path: Path, folder: Arc<Folder>, now: Time) {
-        self.0.retain(|it| it.path != path);
+        self.0.retain(|cached| cached.path != path);
         self.0.push_back(Cached {
             path,
             folder,
@@ -151,7 +152,7 @@ impl Cache {
     }
 
     fn bytes(&self) -> usize {
-        self.0.iter().map(|it| it.folder.bytes).sum()
+        self.0.iter().map(|cached| cached.folder.bytes).sum()
     }
 }
 

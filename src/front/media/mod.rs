@@ -126,8 +126,8 @@ pub fn start_publisher(update_id: UpdateId, changes: watch::Receiver<()>, rng: R
 /// Returns the names of the evented variables of each service.
 pub fn topics() -> Vec<Vec<&'static str>> {
     let names = |service: &description::MediaService| {
-        let evented = service.variables.iter().filter(|it| it.evented);
-        evented.map(|it| it.name).collect()
+        let evented = service.variables.iter().filter(|variable| variable.evented);
+        evented.map(|variable| variable.name).collect()
     };
     SERVICES.iter().map(names).collect()
 }
@@ -158,7 +158,10 @@ impl MediaServer<'_> {
             return refuse(404, reason);
         };
         let (name, part) = path.split_once('/').unwrap_or(("", path));
-        let service = SERVICES.iter().enumerate().find(|(_, it)| it.path == name);
+        let service = SERVICES
+            .iter()
+            .enumerate()
+            .find(|(_, service)| service.path == name);
         let method = request.method.as_str();
         match (service, part) {
             (_, "description.xml") if !matches!(method, "GET" | "HEAD") => {
