@@ -250,7 +250,7 @@ impl S3Call {
     fn verify(&self, sums: &Sums, sent: Option<Checksum>) -> Result<(), Error> {
         if let Framing::Hashed(signed) = &self.payload.framing {
             let sha256 = sums.get(ChecksumAlgorithm::Sha256);
-            if sha256.is_none_or(|it| hex::encode(&it.digest) != *signed) {
+            if sha256.is_none_or(|sum| hex::encode(&sum.digest) != *signed) {
                 let code = Code::XAmzContentSHA256Mismatch;
                 return Err(mismatch(code, "x-amz-content-sha256"));
             }

@@ -39,8 +39,8 @@ impl S3Call {
         }
         xml.close();
         if buckets.len() > limit {
-            let last = buckets[limit - 1].0.as_str();
-            xml.text("ContinuationToken", &ListQuery::token(last));
+            let (last, _) = &buckets[limit - 1];
+            xml.text("ContinuationToken", &ListQuery::token(last.as_str()));
         }
         if !prefix.is_empty() {
             xml.text_if_legal("Prefix", prefix);
@@ -62,7 +62,9 @@ impl S3Call {
         // These send the ACL with every file, without being told to.
         let agent = self.request.header("user-agent").unwrap_or_default();
         let is_chosen = self.head.field("x-amz-acl") == Some("private")
-            && !["rclone/", "s3fs/"].iter().any(|it| agent.starts_with(it));
+            && !["rclone/", "s3fs/"]
+                .iter()
+                .any(|prefix| agent.starts_with(prefix));
         match is_chosen && self.service.is_bucket_marked(bucket) {
             true => Err(stays_public(bucket)),
             false => Ok(()),
@@ -100,7 +102,15 @@ impl S3Call {
         for batch in request.objects.chunks(CONCURRENT_DELETIONS_MAX) {
             let results = match &outage {
                 Some(error) => vec![Err(error.clone()); batch.len()],
-                None => join(batch.iter().map(|it| self.delete_one(bucket, it)).collect()).await,
+                None => {
+                    join(
+                        batch
+                            .iter()
+                            .map(|deletion| self.delete_one(bucket, deletion))
+                            .collect(),
+                    )
+                    .await
+                }
             };
             for (deletion, result) in batch.iter().zip(results) {
                 if result.is_ok() && request.is_quiet {
@@ -126,12 +136,17 @@ impl S3Call {
         Ok(response::document(xml))
     }
 
-    fn delete_one<'a>(&'a self, bucket: &'a BucketName, it: &'a Deletion) -> DeletionFuture<'a> {
+    fn delete_one<'a>(
+        &'a self,
+        bucket: &'a BucketName,
+        deletion: &'a Deletion,
+    ) -> DeletionFuture<'a> {
         Box::pin(async move {
-            let name = ObjectName::new(bucket.clone(), &it.key)?;
-            let etag = it.etag.as_deref();
+            let name = ObjectName::new(bucket.clone(), &deletion.key)?;
+            let etag = deletion.etag.as_deref();
             let condition = etag.map_or(WriteCondition::None, WriteCondition::matching);
-            self.remove(&name, it.version.as_deref(), condition).await
+            self.remove(&name, deletion.version.as_deref(), condition)
+                .await
         })
     }
 

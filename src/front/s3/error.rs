@@ -70,12 +70,12 @@ pub(super) fn answer(error: &Error, request_id: &str) -> StreamAnswer {
     let fields = Vec::from_iter(
         error
             .details
-            .extract_if(.., |it| it.0.starts_with("x-amz-")),
+            .extract_if(.., |(name, _)| name.starts_with("x-amz-")),
     );
     let answer = StreamAnswer::new(error.code.status(), XML, error.emit(request_id));
     let answer = fields
         .into_iter()
-        .fold(answer, |it, (name, value)| it.with(name, value));
+        .fold(answer, |answer, (name, value)| answer.with(name, value));
     match error.details.iter().find(|(name, _)| *name == SIZE) {
         Some((_, size)) => answer.with("content-range", format!("bytes */{size}")),
         None => answer,

@@ -43,7 +43,7 @@ impl Host {
             .fields
             .as_ref()
             .ok()
-            .and_then(|it| it.host.as_deref());
+            .and_then(|fields| fields.host.as_deref());
         let bucket = host.filter(|host| !is_own(host)).and_then(bucket_of);
         Ok(Host { bucket, foreign })
     }

@@ -162,7 +162,11 @@ impl S3Call {
                 error.message = Box::pin(self.service.explain_full(&error.message)).await;
             }
             if let Err(error) = &mut outcome
-                && self.request.account.grant().is_some_and(|it| !it())
+                && self
+                    .request
+                    .account
+                    .grant()
+                    .is_some_and(|is_granted| !is_granted())
                 && error.code.status() == 400
             {
                 *error = Error::new(
@@ -212,8 +216,12 @@ impl S3Call {
                 after,
                 limit,
             } => self.list_buckets(&prefix, &after, limit).await,
-            Operation::Bucket(bucket, it) => self.run_on_bucket(&bucket, it, document).await,
-            Operation::Object(name, it) => self.run_on_object(&name, it, document).await,
+            Operation::Bucket(bucket, operation) => {
+                self.run_on_bucket(&bucket, operation, document).await
+            }
+            Operation::Object(name, operation) => {
+                self.run_on_object(&name, operation, document).await
+            }
         }
     }
 

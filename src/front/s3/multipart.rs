@@ -89,8 +89,8 @@ impl S3Call {
         document: &[u8],
     ) -> Outcome {
         let chosen = document::chosen_parts(document)?;
-        let listed: Vec<_> = chosen.iter().map(|it| (it.number, it.md5)).collect();
-        let md5s: Vec<u8> = chosen.iter().flat_map(|it| it.md5).collect();
+        let listed: Vec<_> = chosen.iter().map(|part| (part.number, part.md5)).collect();
+        let md5s: Vec<u8> = chosen.iter().flat_map(|part| part.md5).collect();
         let md5 = Sums::of(&md5s, &[]).md5;
         let objects = self.objects();
         let completion = objects.prepare_completion(name, request.id, &listed).await;
@@ -138,7 +138,9 @@ impl S3Call {
         xml.value("MaxParts", &limit);
         xml.value("IsTruncated", &(limit > 0 && parts.len() > limit));
         parts.truncate(limit);
-        let last = parts.last().map_or(after, |it| usize::from(it.0));
+        let last = parts
+            .last()
+            .map_or(after, |(number, _)| usize::from(*number));
         xml.value("NextPartNumberMarker", &last);
         for (number, part) in &parts {
             xml.open("Part", "");
@@ -234,7 +236,7 @@ fn object_checksum(
                        algorithm when the upload begins";
         Error::new(Code::InvalidRequest, message)
     })?;
-    if sent_as_composite.is_some_and(|it| it != is_composite) {
+    if sent_as_composite.is_some_and(|sent| sent != is_composite) {
         return Err(mismatch(Code::BadDigest, "x-amz-checksum-type"));
     }
     match sent {
@@ -257,13 +259,17 @@ fn joined_digest(
 ) -> Option<Vec<u8>> {
     let mut parts: Vec<(&[u8], u64)> = Vec::new();
     for part in &assembly.parts {
-        let sum = (part.checksum.as_ref()).filter(|it| it.algorithm == algorithm)?;
+        let sum = (part.checksum.as_ref()).filter(|sum| sum.algorithm == algorithm)?;
         parts.push((&sum.digest, part.part.size));
     }
     if !is_composite {
         return checksum::combine(algorithm, &parts);
     }
-    let digests: Vec<u8> = parts.iter().flat_map(|it| it.0).copied().collect();
+    let digests: Vec<u8> = parts
+        .iter()
+        .flat_map(|(digest, _)| *digest)
+        .copied()
+        .collect();
     let sums = Sums::of(&digests, &[algorithm]);
     Some(sums.get(algorithm)?.digest.clone())
 }

@@ -24,7 +24,9 @@ impl S3Call {
         has_checksum: bool,
     ) -> Outcome {
         let (mut object, version) = self.read_version(name).await?;
-        let range = part.map(|it| select_part(&mut object, it)).transpose()?;
+        let range = part
+            .map(|number| select_part(&mut object, number))
+            .transpose()?;
         let answer = self
             .service
             .answer_object(&self.request, name, &object, range);

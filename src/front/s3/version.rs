@@ -107,13 +107,13 @@ impl S3Call {
                 if self
                     .versioning(bucket)
                     .await
-                    .is_ok_and(|it| it != Versioning::Off) =>
+                    .is_ok_and(|versioning| versioning != Versioning::Off) =>
             {
                 let first = objects.first_entry(name, true).await.ok().flatten();
-                let marker = first.filter(|it| it.entry.object.is_none());
+                let marker = first.filter(|version| version.entry.object.is_none());
                 (
                     ObjectError::NoSuchKey,
-                    marker.map(|it| shown_id(it.id, it.entry.is_numbered)),
+                    marker.map(|marker| shown_id(marker.id, marker.entry.is_numbered)),
                 )
             }
             Ok(None) => (ObjectError::NoSuchKey, None),
@@ -165,7 +165,8 @@ impl S3Call {
                     self.service.notify_object(name, None, version).await;
                 }
                 let marker = removed.filter(|_| versioning != Versioning::Off);
-                marker.map(|it| shown_id(VersionId::of(it), versioning == Versioning::Enabled))
+                marker
+                    .map(|stamp| shown_id(VersionId::of(stamp), versioning == Versioning::Enabled))
             }
             Some(_) if wanted != WriteCondition::None => {
                 return Err(Error::not_implemented(
@@ -178,8 +179,8 @@ impl S3Call {
                     .await
                     .map_err(failed)?;
                 self.service.histories().note_write(name.bucket());
-                let marker = deleted.filter(|it| it.entry.object.is_none());
-                marker.map(|it| shown_id(it.id, it.entry.is_numbered))
+                let marker = deleted.filter(|version| version.entry.object.is_none());
+                marker.map(|marker| shown_id(marker.id, marker.entry.is_numbered))
             }
         };
         Ok(Deleted { marker })
@@ -210,7 +211,8 @@ impl S3Call {
             (Some(key), NULL) => {
                 let name = ObjectName::new(bucket.clone(), key)?;
                 let null = objects.find_version(&name, Selector::Null).await.ok();
-                request.after = Some(null.map_or(key.clone(), |it| format!("{key}\0{}", it.id)));
+                request.after =
+                    Some(null.map_or(key.clone(), |version| format!("{key}\0{}", version.id)));
             }
             (Some(key), id) => request.after = Some(format!("{key}\0{id}")),
         }
@@ -261,7 +263,7 @@ fn versions(
             .file
             .as_ref()
             .filter(|_| !listed.is_undo)
-            .map(|it| it.time_ms);
+            .map(|file| file.time_ms);
         xml.text(
             "LastModified",
             &date::extended(time_ms.unwrap_or(listed.id.time_ms())),

@@ -36,9 +36,16 @@ pub struct Authorization {
 /// its query.
 pub fn is_signed(authorization: Option<&str>, target: &str) -> bool {
     let query = target.split_once('?').map_or("", |(_, query)| query);
-    let mut names = query.split('&').filter_map(|it| it.split('=').next());
+    let mut names = query
+        .split('&')
+        .filter_map(|parameter| parameter.split('=').next());
     authorization.is_some_and(|it| it.starts_with("AWS4-") || it.starts_with("AWS "))
-        || names.any(|it| matches!(it, "X-Amz-Algorithm" | "X-Amz-Signature" | "AWSAccessKeyId"))
+        || names.any(|name| {
+            matches!(
+                name,
+                "X-Amz-Algorithm" | "X-Amz-Signature" | "AWSAccessKeyId"
+            )
+        })
 }
 
 impl Authorization {
@@ -102,9 +109,13 @@ impl Authorization {
         let (algorithm, list) = field.split_once(' ').unwrap_or((field, ""));
         check_algorithm(algorithm, code)?;
         let component = |name: &str| {
-            let mut all = list.split(',').filter_map(|it| it.trim().split_once('='));
+            let mut all = list
+                .split(',')
+                .filter_map(|parameter| parameter.trim().split_once('='));
             let found = all.find(|(known, _)| *known == name);
-            found.map(|it| it.1).ok_or_else(|| missing(code, name))
+            found
+                .map(|(_, value)| value)
+                .ok_or_else(|| missing(code, name))
         };
         let time_ms = match head.field("x-amz-date") {
             Some(text) => date::parse_basic(text).or_else(|| date::parse_http(text)),
@@ -141,7 +152,8 @@ impl Authorization {
         let timestamp = parameter("X-Amz-Date")?;
         let time_ms = date::parse_basic(timestamp)
             .ok_or_else(|| Error::new(code, "X-Amz-Date is no date; write 20260524T120000Z"))?;
-        let expires_s = number(parameter("X-Amz-Expires")?).filter(|it| *it <= EXPIRES_S_MAX);
+        let expires_s =
+            number(parameter("X-Amz-Expires")?).filter(|seconds| *seconds <= EXPIRES_S_MAX);
         let expires_s = expires_s.ok_or_else(|| {
             let message = "X-Amz-Expires must be 0 to 604800 seconds; sign the link for at most \
                            a week, or use `roundel share`";

@@ -49,7 +49,8 @@ pub fn format(algorithm: ChecksumAlgorithm) -> Format {
 /// Returns the algorithm whose name is `prefix` followed by its own, in any case.
 pub(super) fn algorithm(prefix: &str, name: &str) -> Option<ChecksumAlgorithm> {
     let name = name.strip_prefix(prefix)?;
-    let is_named = |it: &ChecksumAlgorithm| format(*it).name.eq_ignore_ascii_case(name);
+    let is_named =
+        |algorithm: &ChecksumAlgorithm| format(*algorithm).name.eq_ignore_ascii_case(name);
     ALGORITHMS.into_iter().find(is_named)
 }
 
@@ -65,7 +66,9 @@ pub(super) fn of_head(head: &Head) -> Result<Option<Checksum>, Error> {
     let mut all = (ALGORITHMS.into_iter())
         .filter_map(|algorithm| Some((algorithm, head.field(format(algorithm).field)?)));
     match (all.next(), all.next()) {
-        (first, None) => first.map(|(it, text)| parse(it, text)).transpose(),
+        (first, None) => first
+            .map(|(algorithm, text)| parse(algorithm, text))
+            .transpose(),
         _ => Err(several()),
     }
 }

@@ -234,7 +234,7 @@ pub fn check_version(version: Option<&str>) -> Result<(), Error> {
 fn copied_range(text: &str) -> Result<Range<u64>, Error> {
     let bounds = text
         .strip_prefix("bytes=")
-        .and_then(|it| it.split_once('-'));
+        .and_then(|range| range.split_once('-'));
     let range =
         bounds.and_then(|(first, last)| Some(number(first)?..number(last)?.checked_add(1)?));
     let invalid = || Error::invalid_argument("x-amz-copy-source-range", text, "bytes=FIRST-LAST");

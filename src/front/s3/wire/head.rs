@@ -122,7 +122,9 @@ pub(super) fn is_amz(name: &str) -> bool {
 
 /// Returns whether a text can be sent as the value of a header field (RFC 9110 §5.5).
 pub(super) fn is_field_value(text: &str) -> bool {
-    !text.bytes().any(|it| it.is_ascii_control() && it != b'\t')
+    !text
+        .bytes()
+        .any(|byte| byte.is_ascii_control() && byte != b'\t')
 }
 
 /// Parses decimal digits, without a sign.

@@ -84,7 +84,7 @@ impl ListQuery {
             delimiter: text("delimiter").unwrap_or_default(),
             marker: text(marker),
             after: after.filter(|after| !after.is_empty()),
-            limit: count(head, limit_name)?.map_or(ENTRIES_MAX, |it| it.min(ENTRIES_MAX)),
+            limit: count(head, limit_name)?.map_or(ENTRIES_MAX, |limit| limit.min(ENTRIES_MAX)),
             is_encoded,
             kind,
         })

@@ -208,18 +208,22 @@ const SELECTORS: &str = "continuation-token delimiter encoding-type events key-m
 fn allow(head: &Head, parameters: &str, fields: &[&str]) -> Result<(), Error> {
     for (name, value) in &head.parameters {
         let overridden = name.strip_prefix("response-");
-        let word = match overridden.filter(|it| field::STORED.contains(it)) {
+        let word = match overridden.filter(|name| field::STORED.contains(name)) {
             Some(_) => "response-*",
             None if name.ends_with('*') => "",
             None => name,
         };
         // The AWS SDKs add the operation's name as `x-id`.
-        let is_listed = parameters.split_whitespace().any(|it| it == word);
+        let is_listed = parameters
+            .split_whitespace()
+            .any(|parameter| parameter == word);
         // A parameter without a value names another operation.
         let is_extra = matches!(head.method(), "GET" | "HEAD")
             && !value.is_empty()
             && overridden.is_none()
-            && !SELECTORS.split_whitespace().any(|it| it == name);
+            && !SELECTORS
+                .split_whitespace()
+                .any(|selector| selector == name);
         if !(is_listed || is_extra || is_amz(name) || name == "x-id") {
             let what = format!("{} with the parameter {}", head.method, quoted(name));
             return Err(Error::not_implemented(&what));
@@ -298,7 +302,7 @@ fn list(head: &Head) -> Result<ListQuery, Error> {
     } else if head.parameter("list-type") == Some("2") {
         let kind = ListKind::ObjectsV2 {
             token: text("continuation-token"),
-            has_owner: text("fetch-owner").is_some_and(|it| it.eq_ignore_ascii_case("true")),
+            has_owner: text("fetch-owner").is_some_and(|value| value.eq_ignore_ascii_case("true")),
         };
         let own = "list-type continuation-token start-after fetch-owner max-keys";
         (kind, own)
@@ -426,7 +430,10 @@ fn is_canned_acl(head: &Head) -> bool {
 
 fn part_number(head: &Head) -> Result<u16, Error> {
     let text = head.parameter("partNumber").unwrap_or_default();
-    let number = text.parse().ok().filter(|it| (1..=PARTS_MAX).contains(it));
+    let number = text
+        .parse()
+        .ok()
+        .filter(|number| (1..=PARTS_MAX).contains(number));
     number.ok_or_else(|| Error::invalid_argument("partNumber", text, "1 to 10000"))
 }
 

@@ -55,7 +55,10 @@ impl Payload {
             number(text).ok_or_else(|| Error::invalid_argument(length_field, text, "a number"))
         });
         let md5 = head.field("content-md5").map(|text| {
-            let digest = STANDARD.decode(text).ok().and_then(|it| it.try_into().ok());
+            let digest = STANDARD
+                .decode(text)
+                .ok()
+                .and_then(|bytes| bytes.try_into().ok());
             let message = "Content-MD5 is not valid; send the 16 bytes of the MD5 in base64";
             digest.ok_or_else(|| Error::new(Code::InvalidDigest, message))
         });
