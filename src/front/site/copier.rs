@@ -92,12 +92,15 @@ impl Host for PassHost<'_> {
         let Request::Compare { origin, .. } = &request else {
             return self.link.request(request);
         };
-        if origin.part().1.is_some() && !self.has_history() {
+        let (_, wanted_ms) = origin.part();
+        if wanted_ms.is_some() && !self.has_history() {
             let reason = "it runs a release without history, and must be updated";
             return Box::pin(std::future::ready(Err(Refusal::Unavailable(reason.into()))));
         }
         let (response, is_public) = (self.link.request(request), self.is_public.clone());
-        let note = move |it: &Bytes| is_public.store(Comparison::is_public(it), Ordering::Relaxed);
+        let note = move |response: &Bytes| {
+            is_public.store(Comparison::is_public(response), Ordering::Relaxed)
+        };
         Box::pin(async move { response.await.inspect(note) })
     }
 
@@ -108,7 +111,7 @@ impl Host for PassHost<'_> {
     fn has_history(&self) -> bool {
         self.link
             .peer()
-            .is_some_and(|it| it.versions.contains(&VERSION_HISTORY))
+            .is_some_and(|hello| hello.versions.contains(&VERSION_HISTORY))
     }
 
     fn warn(&self, bucket: &BucketName, warning: &Warning) {
@@ -137,11 +140,15 @@ impl Sites<'_> {
         loop {
             let (all, now) = (self.pass_inputs(link), self.service.now().time);
             passes.retain(|_, last| all.contains(&last.inputs));
-            let due = |it: &Inputs| passes.get(&it.copy.id).map_or(Time::ZERO, |last| last.next);
+            let due = |inputs: &Inputs| {
+                passes
+                    .get(&inputs.copy.id)
+                    .map_or(Time::ZERO, |last| last.next)
+            };
             let next = all
                 .into_iter()
-                .map(|it| (due(&it), it))
-                .min_by_key(|it| it.0);
+                .map(|inputs| (due(&inputs), inputs))
+                .min_by_key(|(due_at, _)| *due_at);
             let inputs = match next {
                 Some((at, inputs)) if at <= now => inputs,
                 next => {
@@ -233,13 +240,14 @@ impl Sites<'_> {
                 .tables()
                 .statuses
                 .get(&copy.id)
-                .map_or(0, |it| it.objects);
+                .map_or(0, |status| status.objects);
             (new.done, new.missing) = (true, copy.missing.saturating_sub(files));
+            let (prefix, _) = copy.origin.part();
             // The owner has never published a bucket of another name.
             if let Some(bucket) = copy.bucket()
                 && public
                 && copy.target == *copy.origin.share()
-                && copy.origin.part().0.is_empty()
+                && prefix.is_empty()
             {
                 self.service.mark_bucket(bucket, true, context).await?;
             }

@@ -129,9 +129,9 @@ impl Sites<'_> {
 
     /// Returns a site's latest hello, if the ring has a link to it.
     pub(crate) fn current_hello(&self, site: &Site) -> Option<Hello> {
-        self.with_pairing(site.pairing, |it| match it.open_link() {
+        self.with_pairing(site.pairing, |state| match state.open_link() {
             Some(link) => link.peer(),
-            None => it.hello.clone().filter(|_| it.is_linked()),
+            None => state.hello.clone().filter(|_| state.is_linked()),
         })
     }
 
@@ -144,7 +144,7 @@ impl Sites<'_> {
         let name = &site.name;
         if let Some(hello) = self
             .current_hello(site)
-            .filter(|it| !it.shares.contains(&share))
+            .filter(|hello| !hello.shares.contains(&share))
         {
             return Err(not_offered(
                 &format!("site {name} does not share {share}"),
@@ -170,7 +170,7 @@ impl Sites<'_> {
             .definitions()
             .copies
             .iter()
-            .filter(|it| !it.done)
+            .filter(|copy| !copy.done)
             .count()
             >= COPIES_MAX
         {
@@ -209,7 +209,7 @@ impl Sites<'_> {
                     .definitions()
                     .copies
                     .iter()
-                    .any(|it| it.target == share && !it.done);
+                    .any(|copy| copy.target == share && !copy.done);
             if is_taken || (state.source != source && !self.is_empty(&share, "").await?) {
                 return Err(Failure::params(format!(
                     "the bucket {name} is in use; choose another one with --bucket"
@@ -292,9 +292,11 @@ impl Sites<'_> {
         match self
             .definitions()
             .copy(&site.name, &share, true)
-            .filter(|it| !it.done)
+            .filter(|copy| !copy.done)
         {
-            Some(it) if (&it.origin, &it.target) == (&origin, &target) => return Ok(describe(it)),
+            Some(restore) if (&restore.origin, &restore.target) == (&origin, &target) => {
+                return Ok(describe(restore));
+            }
             Some(_) => {
                 let reason = "this copy is being restored; wait for that, or end it with `roundel \
                               site restore SITE SHARE --stop`";
@@ -307,7 +309,8 @@ impl Sites<'_> {
             let writable = self.service.check_writable(bucket);
             writable.map_err(|error| Failure::params(error.to_string()))?;
         }
-        if !self.is_empty(&target, origin.part().0).await? {
+        let (key_prefix, _) = origin.part();
+        if !self.is_empty(&target, key_prefix).await? {
             return Err(Failure::params(format!(
                 "{target} is not empty, and a restore replaces nothing; restore into a new bucket \
                  with --to, since the copy may lack the newest changes"
@@ -371,8 +374,8 @@ impl Sites<'_> {
         let Some(Hello { copies, .. }) = self.current_hello(site) else {
             return Ok(0);
         };
-        let Some((_, status)) = copies.iter().find(|it| it.0 == *share) else {
-            let kept = Vec::from_iter(copies.into_iter().map(|it| it.0));
+        let Some((_, status)) = copies.iter().find(|(kept, _)| *kept == *share) else {
+            let kept = Vec::from_iter(copies.into_iter().map(|(share, _)| share));
             return Err(not_offered(
                 &format!("site {} keeps no copy of {share}", site.name),
                 &kept,
@@ -405,7 +408,7 @@ fn describe(copy: &SiteCopy) -> Value {
 fn not_offered(problem: &str, offered: &[Share]) -> Failure {
     let names: Vec<String> = offered
         .iter()
-        .map(|it| format!("{:?}", it.to_string()))
+        .map(|share| format!("{:?}", share.to_string()))
         .collect();
     let next = match names.is_empty() {
         true => "it offers nothing, so ask its owner".to_owned(),
@@ -419,7 +422,7 @@ fn default_bucket(site: &Site, share: &Share) -> Option<BucketName> {
     let name = match share {
         Share::Bucket(bucket) => bucket.to_string(),
         Share::Keys(prefix) => {
-            let words = prefix.split(|it: char| !it.is_ascii_alphanumeric());
+            let words = prefix.split(|character: char| !character.is_ascii_alphanumeric());
             let words = ["keys"]
                 .into_iter()
                 .chain(words.filter(|it| !it.is_empty()));

@@ -75,12 +75,12 @@ impl Site {
         self.addresses()
             .iter()
             .filter(move |_| is_asked)
-            .map(|it| it.port)
+            .map(|address| address.port)
     }
 
     /// Applies the parameter `map_port`, if it is given.
     pub(super) fn set_map_port(&mut self, args: &Args<'_>) -> Result<(), Failure> {
-        if args.raw("map_port").is_some_and(|it| !it.is_null()) {
+        if args.raw("map_port").is_some_and(|value| !value.is_null()) {
             self.map_port = roundel_service::program::flag(args, "map_port")?;
             if self.map_port && self.mapped_ports().next().is_none() {
                 return Err(Failure::params(
@@ -229,7 +229,9 @@ impl Definitions {
     /// Parses a program. A definition that cannot be parsed is from a later release.
     pub(super) fn read(program: &Program) -> Self {
         let texts = |kind: Kind| {
-            let definitions = program.definitions().filter(move |it| it.1.kind == kind);
+            let definitions = program
+                .definitions()
+                .filter(move |(_, definition, _)| definition.kind == kind);
             definitions.map(|(_, definition, _)| definition.text.as_str())
         };
         let sites = texts(Kind::Site).filter_map(|text| serde_json::from_str::<Site>(text).ok());
@@ -241,9 +243,12 @@ impl Definitions {
                 site.boards = boards;
             }
         }
-        let copies = texts(Kind::Copy).filter_map(|it| serde_json::from_str::<SiteCopy>(it).ok());
-        let copies = copies.filter(|it| sites.contains_key(&it.site)).collect();
-        let councils = texts(Kind::Council).filter_map(|it| serde_json::from_str(it).ok());
+        let copies =
+            texts(Kind::Copy).filter_map(|text| serde_json::from_str::<SiteCopy>(text).ok());
+        let copies = copies
+            .filter(|copy| sites.contains_key(&copy.site))
+            .collect();
+        let councils = texts(Kind::Council).filter_map(|text| serde_json::from_str(text).ok());
         let mut councils: Vec<Membership> = councils.collect();
         councils.sort();
         Definitions {
@@ -272,13 +277,17 @@ impl Definitions {
         is_restore: bool,
     ) -> Option<&SiteCopy> {
         let mut copies = self.copies.iter();
-        copies
-            .find(|it| (&it.site, it.origin.share(), it.is_restore()) == (site, share, is_restore))
+        copies.find(|copy| {
+            (&copy.site, copy.origin.share(), copy.is_restore()) == (site, share, is_restore)
+        })
     }
 
     /// Returns the copy that writes a bucket.
     pub(super) fn copy_in(&self, bucket: &BucketName) -> Option<&SiteCopy> {
         let mut copies = self.copies.iter();
-        copies.find(|copy| copy.buckets().is_some_and(|it| it.contains(bucket)))
+        copies.find(|copy| {
+            copy.buckets()
+                .is_some_and(|buckets| buckets.contains(bucket))
+        })
     }
 }

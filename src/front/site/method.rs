@@ -77,7 +77,7 @@ impl Sites<'_> {
                 return Err(Failure::new(Code::NotFound, reason));
             }
         }
-        if let Some(share) = share(args, "share")?.filter(|it| !site.shares.contains(it)) {
+        if let Some(share) = share(args, "share")?.filter(|share| !site.shares.contains(share)) {
             if let Share::Bucket(bucket) = &share {
                 self.service.objects().bucket(bucket).await?;
             }
@@ -85,14 +85,14 @@ impl Sites<'_> {
         }
         let rate_kib = args.number("rate_kib", RATE_KIB_MIN, RATE_KIB_MAX)?;
         site.rate_kib = rate_kib.unwrap_or(site.rate_kib);
-        if args.raw("serve").is_some_and(|it| !it.is_null()) {
+        if args.raw("serve").is_some_and(|value| !value.is_null()) {
             site.serve = flag(args, "serve")?;
         }
         site.carry = texts(args, "carry", SHARES_MAX)?.unwrap_or(site.carry);
         let port = site
             .addresses()
             .first()
-            .map_or(self.site_port(), |it| it.port);
+            .map_or(self.site_port(), |address| address.port);
         match (addresses(args, port)?, &mut site.route) {
             (Some(new), Route::Dialled { addresses, .. }) => *addresses = new,
             (Some(_), Route::Invited { .. }) => {
@@ -189,12 +189,12 @@ pub(super) fn addresses(
     args: &Args<'_>,
     default_port: u16,
 ) -> Result<Option<Vec<Address>>, Failure> {
-    let Some(texts) = texts(args, "reach", ADDRESSES_MAX)?.filter(|it| !it.is_empty()) else {
+    let Some(texts) = texts(args, "reach", ADDRESSES_MAX)?.filter(|texts| !texts.is_empty()) else {
         return Ok(None);
     };
     let addresses = texts
         .iter()
-        .map(|it| Address::parse(it.trim(), default_port));
+        .map(|text| Address::parse(text.trim(), default_port));
     let addresses = addresses.collect::<Result<_, _>>().map(Some);
     addresses.map_err(|error| Failure::params(format!("parameter 'reach': {error}")))
 }
@@ -205,7 +205,7 @@ fn texts(
     parameter: &str,
     count_max: usize,
 ) -> Result<Option<Vec<String>>, Failure> {
-    let Some(value) = args.raw(parameter).filter(|it| !it.is_null()) else {
+    let Some(value) = args.raw(parameter).filter(|value| !value.is_null()) else {
         return Ok(None);
     };
     let elements = if value.is_string() {
@@ -213,13 +213,13 @@ fn texts(
     } else {
         value.elements(count_max)
     };
-    let text = |it: roundel_wire::jsonrpc::Json<'_>| {
-        let text = it.as_string()?.into_owned();
+    let text = |element: roundel_wire::jsonrpc::Json<'_>| {
+        let text = element.as_string()?.into_owned();
         (1..=TEXT_BYTES_MAX).contains(&text.len()).then_some(text)
     };
     let texts = elements
-        .filter(|it| it.len() <= count_max)
-        .and_then(|it| it.into_iter().map(text).collect());
+        .filter(|elements| elements.len() <= count_max)
+        .and_then(|elements| elements.into_iter().map(text).collect());
     texts.map(Some).ok_or_else(|| {
         Failure::params(format!(
             "parameter '{parameter}' must be a list of up to {count_max} texts of 1 to \

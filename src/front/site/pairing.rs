@@ -110,7 +110,7 @@ impl Sites<'_> {
 
     pub(crate) fn suggested_name(&self) -> SiteName {
         let cluster =
-            Some(self.service.env().cluster_name.as_str()).filter(|it| *it != CLUSTER_DEFAULT);
+            Some(self.service.env().cluster_name.as_str()).filter(|name| *name != CLUSTER_DEFAULT);
         let name = cluster.and_then(|name| SiteName::new(name).ok());
         name.unwrap_or_else(|| SiteName::new(NAME_DEFAULT).expect("the default name is valid"))
     }
@@ -119,11 +119,11 @@ impl Sites<'_> {
     async fn server(&self, name: &SiteName) -> Result<Site, Failure> {
         let site = self.known_site(name)?;
         self.refresh().await;
-        let serves = self.with_pairing(site.pairing, |it| {
-            let hello = it
+        let serves = self.with_pairing(site.pairing, |state| {
+            let hello = state
                 .open_link()
                 .and_then(|link| link.peer())
-                .or(it.hello.clone());
+                .or(state.hello.clone());
             hello.is_some_and(|hello| hello.serves)
         });
         match serves && matches!(site.route, Route::Dialled { ticket: None, .. }) {
@@ -222,7 +222,7 @@ impl Sites<'_> {
                 return Err(unavailable(reason.into()));
             }
             Err(error) => {
-                let port = to.addresses.first().map_or(0, |it| it.port);
+                let port = to.addresses.first().map_or(0, |address| address.port);
                 let remedy = match to.ticket {
                     Some(_) => "that ring must have a link to its server".to_owned(),
                     None => format!("its router must forward TCP port {port} to one of its boards"),

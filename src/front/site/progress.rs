@@ -18,11 +18,11 @@ impl Progress {
     pub(super) fn observe(&mut self, statuses: &[&CopyStatus], now: Time) {
         let totals = statuses
             .iter()
-            .map(|it| [it.objects, it.bytes, it.whole_at.unwrap_or(0)]);
+            .map(|status| [status.objects, status.bytes, status.whole_at.unwrap_or(0)]);
         let totals = Vec::from_iter(totals);
-        let has_work = statuses.iter().any(|it| match &it.problem {
+        let has_work = statuses.iter().any(|status| match &status.problem {
             Some(problem) => CopyProblem::is_passing(problem),
-            None => it.running || it.lacking > 0,
+            None => status.running || status.lacking > 0,
         });
         let same = self.0.take().filter(|(last, _)| *last == totals);
         self.0 = has_work.then(|| same.unwrap_or((totals, now)));

@@ -64,7 +64,8 @@ impl Sites<'_> {
     }
 
     pub(crate) fn unlinked(&self) -> impl Iterator<Item = String> {
-        let name = |it: SiteView<'_>| (!it.pairing.is_linked()).then(|| it.site.name.to_string());
+        let name =
+            |view: SiteView<'_>| (!view.pairing.is_linked()).then(|| view.site.name.to_string());
         self.with_site_views(name).into_iter().flatten()
     }
 
@@ -102,7 +103,10 @@ impl SiteView<'_> {
             Route::Invited { through, .. } => (true, through.as_ref()),
             Route::Dialled { .. } => (false, None),
         };
-        let copies = self.sites.copies_of(&site.name).map(|it| self.copy_row(it));
+        let copies = self
+            .sites
+            .copies_of(&site.name)
+            .map(|copy| self.copy_row(copy));
         let remote = self.remote_copies().map(|(share, status)| {
             let problem = status.problem.as_ref();
             let problem = problem.map(|it| remote_problem(it, &site.name, true));
@@ -134,7 +138,7 @@ impl SiteView<'_> {
         let problem = status
             .problem
             .as_ref()
-            .map(|it| own_problem(it, copy, true));
+            .map(|problem| own_problem(problem, copy, true));
         let missing = if copy.done { copy.missing } else { 0 };
         let problem = problem.or((missing > 0).then(|| format!(
             "{} did not come back: the copy was incomplete, or lost them meanwhile. Those that it \
@@ -167,7 +171,10 @@ impl SiteView<'_> {
     /// Describes why there is no link, and what to do.
     fn link_problem(&self, is_detailed: bool) -> Option<String> {
         let (site, pairing, name) = (self.site, self.pairing, &self.site.name);
-        let port = site.addresses().first().map_or(self.port, |it| it.port);
+        let port = site
+            .addresses()
+            .first()
+            .map_or(self.port, |address| address.port);
         let error = pairing.error.as_ref().or(pairing.error_elsewhere.as_ref());
         let cause = error
             .filter(|_| is_detailed)
@@ -269,25 +276,27 @@ impl SiteView<'_> {
             };
             let is_stale =
                 self.is_older(status.whole_at.unwrap_or(copy.time_ms), INCOMPLETE_TIME_MAX);
-            let problem = lasting(&status).map(|it| own_problem(it, copy, false));
+            let problem = lasting(&status).map(|problem| own_problem(problem, copy, false));
             let text = incomplete(&subject, &status, problem, is_stale);
             problems.extend(text.map(|text| alert(&format!("/{}", copy.id), text)));
         }
         let is_long_known = self.now.time.since(pairing.since) > INCOMPLETE_TIME_MAX;
         for share in self.site.shares.iter().filter(|_| self.site.is_paired()) {
             let reported = self.remote_copies().find(|(copied, _)| *copied == share);
-            let status = reported.map(|it| it.1.clone()).unwrap_or_default();
+            let status = reported
+                .map(|(_, status)| status.clone())
+                .unwrap_or_default();
             let is_stale = (status.whole_at)
                 .map_or(is_long_known, |at| self.is_older(at, INCOMPLETE_TIME_MAX));
-            let problem = lasting(&status).map(|it| remote_problem(it, name, false));
+            let problem = lasting(&status).map(|problem| remote_problem(problem, name, false));
             let changed = status
                 .problem
                 .as_ref()
-                .filter(|it| it.changed_ms().is_some());
-            problems.extend(changed.map(|it| {
+                .filter(|problem| problem.changed_ms().is_some());
+            problems.extend(changed.map(|problem| {
                 alert(
                     &format!("/{share} changed"),
-                    remote_problem(it, name, false),
+                    remote_problem(problem, name, false),
                 )
             }));
             let subject = match share {

@@ -58,7 +58,7 @@ impl Sites<'_> {
         };
         let may_forward = !matches!(context.caller, Caller::Relayed(_));
         let call = async {
-            match self.with_pairing(site.pairing, |it| it.open_link().cloned()) {
+            match self.with_pairing(site.pairing, |state| state.open_link().cloned()) {
                 Some(link) => self.call_over(&link, name, scope, &request).await,
                 None if may_forward => self.forward_to_link(&site, scope, request).await,
                 None => Err(self.no_link(&site)),
@@ -114,7 +114,7 @@ impl Sites<'_> {
 
     /// Forwards a call to the board of this ring that has the link.
     async fn forward_to_link(&self, site: &Site, scope: Scope, request: RpcRequest<'_>) -> Outcome {
-        let holder = || self.with_pairing(site.pairing, |it| it.holder.clone());
+        let holder = || self.with_pairing(site.pairing, |state| state.holder.clone());
         if holder().is_none() {
             self.refresh().await;
         }
@@ -132,7 +132,9 @@ impl Sites<'_> {
             .await
         {
             Ok(Reply::Relayed(Some(response))) => match Response::parse(&response) {
-                Ok(it) => (it.outcome.map(Json::to_raw)).map_err(|it| Failure::relayed(&it)),
+                Ok(response) => {
+                    (response.outcome.map(Json::to_raw)).map_err(|error| Failure::relayed(&error))
+                }
                 Err(error) => Err(Failure::new(Code::InternalError, error.to_string())),
             },
             Ok(_) => Err(self.no_link(site)),
@@ -140,7 +142,7 @@ impl Sites<'_> {
         };
         if outcome
             .as_ref()
-            .is_err_and(|it| it.code == Code::Unavailable.number())
+            .is_err_and(|failure| failure.code == Code::Unavailable.number())
         {
             // The link may have moved to another board.
             self.refresh().await;
@@ -150,7 +152,7 @@ impl Sites<'_> {
 
     pub(crate) fn no_link(&self, site: &Site) -> Failure {
         let now = self.service.now().time;
-        let seen = self.with_pairing(site.pairing, |it| it.seen);
+        let seen = self.with_pairing(site.pairing, |state| state.seen);
         let data = serde_json::json!({
             "reason": format!("there is no link to site {}; see `roundel site list`", site.name),
             "outcome": "not_written",
@@ -201,20 +203,20 @@ impl Sites<'_> {
                 .is_some_and(|status| status.problem.is_some())
         };
         let is_public = match origin {
-            Origin::Share(it)
+            Origin::Share(wanted)
                 if share.is_some()
                     && sites
                         .copies
                         .iter()
-                        .any(|copy| copy.suspends(&site.name, it, has_failed(copy.id))) =>
+                        .any(|copy| copy.suspends(&site.name, wanted, has_failed(copy.id))) =>
             {
                 let reason = "the share is being restored, and is copied again afterwards";
                 return Err(Refusal::Unavailable(reason.into()));
             }
             Origin::Share(Share::Bucket(bucket)) => self.service.is_bucket_marked(bucket),
-            Origin::Copy(it) => sites
-                .copy(&site.name, it, false)
-                .is_some_and(|it| it.public),
+            Origin::Copy(wanted) => sites
+                .copy(&site.name, wanted, false)
+                .is_some_and(|copy| copy.public),
             _ => false,
         };
         let collection = Collection {
@@ -235,7 +237,7 @@ impl Sites<'_> {
         };
         if !response
             .as_ref()
-            .is_ok_and(|it| it.len() >= PACED_BYTES_MIN)
+            .is_ok_and(|response| response.len() >= PACED_BYTES_MIN)
         {
             self.service
                 .sleep(self.service.now().time.since(began))

@@ -66,7 +66,7 @@ impl Sites<'_> {
         let (hello, now) = (self.hello(&site).await?, self.service.now().time);
         let machine = Link::new(now, matches!(site.route, Route::Dialled { .. }), hello);
         let link = Arc::new(SiteLink::new(pairing, from, machine, now));
-        if let Some(old) = self.with_pairing(pairing, |it| it.link.replace(link.clone())) {
+        if let Some(old) = self.with_pairing(pairing, |state| state.link.replace(link.clone())) {
             old.close();
         }
         Ok(link)
@@ -77,7 +77,12 @@ impl Sites<'_> {
         link.close();
         let (now, hello) = (self.service.now().time, link.peer());
         self.with_pairing(link.pairing, |pairing| {
-            if pairing.link.take_if(|it| Arc::ptr_eq(it, link)).is_some() && hello.is_some() {
+            if pairing
+                .link
+                .take_if(|current| Arc::ptr_eq(current, link))
+                .is_some()
+                && hello.is_some()
+            {
                 (pairing.seen, pairing.hello) = (Some(now), hello);
             }
         });
@@ -85,7 +90,7 @@ impl Sites<'_> {
 
     /// Records why an attempt to link with a site failed, or why its link ended.
     pub fn report_site_error(&self, pairing: Id, error: String) {
-        self.with_pairing(pairing, |it| it.error = Some(error));
+        self.with_pairing(pairing, |state| state.error = Some(error));
     }
 
     /// Sends changed hellos and stores the site's boards. Returns when the pairing has ended.
@@ -133,7 +138,10 @@ impl Sites<'_> {
         let reason = "this board is in no ring yet; try again in a moment";
         let cluster = overview.cluster.as_ref();
         let cluster = cluster.ok_or_else(|| Failure::new(Code::Unavailable, reason))?;
-        let members = overview.members.iter().filter(|it| it.standing.belongs());
+        let members = overview
+            .members
+            .iter()
+            .filter(|member| member.standing.belongs());
         let others = members.map(|member| member.id).filter(|id| *id != me);
         let boards: BTreeSet<Id> = others.take(BOARDS_MAX - 1).chain([me]).collect();
         Ok((cluster.id, boards.into_iter().collect()))
@@ -142,18 +150,20 @@ impl Sites<'_> {
     async fn hello(&self, site: &Site) -> Result<Hello, Failure> {
         let ((ring, boards), sites) = (self.own_ring().await?, self.definitions());
         let peer = self.current_hello(site);
-        let takes_warnings = peer.is_some_and(|it| it.versions.contains(&VERSION_HISTORY));
+        let takes_warnings = peer.is_some_and(|hello| hello.versions.contains(&VERSION_HISTORY));
         let statuses = &self.tables().statuses;
-        let copies = sites.copies_of(&site.name).filter(|it| !it.is_restore());
+        let copies = sites
+            .copies_of(&site.name)
+            .filter(|copy| !copy.is_restore());
         let copies = copies.map(|copy| {
             let status = statuses.get(&copy.id).cloned();
             let mut status: CopyStatus = status.unwrap_or_default();
             let warning = copy
                 .bucket()
-                .and_then(|it| self.service.histories().warning(it));
+                .and_then(|bucket| self.service.histories().warning(bucket));
             let changed = warning
                 .filter(|_| takes_warnings)
-                .map(|it| CopyProblem::changed(it.time_ms));
+                .map(|warning| CopyProblem::changed(warning.time_ms));
             status.problem = status.problem.or(changed);
             (copy.origin.share().clone(), status)
         });
@@ -173,7 +183,10 @@ impl Sites<'_> {
 
     pub(crate) fn links(&self) -> Vec<Arc<SiteLink>> {
         let pairings = &self.tables().pairings;
-        (pairings.values().filter_map(|it| it.open_link().cloned())).collect()
+        (pairings
+            .values()
+            .filter_map(|state| state.open_link().cloned()))
+        .collect()
     }
 
     /// Returns the link to the site that this ring serves under a ticket.
@@ -208,12 +221,13 @@ impl Sites<'_> {
 
     /// Returns whether both sides of a link carry a group.
     fn is_carried(&self, link: &SiteLink, group: &str) -> bool {
-        let has_group = |groups: &[String]| groups.iter().any(|it| it == group);
+        let has_group = |groups: &[String]| groups.iter().any(|name| name == group);
         let sites = self.definitions();
         sites
             .by_pairing(link.pairing)
             .is_some_and(|site| has_group(&site.carry))
-            && link.with_machine(|it| it.peer().is_some_and(|peer| has_group(&peer.carry)))
+            && link
+                .with_machine(|machine| machine.peer().is_some_and(|peer| has_group(&peer.carry)))
     }
 
     /// Sends a shout of this LAN to the sites that this board is linked with.

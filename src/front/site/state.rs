@@ -144,10 +144,11 @@ impl Sites<'_> {
     pub(crate) fn definitions(&self) -> Arc<Definitions> {
         let program = self.service.env().program.borrow();
         let mut parsed = lock(&self.state.parsed);
-        if !Arc::ptr_eq(&parsed.0, &program) {
-            *parsed = (program.clone(), Arc::new(Definitions::read(&program)));
+        let (source, definitions) = &mut *parsed;
+        if !Arc::ptr_eq(source, &program) {
+            (*source, *definitions) = (program.clone(), Arc::new(Definitions::read(&program)));
         }
-        parsed.1.clone()
+        definitions.clone()
     }
 
     pub(super) fn tables(&self) -> MutexGuard<'_, Tables> {

@@ -49,15 +49,15 @@ struct LinkReport {
 impl Sites<'_> {
     pub(super) fn board_report(&self) -> BoardReport {
         let (tables, now) = (self.tables(), self.service.now().time);
-        let links = tables.pairings.iter().map(|(pairing, it)| LinkReport {
+        let links = tables.pairings.iter().map(|(pairing, state)| LinkReport {
             pairing: *pairing,
-            age: it.open_link().map(|link| now.since(link.opened)),
-            seen_ago: it.seen.map(|at| now.since(at)),
-            hello: it.hello.clone().map(|hello| Hello {
+            age: state.open_link().map(|link| now.since(link.opened)),
+            seen_ago: state.seen.map(|at| now.since(at)),
+            hello: state.hello.clone().map(|hello| Hello {
                 ticket_key: None,
                 ..hello
             }),
-            error: it.error.clone(),
+            error: state.error.clone(),
         });
         BoardReport {
             id: self.service.env().id,
@@ -161,7 +161,8 @@ impl Sites<'_> {
     /// Returns the pairings that this ring dials, each with its addresses as text.
     pub fn dialled_sites(&self) -> BTreeSet<(Id, Vec<String>)> {
         let sites = self.definitions();
-        let dialled = (sites.sites.values()).filter(|it| matches!(it.route, Route::Dialled { .. }));
+        let dialled =
+            (sites.sites.values()).filter(|site| matches!(site.route, Route::Dialled { .. }));
         let texts = |site: &Site| site.addresses().iter().map(ToString::to_string).collect();
         dialled.map(|site| (site.pairing, texts(site))).collect()
     }
@@ -177,12 +178,12 @@ impl Sites<'_> {
         let delay = TAKEOVER_DELAY * ahead.count() as u32;
         let is_due = || {
             let now = self.service.now().time;
-            self.with_pairing(pairing, |it| {
-                let is_held = it
+            self.with_pairing(pairing, |state| {
+                let is_held = state
                     .holder
                     .as_ref()
                     .is_some_and(|(id, _)| boards.contains(id));
-                !is_held && now.since(it.unlinked_since()) >= delay
+                !is_held && now.since(state.unlinked_since()) >= delay
             })
         };
         if is_due() {
@@ -204,18 +205,18 @@ impl Tables {
         let Some(pairing) = self
             .pairings
             .get_mut(&site.pairing)
-            .filter(|it| it.is_linked())
+            .filter(|state| state.is_linked())
         else {
             return;
         };
         let own = sites
             .copies_of(&site.name)
-            .filter_map(|it| self.statuses.get(&it.id));
+            .filter_map(|copy| self.statuses.get(&copy.id));
         let remote = pairing
             .hello
             .iter()
-            .flat_map(|it| &it.copies)
-            .map(|it| &it.1);
+            .flat_map(|hello| &hello.copies)
+            .map(|(_, status)| status);
         pairing.progress[0].observe(&Vec::from_iter(own), now);
         pairing.progress[1].observe(&Vec::from_iter(remote), now);
     }
@@ -224,7 +225,10 @@ impl Tables {
     /// the older one may be half-open.
     fn merge(&mut self, sites: &Definitions, site: &Site, reports: &[BoardReport], now: Time) {
         let links = reports.iter().filter_map(|board| {
-            let link = board.links.iter().find(|it| it.pairing == site.pairing)?;
+            let link = board
+                .links
+                .iter()
+                .find(|link| link.pairing == site.pairing)?;
             Some((board, link))
         });
         let pairing = self.pairing(site.pairing, now);

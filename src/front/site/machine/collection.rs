@@ -350,8 +350,11 @@ pub(super) fn restoring_call(
 ) -> Option<Call> {
     let key = key_below(prefix, name).filter(|_| md5_etag(&bytes) == description.etag)?;
     let field = |name: &str| {
-        let found = description.metadata.iter().find(|field| field.0 == name);
-        found.map(|field| field.1.as_str())
+        let found = description
+            .metadata
+            .iter()
+            .find(|(field, _)| *field == name);
+        found.map(|(_, value)| value.as_str())
     };
     let consistency = Consistency::Quorum;
     let value = match field(CONTENT_TYPE) {

@@ -33,7 +33,7 @@ impl CompletePasses {
         let mut passes = stored.await?.unwrap_or_default();
         passes
             .0
-            .retain(|it| it.wall_ms() + COPY_HORIZON_STEP_MS >= oldest_ms);
+            .retain(|pass| pass.wall_ms() + COPY_HORIZON_STEP_MS >= oldest_ms);
         Ok(passes)
     }
 }
@@ -51,9 +51,9 @@ pub(super) async fn pass_before<R: Ring>(
             let reason = "its copy has no history, which `roundel site keep --history` starts";
             return Err(Refusal::Unavailable(reason.into()));
         }
-        passes => passes.map_err(|it| Refusal::Unavailable(crate::wire::reason(&it)))?,
+        passes => passes.map_err(|error| Refusal::Unavailable(crate::wire::reason(&error)))?,
     };
-    let found = passes.0.iter().rfind(|it| it.wall_ms() <= time_ms);
+    let found = passes.0.iter().rfind(|pass| pass.wall_ms() <= time_ms);
     let rest = is_partial.then(|| Stamp::new(time_ms.min((1 << 47) - 1), u16::MAX));
     rest.or(found.copied()).ok_or_else(|| {
         Refusal::Unavailable(match passes.0.first() {
@@ -79,8 +79,8 @@ pub(super) async fn record<R: Ring>(
         return Ok(());
     }
     if stamps.len() >= STAMPS_MAX {
-        let indexes = (0..stamps.len()).filter(|it| it % 2 == 0 || *it > STAMPS_MAX / 2);
-        stamps = indexes.map(|it| stamps[it]).collect();
+        let indexes = (0..stamps.len()).filter(|index| index % 2 == 0 || *index > STAMPS_MAX / 2);
+        stamps = indexes.map(|index| stamps[index]).collect();
     }
     stamps.push(objects.next_version().await?.stamp);
     let (key, value) = (

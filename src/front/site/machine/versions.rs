@@ -50,7 +50,7 @@ impl<R: Ring> Collection<'_, R> {
                         .versions(copy, after.as_deref().unwrap_or_default())
                         .await;
                     heads.extend(versions.map_err(refusal)?.into_values());
-                    heads.retain(|it| until.as_ref().is_none_or(|until| it.key <= *until));
+                    heads.retain(|head| until.as_ref().is_none_or(|until| head.key <= *until));
                     has_more = heads.len() > HEADS_MAX;
                     heads.truncate(HEADS_MAX);
                 }
@@ -98,11 +98,11 @@ impl<R: Ring> Collection<'_, R> {
         );
         // The versions of `a` follow those of `a.txt`, so the keys that begin the name count too.
         let cuts = start
-            .match_indices(|it| it <= '/')
-            .map(|it| it.0)
+            .match_indices(|character| character <= '/')
+            .map(|(at, _)| at)
             .chain([start.len()]);
         let keys = cuts
-            .filter(|it| *it > 0)
+            .filter(|at| *at > 0)
             .map(|at| (format!("{}\0", &start[..at]), None));
         for (prefix, from) in Vec::from_iter(keys.chain([(String::new(), Some(start.to_owned()))]))
         {
@@ -116,8 +116,8 @@ impl<R: Ring> Collection<'_, R> {
                 let heads = page.entries.into_iter().filter_map(old_head);
                 found.extend(
                     heads
-                        .filter(|it| *it.key > *after)
-                        .map(|it| (it.key.clone(), it)),
+                        .filter(|head| *head.key > *after)
+                        .map(|head| (head.key.clone(), head)),
                 );
                 while found.len() > HEADS_MAX + 1 {
                     found.pop_last();
@@ -125,7 +125,7 @@ impl<R: Ring> Collection<'_, R> {
                 let last = found.keys().nth(HEADS_MAX);
                 request.after = page
                     .next
-                    .filter(|next| last.is_none_or(|it| **next < it[FOLDER.len()..]));
+                    .filter(|next| last.is_none_or(|last| **next < last[FOLDER.len()..]));
                 if request.after.is_none() {
                     break;
                 }
@@ -141,7 +141,7 @@ fn old_head(listed: Listed) -> Option<Head> {
     let extension = key
         .rfind(['.', '/'])
         .map(|at| &key[at..])
-        .filter(|it| it.starts_with('.'));
+        .filter(|suffix| suffix.starts_with('.'));
     let date = WallTime(id.time_ms()).to_string();
     let key = format!(
         "{FOLDER}{key}/{date:.10}.{id}{:.8}",

@@ -94,7 +94,10 @@ impl Dialer for Connector {
     }
 
     fn greet(&self, to: Destination, greeting: Greeting) -> BoxFuture<'_, Result<Verdict, String>> {
-        Box::pin(async move { Ok(self.connect(&to, greeting).await?.1) })
+        Box::pin(async move {
+            let (_, verdict) = self.connect(&to, greeting).await?;
+            Ok(verdict)
+        })
     }
 }
 

@@ -71,7 +71,8 @@ struct Registration<'a>(&'a Service, Arc<SiteLink>);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        Sites::of(self.0).close_site_link(&self.1);
+        let Self(service, link) = self;
+        Sites::of(service).close_site_link(link);
     }
 }
 
@@ -154,18 +155,22 @@ impl Driver<'_> {
         let mut updates = link.updates();
         while !link.is_closed() {
             let timeout = link
-                .with_machine(|it| it.poll_timeout())
+                .with_machine(|machine| machine.poll_timeout())
                 .since(now(self.service));
             let handled = tokio::select! {
                 biased;
                 read = reader.read(&mut buffer) => match read {
                     Ok(length @ 1..) => {
-                        link.update(|it| it.handle_bytes(now(self.service), &buffer[..length]))
+                        link.update(|machine| {
+                            machine.handle_bytes(now(self.service), &buffer[..length])
+                        })
                     }
                     Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
                     _ => return Err(io::Error::other("the other site closed the link")),
                 },
-                () = sleep(timeout) => link.update(|it| it.handle_timeout(now(self.service))),
+                () = sleep(timeout) => {
+                    link.update(|machine| machine.handle_timeout(now(self.service)))
+                }
                 _ = updates.changed() => Ok(()),
             };
             handled.map_err(io::Error::other)?;

@@ -120,7 +120,7 @@ fn source_of(address: IpAddr) -> IpAddr {
 /// Evicts a connection if a new one from `source` would exceed a limit.
 fn make_room(unproved: &mut VecDeque<(IpAddr, AbortHandle)>, source: IpAddr) {
     unproved.retain(|(_, task)| !task.is_finished());
-    let count = |of: IpAddr| unproved.iter().filter(|(it, _)| *it == of).count();
+    let count = |of: IpAddr| unproved.iter().filter(|(source, _)| *source == of).count();
     let victim = if count(source) >= UNPROVED_PER_SOURCE_MAX {
         Some(source)
     } else if unproved.len() >= UNPROVED_MAX {
@@ -128,12 +128,14 @@ fn make_room(unproved: &mut VecDeque<(IpAddr, AbortHandle)>, source: IpAddr) {
         unproved
             .iter()
             .rev()
-            .map(|(it, _)| *it)
-            .max_by_key(|it| count(*it))
+            .map(|(source, _)| *source)
+            .max_by_key(|source| count(*source))
     } else {
         None
     };
-    let index = unproved.iter().position(|(it, _)| Some(*it) == victim);
+    let index = unproved
+        .iter()
+        .position(|(source, _)| Some(*source) == victim);
     if let Some((_, task)) = index.and_then(|index| unproved.remove(index)) {
         task.abort();
     }

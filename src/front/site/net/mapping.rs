@@ -39,17 +39,17 @@ pub(super) async fn run(service: Service, port: u16, own_port: u16) {
         router: None,
         is_own: false,
     };
-    let mut last = (None, Instant::now());
+    let (mut last_ring, mut renewed_at) = (None, Instant::now());
     loop {
         let ring = Sites::of(&service).online_ring().await;
         if let Some((name, online)) = &ring
-            && (ring != last.0 || last.1.elapsed() >= RENEWAL_PERIOD)
+            && (ring != last_ring || renewed_at.elapsed() >= RENEWAL_PERIOD)
         {
             let result = mapper
                 .renew(&service, &format!("roundel {name:.8} "), online)
                 .await;
             Sites::of(&service).report_port_mapping(port, result.err());
-            last = (ring, Instant::now());
+            (last_ring, renewed_at) = (ring, Instant::now());
         }
         sleep(CHECK_PERIOD).await;
     }
@@ -95,16 +95,16 @@ impl Mapper {
             .await;
         self.is_own = added.is_ok();
         // Another board may have been faster.
-        let is_of = |it: &str| {
+        let is_of = |description: &str| {
             online
                 .iter()
-                .any(|id| *id != me && it == format!("{ring}{}", id.short()))
+                .any(|id| *id != me && description == format!("{ring}{}", id.short()))
         };
         if added.is_err()
             && router
                 .mapping(self.port)
                 .await?
-                .is_some_and(|it| is_of(&it.description))
+                .is_some_and(|mapping| is_of(&mapping.description))
         {
             return Ok(());
         }

@@ -50,7 +50,7 @@ impl SiteTls {
     /// Creates a certificate for the identity key in a PKCS#8 document.
     pub(super) fn new(document: &[u8]) -> Result<Self, Error> {
         let identity =
-            Identity::from_pkcs8(document).map_err(|it| Error::General(it.to_string()))?;
+            Identity::from_pkcs8(document).map_err(|error| Error::General(error.to_string()))?;
         let subject = Subject {
             name: NAME.to_owned(),
             hosts: [NAME.to_owned()].into(),

@@ -220,14 +220,20 @@ impl Description {
     /// Returns whether a client of this ring could have stored such an object. Its metadata becomes
     /// the header fields of responses.
     fn is_valid(&self) -> bool {
-        let is_token =
-            |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9') || b"!#$%&'*+-.^_`|~".contains(&it);
+        let is_token = |byte: u8| {
+            matches!(byte, b'a'..=b'z' | b'0'..=b'9') || b"!#$%&'*+-.^_`|~".contains(&byte)
+        };
         let is_field = |(name, value): &(String, String)| {
             is_stored_field(name)
                 && name.bytes().all(is_token)
-                && !value.bytes().any(|it| it.is_ascii_control() && it != b'\t')
+                && !value
+                    .bytes()
+                    .any(|byte| byte.is_ascii_control() && byte != b'\t')
         };
-        let metadata_bytes = self.metadata.iter().map(|it| it.0.len() + it.1.len());
+        let metadata_bytes = self
+            .metadata
+            .iter()
+            .map(|(name, value)| name.len() + value.len());
         let has_valid_parts = self.parts.split_last().is_none_or(|(_, others)| {
             let sum = (self.parts.iter()).try_fold(0_u64, |sum, size| sum.checked_add(*size));
             sum == Some(self.size) && others.iter().all(|size| *size >= PART_BYTES_MIN)

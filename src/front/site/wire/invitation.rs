@@ -48,7 +48,9 @@ impl Address {
             Some((host, port)) => (host, port.parse().map_err(|_| AddressError)?),
             None => (text, default_port),
         };
-        let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        let bare = host
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
         let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
         let is_name = (1..=TEXT_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_name_byte);
         let host = bare.unwrap_or(host).to_owned();
@@ -127,9 +129,12 @@ impl Invitation {
     /// # Errors
     /// Any [`InvitationError`].
     pub fn parse(text: &str) -> Result<Self, InvitationError> {
-        let is_kept = |it: &char| it.is_ascii_alphanumeric() || "-_:".contains(*it);
+        let is_kept =
+            |character: &char| character.is_ascii_alphanumeric() || "-_:".contains(*character);
         let text: String = (text.chars().take(INVITATION_BYTES_MAX).filter(is_kept)).collect();
-        let versioned = text.split_once(SCHEME).and_then(|it| it.1.split_once(':'));
+        let versioned = text
+            .split_once(SCHEME)
+            .and_then(|(_, rest)| rest.split_once(':'));
         match versioned {
             Some(("1", encoded)) => Invitation::decode(encoded).ok_or(InvitationError::Mistyped),
             Some((version, _)) if version.parse::<u8>().is_ok() => Err(InvitationError::Version),

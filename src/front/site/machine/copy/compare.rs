@@ -122,7 +122,7 @@ impl Difference {
         let (removed, replaced) = (mem::take(&mut self.removed), mem::take(&mut self.replaced));
         self.withheld += removed.objects + replaced.objects;
         self.lacking.objects -= replaced.objects;
-        self.wanted.retain(|_, it| it.replaces.is_none());
+        self.wanted.retain(|_, wanted| wanted.replaces.is_none());
         self.removals.clear();
         self.touched.clear();
     }
@@ -133,25 +133,25 @@ impl Difference {
         self.source_ms = Some(now_ms);
         for head in theirs {
             self.listed += 1;
-            while mine.front().is_some_and(|it| it.key < head.key) {
+            while mine.front().is_some_and(|own| own.key < head.key) {
                 let removed = mine.pop_front().filter(|_| is_copy);
-                removed.into_iter().for_each(|it| self.add_removed(it));
+                removed.into_iter().for_each(|head| self.add_removed(head));
             }
-            let is_known = mine.front().is_some_and(|it| it.key == head.key);
+            let is_known = mine.front().is_some_and(|own| own.key == head.key);
             let known = is_known.then(|| mine.pop_front()).flatten();
             // Such an object may refer to others in ranges that were compared before they were
             // written. One from the future has a wrong date, and would wait forever.
             let is_new = head.time_ms > began_ms && head.time_ms <= now_ms;
             self.count(known.as_ref(), Some(&head));
             match &known {
-                Some(it) if !is_copy || (it.size, &it.etag) == (head.size, &head.etag) => {
-                    if *it != head && self.touched.len() < BATCH_MAX {
+                Some(own) if !is_copy || (own.size, &own.etag) == (head.size, &head.etag) => {
+                    if *own != head && self.touched.len() < BATCH_MAX {
                         self.touched.push(head);
                     }
                 }
                 _ if is_new && is_copy => {
                     self.is_repacking |=
-                        Restic::of(&head.key).is_some_and(|it| it <= Restic::Index);
+                        Restic::of(&head.key).is_some_and(|kind| kind <= Restic::Index);
                 }
                 _ => self.add_lacking(head, known.as_ref()),
             }
@@ -166,13 +166,13 @@ impl<R: Ring> Pass<'_, R> {
             objects: self.objects,
             share: &self.plan.target,
         };
-        let (mut difference, [mut after, last]) =
-            (Difference::default(), bounds(self.plan.origin.part().0));
+        let (prefix, _) = self.plan.origin.part();
+        let (mut difference, [mut after, last]) = (Difference::default(), bounds(prefix));
         let has_keys = !self.copies_bucket();
         difference.census = self
             .past
             .as_mut()
-            .map(|it| it.census(self.began_ms, has_keys));
+            .map(|past| past.census(self.began_ms, has_keys));
         if let Share::Keys(_) = self.plan.origin.share() {
             // No key counts as new, or a busy one would never be copied.
             difference.began_ms = Some(u64::MAX);
@@ -180,7 +180,10 @@ impl<R: Ring> Pass<'_, R> {
         loop {
             let (mine, has_more) = target.heads(after.as_deref(), last.as_deref()).await?;
             mine.iter().for_each(|head| difference.present.add(head));
-            let until = mine.last().filter(|_| has_more).map(|it| it.key.clone());
+            let until = mine
+                .last()
+                .filter(|_| has_more)
+                .map(|head| head.key.clone());
             self.compare_range(
                 &mut difference,
                 mine.into(),

@@ -125,7 +125,11 @@ impl<'a, R: Ring> Download<'a, R> {
             self.renew_hold().await?;
             // A block that only an offline board may have is fetched again.
             let read = self.objects.read_value(key.clone(), Consistency::One).await;
-            let Some(block) = read.ok().flatten().filter(|it| it.bytes().len() == length) else {
+            let Some(block) = read
+                .ok()
+                .flatten()
+                .filter(|block| block.bytes().len() == length)
+            else {
                 break;
             };
             self.received += length as u64;
@@ -151,7 +155,10 @@ impl<'a, R: Ring> Download<'a, R> {
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), ObjectError> {
         self.received += bytes.len() as u64;
         self.buffer.extend_from_slice(bytes);
-        while let Some((key, length)) = self.next_block().filter(|it| it.1 <= self.buffer.len()) {
+        while let Some((key, length)) = self
+            .next_block()
+            .filter(|(_, length)| *length <= self.buffer.len())
+        {
             let block = self.buffer.split_to(length).freeze();
             self.advance(&block);
             self.renew_hold().await?;
@@ -215,7 +222,8 @@ impl<'a, R: Ring> Download<'a, R> {
 
     fn advance(&mut self, block: &[u8]) {
         self.part_md5.update(block);
-        self.position.1 += block.len() as u64;
+        let (_, stored) = &mut self.position;
+        *stored += block.len() as u64;
     }
 
     /// Protects the blocks even if another board has removed their record meanwhile.

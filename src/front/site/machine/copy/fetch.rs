@@ -136,13 +136,18 @@ impl<'a, R: Ring> Pass<'a, R> {
     pub(super) async fn fetch(&mut self, mut wanted: Vec<Wanted>, used: u64) -> Result<bool, Stop> {
         let mut resumed = match &self.plan.target {
             Share::Bucket(bucket) => {
-                let find = |key: &str| wanted.iter().map(|it| &it.head).find(|it| it.key == key);
+                let find = |key: &str| {
+                    wanted
+                        .iter()
+                        .map(|wanted| &wanted.head)
+                        .find(|head| head.key == key)
+                };
                 Download::resume(self.objects, bucket, find).await?
             }
             Share::Keys(_) => None,
         };
         if let Some(download) = &resumed {
-            wanted.sort_by_key(|it| it.head.key != download.name().key());
+            wanted.sort_by_key(|wanted| wanted.head.key != download.name().key());
             self.add_progress(download.received());
         }
         let max_bytes = self.plan.rules.as_ref().map_or(u64::MAX, |it| it.max_bytes);
@@ -157,10 +162,10 @@ impl<'a, R: Ring> Pass<'a, R> {
         let no_room = self
             .leave_out_large(&mut wanted, budget.limit_left, stored)
             .await?;
-        let is_left_out = |it: &mut Download<'a, R>| {
+        let is_left_out = |download: &mut Download<'a, R>| {
             wanted
                 .first()
-                .is_none_or(|first| first.head.key != it.name().key())
+                .is_none_or(|first| first.head.key != download.name().key())
         };
         if let Some(download) = resumed.take_if(is_left_out) {
             download.discard().await?;
@@ -171,7 +176,7 @@ impl<'a, R: Ring> Pass<'a, R> {
             wanted = self.fetch_once(wanted, resumed.take(), &mut budget).await?;
         }
         let has_progress = self.status.lacking < lacking && self.has_written;
-        let invalid = wanted.into_iter().next().map(|it| it.head.key);
+        let invalid = wanted.into_iter().next().map(|wanted| wanted.head.key);
         match invalid
             .or(budget.unreadable)
             .map(CopyProblem::Object)
@@ -258,14 +263,15 @@ impl<'a, R: Ring> Pass<'a, R> {
             }
             if let Ok(_) | Err(Miss::Removed) = result {
                 self.status.lacking -= 1;
-                self.status.lacking_bytes = before.1.saturating_sub(one.head.size);
+                let (_, lacking_bytes) = before;
+                self.status.lacking_bytes = lacking_bytes.saturating_sub(one.head.size);
             }
             match result {
                 Ok(size) => {
                     self.memory.failed_reads = 0;
                     self.status.objects += u64::from(one.replaces.is_none());
-                    self.status.bytes =
-                        (self.status.bytes + size) - one.replaces.as_ref().map_or(0, |it| it.size);
+                    self.status.bytes = (self.status.bytes + size)
+                        - one.replaces.as_ref().map_or(0, |replaced| replaced.size);
                     let more = size.saturating_sub(one.head.size);
                     budget.limit_left = budget.limit_left.saturating_sub(more);
                     if let Some(old) = &one.replaces {

@@ -29,12 +29,12 @@ impl<R: Ring> Pass<'_, R> {
         // An older source can fetch only the bucket of old objects.
         self.skips_old = history
             .settings
-            .is_some_and(|it| it.is_copy && it.keep_s > 0)
+            .is_some_and(|settings| settings.is_copy && settings.keep_s > 0)
             && self.host.has_history();
         if !is_held
             && history
                 .totals
-                .is_some_and(|it| it.has_trash || it.has_waiting)
+                .is_some_and(|totals| totals.has_trash || totals.has_waiting)
         {
             let now = self.host.now().time;
             objects
@@ -43,7 +43,9 @@ impl<R: Ring> Pass<'_, R> {
         }
         let tidied = objects.tidy(&bucket, !is_held).await?;
         self.newest_entry = Some(tidied.newest);
-        tidied.new_warning.inspect(|it| self.host.warn(&bucket, it));
+        tidied
+            .new_warning
+            .inspect(|warning| self.host.warn(&bucket, warning));
         if !self.skips_old {
             return Ok(0);
         }
@@ -62,7 +64,9 @@ impl<R: Ring> Pass<'_, R> {
         // The warning about this pass's changes must not wait for the next one.
         if self.has_written {
             let tidied = objects.tidy(bucket, false).await?;
-            tidied.new_warning.inspect(|it| self.host.warn(bucket, it));
+            tidied
+                .new_warning
+                .inspect(|warning| self.host.warn(bucket, warning));
         }
         Ok(())
     }

@@ -56,7 +56,7 @@ pub async fn set_normal<R: Ring>(
         let hold: Hold = read(objects, key_beside_state(bucket, "hold")).await?;
         hold.patterns
             .iter()
-            .for_each(|it| it.merge_into(&mut normal.0));
+            .for_each(|pattern| pattern.merge_into(&mut normal.0));
     }
     objects.write(key, normal.to_value()).await?;
     let answered = match is_normal {
@@ -87,7 +87,7 @@ impl<R: Ring> Pass<'_, R> {
 
     pub(super) async fn use_up_acceptance(&mut self) -> Result<(), Stop> {
         if let Some(rules) = &self.plan.rules {
-            self.update_state(|it| it.acceptance = rules.acceptance)
+            self.update_state(|state| state.acceptance = rules.acceptance)
                 .await?;
             self.unstored += usize::from(self.past.is_none());
             self.past.get_or_insert_with(Past::accepted);
@@ -119,15 +119,15 @@ impl<R: Ring> Pass<'_, R> {
             found = difference
                 .census
                 .take()
-                .and_then(|it| past.judge(it, &normal));
+                .and_then(|census| past.judge(census, &normal));
             held = (self.was_held || found.is_some()).then_some(count.max(past.held_files));
             past.reported = held.map_or(0, |_| count.max(1));
             self.unstored += usize::from(*past != before);
         }
         self.store_past().await?;
         let cost = difference.present.cost;
-        let state =
-            self.update_state(|it| it.held_cost = held.map(|_| it.held_cost.unwrap_or(cost)));
+        let state = self
+            .update_state(|state| state.held_cost = held.map(|_| state.held_cost.unwrap_or(cost)));
         if let Some(cost) = state.await?.held_cost {
             self.continue_hold(cost, found.unwrap_or_default()).await?;
         }
@@ -162,7 +162,7 @@ impl<R: Ring> Pass<'_, R> {
         if let Some(rules) = &self.plan.rules
             && hold.running_ms >= HOLD_DAYS * 24 * HOUR_MS
         {
-            self.update_state(|it| it.acceptance = !rules.acceptance)
+            self.update_state(|state| state.acceptance = !rules.acceptance)
                 .await?;
         }
         self.hold = Some(hold);

@@ -33,7 +33,7 @@ impl<R: Ring> Pass<'_, R> {
             response => Chunk::decode(response?),
         };
         let new = chunk
-            .and_then(|it| it.description)
+            .and_then(|chunk| chunk.description)
             .ok_or(CopyProblem::InvalidList)?;
         let name = name_in(bucket, &head.key)?;
         let mut source = self.objects.source(&name).await?;
@@ -42,8 +42,11 @@ impl<R: Ring> Pass<'_, R> {
             return Ok(false);
         }
         // A client's own fields can hold what the content is useless without, such as its key.
-        let loses_field = old.metadata.iter().any(|it| {
-            it.0.starts_with("x-amz-meta-") && it.0 != mtime::FIELD && !new.metadata.contains(it)
+        let loses_field = old.metadata.iter().any(|field| {
+            let (name, _) = field;
+            name.starts_with("x-amz-meta-")
+                && *name != mtime::FIELD
+                && !new.metadata.contains(field)
         });
         let growth = metadata_bytes(&new.metadata).saturating_sub(metadata_bytes(&old.metadata));
         let needed = growth as u64 + if loses_field { cost(head) } else { 0 };

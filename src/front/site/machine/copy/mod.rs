@@ -348,7 +348,8 @@ impl<R: Ring> Pass<'_, R> {
         }
         self.use_up_acceptance().await?;
         Box::pin(self.record_complete()).await?;
-        let earlier_ms = self.plan.origin.part().1.and(difference.source_ms);
+        let (_, wanted_ms) = self.plan.origin.part();
+        let earlier_ms = wanted_ms.and(difference.source_ms);
         self.status.whole_at = earlier_ms.or(Some(self.began_ms));
         Ok(Outcome::Whole)
     }

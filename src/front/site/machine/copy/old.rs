@@ -55,7 +55,11 @@ impl<R: Ring> Pass<'_, R> {
         let mut kept = Total::default();
         loop {
             for head in &heads {
-                let born = head.key.split('.').nth(1).and_then(|it| it.parse().ok());
+                let born = head
+                    .key
+                    .split('.')
+                    .nth(1)
+                    .and_then(|field| field.parse().ok());
                 if born.is_some_and(|born: u64| born.saturating_add(keep_hours) <= hours) {
                     let name = name_in(&rules.old, &head.key)?;
                     self.has_written = true;
@@ -75,7 +79,7 @@ impl<R: Ring> Pass<'_, R> {
     /// Adds the time since the last count to the stored running time, and returns that.
     async fn count_running_time(&mut self) -> Result<u64, ObjectError> {
         let (now, mut last) = (self.host.now().time, self.memory.running);
-        let state = self.update_state(|it| count_time(&mut it.running_ms, &mut last, now));
+        let state = self.update_state(|state| count_time(&mut state.running_ms, &mut last, now));
         let running_ms = state.await?.running_ms;
         self.memory.running = last;
         Ok(running_ms)
@@ -136,7 +140,7 @@ impl<R: Ring> Pass<'_, R> {
             }
         }
         let (now, current) = (self.host.now().time, self.folder.take());
-        let folder = match current.filter(|it| now.since(it.created) < FOLDER_TIME_MAX) {
+        let folder = match current.filter(|folder| now.since(folder.created) < FOLDER_TIME_MAX) {
             Some(folder) => folder,
             None => Folder {
                 name: self.new_folder().await? + "/",

@@ -80,7 +80,7 @@ impl Past {
             .first_ms
             .or(census.oldest_ms.filter(|_| !census.has_keys));
         let losses = census.detector.finish(self.first_ms, normal);
-        let files = Some(losses.at(census.now_ms)).filter(|it| *it > 0)?;
+        let files = Some(losses.at(census.now_ms)).filter(|count| *count > 0)?;
         let alarm_ms = losses.alarm(0, 1)?;
         self.held_files = self.held_files.max(files);
         Some(losses.patterns(alarm_ms + 1..=census.now_ms))
@@ -114,18 +114,18 @@ impl Census {
                 false => Some(file).filter(|it| !name::is_temporary(it.key)),
             }
         });
-        let written_ms = mine.or(theirs).map(|it| it.written_ms);
+        let written_ms = mine.or(theirs).map(|file| file.written_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(written_ms).min();
-        let is_same = mine.map(|it| it.content) == theirs.map(|it| it.content);
+        let is_same = mine.map(|file| file.content) == theirs.map(|file| file.content);
         let end = End {
             time_ms: self.now_ms,
             is_removal: theirs.is_none(),
             ..End::default()
         };
-        mine.inspect(|it| self.detector.add(*it, (!is_same).then_some(end)));
+        mine.inspect(|file| self.detector.add(*file, (!is_same).then_some(end)));
         theirs
             .filter(|_| !is_same)
-            .inspect(|it| self.detector.add_pending(*it));
+            .inspect(|file| self.detector.add_pending(*file));
     }
 }
 

@@ -141,8 +141,9 @@ impl<R: Ring> Pass<'_, R> {
             let is_outdated = status.whole_at.is_some_and(|at| {
                 stored_at.is_none_or(|stored| at.abs_diff(stored) > WHOLE_AT_LAG_MS_MAX)
             });
-            let is_held =
-                |it: &&CopyProblem| state.held_cost.is_some() && matches!(it, CopyProblem::Held(_));
+            let is_held = |problem: &&CopyProblem| {
+                state.held_cost.is_some() && matches!(problem, CopyProblem::Held(_))
+            };
             let lasting = match &status.problem {
                 stopped @ Some(CopyProblem::OtherRing) => stopped.clone(),
                 problem => problem
@@ -151,8 +152,8 @@ impl<R: Ring> Pass<'_, R> {
                     .find(is_held)
                     .cloned(),
             };
-            let kinds =
-                [&lasting, &state.status.problem].map(|it| it.as_ref().map(std::mem::discriminant));
+            let kinds = [&lasting, &state.status.problem]
+                .map(|problem| problem.as_ref().map(std::mem::discriminant));
             if self.has_written || is_outdated || kinds[0] != kinds[1] {
                 state.status = CopyStatus {
                     problem: lasting,

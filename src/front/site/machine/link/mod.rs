@@ -192,7 +192,11 @@ impl Link {
 
     /// Answers an [`Event::Request`].
     pub fn respond(&mut self, number: u32, mut response: Result<Bytes, Refusal>) {
-        let Some(served) = self.served.get_mut(&number).filter(|it| !it.is_answered) else {
+        let Some(served) = self
+            .served
+            .get_mut(&number)
+            .filter(|request| !request.is_answered)
+        else {
             return;
         };
         (served.is_answered, served.request_bytes) = (true, 0);
@@ -290,7 +294,10 @@ impl Link {
 
     fn handle_request(&mut self, number: u32, request: Request) -> Result<(), LinkError> {
         let is_bulk = request.is_bulk();
-        let open = self.served.values().filter(|it| it.is_bulk == is_bulk);
+        let open = self
+            .served
+            .values()
+            .filter(|request| request.is_bulk == is_bulk);
         let open_max = if is_bulk {
             BULK_REQUESTS_MAX
         } else {
@@ -310,7 +317,7 @@ impl Link {
             is_answered: false,
         };
         self.served.insert(number, served);
-        let bytes = self.served.values().map(|it| it.request_bytes);
+        let bytes = self.served.values().map(|request| request.request_bytes);
         if is_bulk {
             self.waiting_bulk.push_back((number, request));
         } else if bytes.sum::<usize>() > CALL_BYTES_MAX {
@@ -331,7 +338,7 @@ impl Link {
         let is_bulk = self.sent.get(&number).ok_or(UNREQUESTED)?.is_bulk;
         // An honest site sends one response of each kind at a time.
         let mut others = self.sent.iter().filter(|(other, _)| **other != number);
-        if others.any(|(_, it)| it.is_bulk == is_bulk && !it.response.is_empty()) {
+        if others.any(|(_, request)| request.is_bulk == is_bulk && !request.response.is_empty()) {
             return Err(LinkError::Unexpected("interleaved responses"));
         }
         if is_bulk {
@@ -451,7 +458,7 @@ impl Link {
 
     /// Returns the bytes that the link holds in its buffers and queues.
     pub fn buffered_bytes(&self) -> usize {
-        let received = self.sent.values().map(|it| it.response.len());
+        let received = self.sent.values().map(|request| request.response.len());
         self.input.len()
             + self.frame_bytes()
             + self.council_bytes()
@@ -469,7 +476,7 @@ impl Link {
     fn open_requests(&self, is_bulk: bool) -> usize {
         self.sent
             .values()
-            .filter(|it| it.is_bulk == is_bulk)
+            .filter(|request| request.is_bulk == is_bulk)
             .count()
     }
 
@@ -495,7 +502,9 @@ impl Sent {
 }
 
 fn unsent_bytes(responses: &Responses) -> usize {
-    let sizes = responses.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let sizes = responses
+        .iter()
+        .filter_map(|(_, response)| response.as_ref().ok());
     sizes.map(Bytes::len).sum()
 }
 
