@@ -100,7 +100,9 @@ impl DavCall {
         let checked = match &self.access_key {
             _ if needed == Scope::Read && service.is_public_for(request, bucket) => Ok(()),
             Some(key) => service.check_key(request, key, needed, Some(bucket)),
-            None => service.check_address(request).map_err(|it| it.to_string()),
+            None => service
+                .check_address(request)
+                .map_err(|error| error.to_string()),
         };
         checked.map_err(|reason| Rejection::Refused(403, reason))?;
         match needed {
@@ -154,7 +156,7 @@ impl DavCall {
                 .objects
                 .folder(name.bucket(), parent)
                 .await
-                .map(|it| it.is_some()),
+                .map(|folder| folder.is_some()),
         };
         match unless_offline(exists, true)? {
             true => Ok(()),

@@ -26,7 +26,7 @@ impl DavCall {
             .objects
             .current(&name)
             .await?
-            .and_then(|it| Some((it.entry.object?, it.id.time_ms())))
+            .and_then(|version| Some((version.entry.object?, version.id.time_ms())))
         else {
             return match self.objects.folder(name.bucket(), name.key()).await? {
                 Some(_) => Box::pin(self.index()).await,
@@ -76,7 +76,8 @@ impl DavCall {
             self.check_holder(&write).await?;
             // The client's own lock may have ended, and another client may have written since.
             if self.request.header("if").is_some()
-                && self.old_file(&name).await?.map(|it| it.md5) != old.as_ref().map(|it| it.md5)
+                && self.old_file(&name).await?.map(|file| file.md5)
+                    != old.as_ref().map(|file| file.md5)
             {
                 self.check_locks(&write).await?;
             }
@@ -84,7 +85,7 @@ impl DavCall {
         let date = self.request.header("x-oc-mtime").and_then(mtime::parse);
         let properties = old
             .as_ref()
-            .and_then(|it| it.header(STORED))
+            .and_then(|object| object.header(STORED))
             .map(str::to_owned);
         let fields = [
             (mtime::FIELD, date.map(mtime::format)),
@@ -95,7 +96,7 @@ impl DavCall {
             md5: uploaded.sums.md5,
             metadata: fields
                 .into_iter()
-                .filter_map(|it| Some((it.0.to_owned(), it.1?)))
+                .filter_map(|(name, value)| Some((name.to_owned(), value?)))
                 .collect(),
             checksum: None,
         };
@@ -110,7 +111,7 @@ impl DavCall {
         let answer = answer.with("etag", format!("\"{}\"", put.object.etag()));
         Ok(date
             .into_iter()
-            .fold(answer, |it, _| it.with("x-oc-mtime", "accepted")))
+            .fold(answer, |answer, _| answer.with("x-oc-mtime", "accepted")))
     }
 
     /// Returns the file that an upload replaces, if it is known, after checking that it may.
@@ -125,14 +126,14 @@ impl DavCall {
                 .objects
                 .current(name)
                 .await?
-                .and_then(|it| it.entry.object)),
+                .and_then(|version| version.entry.object)),
             None => Ok(None),
         }
     }
 
     /// Evaluates the preconditions of a write or a PROPFIND. A folder has no entity tag.
     pub(super) fn condition(&self, target: Option<&Resource>) -> Result<Condition, Rejection> {
-        let current = target.map(|it| match it {
+        let current = target.map(|resource| match resource {
             Resource::File(file) => (
                 file.etag(),
                 compared_ms(&self.request, file.modified_ms(), file.time_ms),
@@ -161,7 +162,7 @@ impl DavCall {
             upload.write(&piece).await?;
             bytes += piece.len() as u64;
         }
-        match plan.length.is_none_or(|it| it == bytes) {
+        match plan.length.is_none_or(|length| length == bytes) {
             true => Ok(upload.finish().await?),
             false => refused(
                 400,

@@ -78,14 +78,18 @@ impl Nonces {
             return Verdict::Wrong;
         }
         let number = |text: Option<&str>| u64::from_str_radix(text?, 16).ok();
-        let serial = number(nonce.get(..16))
-            .filter(|it| self.nonce(*it, client).as_ref() == Some(nonce) && *it > self.dropped);
-        let window = serial.map(|it| self.used.entry(it).or_default());
+        let serial = number(nonce.get(..16)).filter(|serial| {
+            self.nonce(*serial, client).as_ref() == Some(nonce) && *serial > self.dropped
+        });
+        let window = serial.map(|serial| self.used.entry(serial).or_default());
         let is_new = window
             .zip(number(Some(count)))
-            .is_some_and(|(it, count)| it.take(count));
+            .is_some_and(|(window, count)| window.take(count));
         if self.used.len() > NONCES_MAX {
-            self.dropped = self.used.pop_first().map_or(self.dropped, |it| it.0);
+            self.dropped = self
+                .used
+                .pop_first()
+                .map_or(self.dropped, |(serial, _)| serial);
         }
         if is_new {
             Verdict::Valid

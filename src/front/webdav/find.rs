@@ -62,7 +62,10 @@ impl Listing {
     fn encode(&self, entries: Vec<(String, Resource)>) -> Option<String> {
         let start = self.folder.len() + usize::from(!self.folder.is_empty());
         let mut text = String::new();
-        for (key, resource) in entries.into_iter().filter(|it| is_segment(&it.0[start..])) {
+        for (key, resource) in entries
+            .into_iter()
+            .filter(|(key, _)| is_segment(&key[start..]))
+        {
             let bucket = self.bucket.to_string();
             match (&self.query, Place { bucket, key }) {
                 (Some(query), place) => query.push(&mut text, &place, &resource, false),
@@ -89,7 +92,7 @@ fn link(place: &Place, is_folder: bool) -> String {
     let name = place
         .key
         .rsplit('/')
-        .find(|it| !it.is_empty())
+        .find(|segment| !segment.is_empty())
         .unwrap_or(&place.bucket);
     let name = name
         .replace('&', "&amp;")
@@ -172,7 +175,7 @@ impl DavCall {
     fn hrefs(&self) -> [String; 2] {
         let asked = Place::parse(&self.request.head.target)
             .ok()
-            .and_then(|it| it.1);
+            .and_then(|(_, place)| place);
         [
             self.place.href(false),
             asked.unwrap_or_default().href(false),
@@ -202,7 +205,8 @@ impl DavCall {
         };
         answer.status = 200;
         // Clients such as lftp take a name without this redirect for that of a file.
-        if !self.request.path_and_query().0.ends_with('/') {
+        let (request_path, _) = self.request.path_and_query();
+        if !request_path.ends_with('/') {
             answer = xml(301, String::new()).with("location", self.place.href(true));
         }
         Ok(answer
@@ -246,7 +250,7 @@ impl DavCall {
         };
         for (name, bucket) in all
             .into_iter()
-            .filter(|it| self.check(&it.0, Scope::Read).is_ok())
+            .filter(|(name, _)| self.check(name, Scope::Read).is_ok())
         {
             query.folder_ms = bucket.time_ms;
             let (bucket, key) = (name.to_string(), String::new());

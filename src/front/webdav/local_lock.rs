@@ -39,10 +39,10 @@ impl LocalLocks {
     ) -> Vec<Lock> {
         if now >= self.next_sweep {
             self.next_sweep = now + Duration::from_secs(1);
-            let ended = self.locks.values().filter(|it| it.1 <= now);
-            Vec::from_iter(ended.map(|it| it.0.clone()))
+            let ended = self.locks.values().filter(|(_, end)| *end <= now);
+            Vec::from_iter(ended.map(|(lock, _)| lock.clone()))
                 .iter()
-                .for_each(|it| _ = self.remove(it));
+                .for_each(|lock| _ = self.remove(lock));
         }
         let path = path_of(bucket, key);
         let on = |path: &str| {
@@ -54,10 +54,10 @@ impl LocalLocks {
         let below = self
             .locks
             .range((path.clone(), [0xff; 16])..)
-            .take_while(|it| is_deep && it.0.0.starts_with(&path));
+            .take_while(|((locked, _), _)| is_deep && locked.starts_with(&path));
         above
             .chain(below.take(BELOW_MAX))
-            .map(|it| it.1.0.clone())
+            .map(|(_, (lock, _))| lock.clone())
             .collect()
     }
 

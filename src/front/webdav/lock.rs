@@ -77,7 +77,14 @@ impl DavCall {
             self.objects.locks(Some(bucket)),
             self.service.sleep(LIST_TIME_MAX),
         );
-        Some(listed.await?.ok()?.into_iter().map(|it| it.0).collect())
+        Some(
+            listed
+                .await?
+                .ok()?
+                .into_iter()
+                .map(|(lock, _)| lock)
+                .collect(),
+        )
     }
 
     fn local(&self) -> std::sync::MutexGuard<'_, LocalLocks> {
@@ -92,26 +99,40 @@ impl DavCall {
     /// Takes a lock in the ring, or on this board if its key has had its share.
     async fn acquire(&self, lock: &mut Lock) -> Result<(), Rejection> {
         /// Removes a local lock that is not granted, also if its client disconnects.
-        struct Attempt<'a>(&'a DavCall, Option<Lock>);
+        struct Attempt<'a> {
+            call: &'a DavCall,
+            lock: Option<Lock>,
+        }
         impl Drop for Attempt<'_> {
             fn drop(&mut self) {
-                self.1.iter().for_each(|it| _ = self.0.local().remove(it));
+                self.lock
+                    .iter()
+                    .for_each(|lock| _ = self.call.local().remove(lock));
             }
         }
         // Every lock is local at first, so that of two rivals on this board one sees the other.
         let has_room = self.local().insert(lock, self.service.now().time);
-        let mut attempt = Attempt(self, Some(lock.clone()));
+        let mut attempt = Attempt {
+            call: self,
+            lock: Some(lock.clone()),
+        };
         let local = self.local_locks(&lock.bucket, &lock.key, lock.is_deep);
-        let stored = Vec::from_iter(self.objects.locks(None).await?.into_iter().map(|it| it.0));
+        let stored = Vec::from_iter(
+            self.objects
+                .locks(None)
+                .await?
+                .into_iter()
+                .map(|(lock, _)| lock),
+        );
         if local
             .iter()
             .chain(&stored)
-            .any(|it| it.conflicts_with(lock))
+            .any(|other| other.conflicts_with(lock))
         {
             return refused(423, LOCKED);
         }
         let (own, id) = (
-            stored.iter().filter(|it| self.is_holder(it)).count(),
+            stored.iter().filter(|lock| self.is_holder(lock)).count(),
             lock.id,
         );
         if own < STORED_MAX && lock.key.len() + lock.owner.len() <= STORED_BYTES_MAX {
@@ -121,7 +142,7 @@ impl DavCall {
                 Err(Refused::TooMany) => lock.id = id,
             }
         }
-        match attempt.1.take_if(|_| has_room) {
+        match attempt.lock.take_if(|_| has_room) {
             Some(_) => Ok(()),
             None => refused(507, "this key has too many locks; close some files"),
         }
@@ -151,9 +172,9 @@ impl DavCall {
     fn holds(&self, lock: &Lock, lists: &[IfList]) -> bool {
         let (state, mut all) = (
             State::Token(token(lock)),
-            lists.iter().flat_map(|it| &it.conditions),
+            lists.iter().flat_map(|list| &list.conditions),
         );
-        self.is_holder(lock) && all.any(|it| it.0 == state)
+        self.is_holder(lock) && all.any(|(named, _)| *named == state)
     }
 
     /// Checks the If header, and that the client holds the locks on these names. Returns the locks
@@ -167,7 +188,10 @@ impl DavCall {
         // A lock may end before its upload begins, and davfs2 then drops the content in silence. An
         // entity tag proves as well that nobody else has written.
         let has_etag = self.request.head.method == "PUT"
-            && self.request.header("if-match").is_some_and(|it| it != "*");
+            && self
+                .request
+                .header("if-match")
+                .is_some_and(|etag| etag != "*");
         for list in &lists {
             holds = holds
                 || self
@@ -194,7 +218,7 @@ impl DavCall {
 
     async fn locks_for(&self, writes: &[(&ObjectName, Write)]) -> Option<Vec<Lock>> {
         let (mut buckets, mut all) = (
-            Vec::from_iter(writes.iter().map(|it| it.0.bucket())),
+            Vec::from_iter(writes.iter().map(|(name, _)| name.bucket())),
             Vec::new(),
         );
         buckets.dedup();
@@ -222,18 +246,18 @@ impl DavCall {
                 name.key(),
                 locks
                     .iter()
-                    .filter(|it| it.bucket == name.bucket().as_str()),
+                    .filter(|lock| lock.bucket == name.bucket().as_str()),
             );
-            let applying = Vec::from_iter(locks.filter(|it| {
-                it.covers(key)
-                    || (*write != Write::Change && it.key == parent_of(key))
-                    || (*write == Write::Remove && is_below(&it.key, key))
+            let applying = Vec::from_iter(locks.filter(|lock| {
+                lock.covers(key)
+                    || (*write != Write::Change && lock.key == parent_of(key))
+                    || (*write == Write::Remove && is_below(&lock.key, key))
             }));
             // Of the shared locks on one name, any will do.
             let is_held = |lock: &&Lock| {
                 applying
                     .iter()
-                    .any(|it| it.key == lock.key && self.holds(it, &lists))
+                    .any(|other| other.key == lock.key && self.holds(other, &lists))
             };
             if !applying.iter().all(is_held) {
                 return refused(423, LOCKED);
@@ -254,16 +278,16 @@ impl DavCall {
         for (state, is_expected) in &list.conditions {
             let is_found = match (state, locks) {
                 (State::Token(_), None) => *is_expected,
-                (State::Token(text), Some(locks)) => locks.iter().any(|it| {
-                    let applies = it.covers(&place.key) || it.key == parent_of(&place.key);
-                    it.bucket == place.bucket && applies && token(it) == *text
+                (State::Token(text), Some(locks)) => locks.iter().any(|lock| {
+                    let applies = lock.covers(&place.key) || lock.key == parent_of(&place.key);
+                    lock.bucket == place.bucket && applies && token(lock) == *text
                 }),
                 (State::Etag(etag), _) => match self.name(&place, Scope::Read) {
                     Ok(name) => {
                         let current = self.objects.current(&name).await?;
                         current
-                            .and_then(|it| it.entry.object)
-                            .is_some_and(|it| it.etag() == *etag)
+                            .and_then(|version| version.entry.object)
+                            .is_some_and(|object| object.etag() == *etag)
                     }
                     Err(_) => false,
                 },
@@ -279,7 +303,7 @@ impl DavCall {
     pub(super) async fn release_below(&self, name: &ObjectName, locks: Vec<Lock>) {
         for lock in locks
             .iter()
-            .filter(|it| it.bucket == name.bucket().as_str())
+            .filter(|lock| lock.bucket == name.bucket().as_str())
         {
             if lock.key == name.key() || is_below(&lock.key, name.key()) {
                 let _ = self.release(lock).await;
@@ -335,7 +359,7 @@ impl DavCall {
         }
         let answer = xml(
             if missing.is_some() { 201 } else { 200 },
-            describe(&lock, |it| it.document()),
+            describe(&lock, |active| active.document()),
         );
         Ok(answer.with("lock-token", format!("<{}>", token(&lock))))
     }
@@ -345,21 +369,25 @@ impl DavCall {
         let mut local = self
             .local_locks(&self.place.bucket, &self.place.key, false)
             .into_iter();
-        if let Some(lock) = local.find(|it| self.holds(it, &lists) && it.covers(&self.place.key)) {
+        if let Some(lock) =
+            local.find(|lock| self.holds(lock, &lists) && lock.covers(&self.place.key))
+        {
             let lock = Lock { timeout_s, ..lock };
             self.local().insert(&lock, self.service.now().time);
-            return Ok(xml(200, describe(&lock, |it| it.document())));
+            return Ok(xml(200, describe(&lock, |active| active.document())));
         }
-        let is_locked = locks.iter().any(|it| it.0.covers(&self.place.key));
-        let mut named = locks.into_iter().filter(|it| self.holds(&it.0, &lists));
-        if let Some((lock, revision)) = named.find(|it| it.0.covers(&self.place.key)) {
+        let is_locked = locks.iter().any(|(lock, _)| lock.covers(&self.place.key));
+        let mut named = locks
+            .into_iter()
+            .filter(|(lock, _)| self.holds(lock, &lists));
+        if let Some((lock, revision)) = named.find(|(lock, _)| lock.covers(&self.place.key)) {
             let lock = Lock { timeout_s, ..lock };
             if self.objects.renew_lock(&lock, revision).await? {
-                return Ok(xml(200, describe(&lock, |it| it.document())));
+                return Ok(xml(200, describe(&lock, |active| active.document())));
             }
         }
         if !is_locked && let Some(lock) = self.grant_again(&lists, timeout_s).await {
-            return Ok(xml(200, describe(&lock, |it| it.document())));
+            return Ok(xml(200, describe(&lock, |active| active.document())));
         }
         refused(412, "the lock has ended; open the file again")
     }
@@ -376,13 +404,13 @@ impl DavCall {
             .get(&name)
             .await
             .ok()
-            .filter(|it| it.size() == 0)?;
+            .filter(|object| object.size() == 0)?;
         let Place { bucket, key } = self.place.clone();
         let (mut local, now) = (self.local(), self.service.now().time);
         if local
             .around((&bucket, &key), false, now)
             .iter()
-            .any(|it| it.covers(&key))
+            .any(|lock| lock.covers(&key))
         {
             return None;
         }
@@ -414,10 +442,10 @@ impl DavCall {
             self.objects.locks(Some(&bucket)).await?,
         );
         let mut all = self.local_locks(&self.place.bucket, &self.place.key, false);
-        all.extend(locks.into_iter().map(|it| it.0));
+        all.extend(locks.into_iter().map(|(lock, _)| lock));
         match all
             .iter()
-            .find(|it| token(it) == text && it.covers(&self.place.key))
+            .find(|lock| token(lock) == text && lock.covers(&self.place.key))
         {
             Some(lock) if self.is_holder(lock) => self.release(lock).await?,
             Some(_) => return refused(403, "another key holds this lock; wait until it ends"),

@@ -39,9 +39,9 @@ pub(super) fn log_in(
     let credentials = header.and_then(Credentials::parse);
     let key = credentials
         .as_ref()
-        .and_then(|it| service.s3_key(it.user()));
+        .and_then(|credentials| service.s3_key(credentials.user()));
     let nonces = &service.front_ends().get::<WebDavFrontEnd>().nonces;
-    let place = |url| Place::parse(url).map(|it| it.1);
+    let place = |url| Place::parse(url).map(|(_, place)| place);
     let verdict = match (&credentials, key) {
         (Some(Credentials::Basic(..)), _) if !request.is_confidential() => {
             return Err(text(403, EXPOSED));

@@ -87,7 +87,7 @@ fn options(methods: &str) -> Answer {
 
 /// Returns whether an Origin is that of a browser extension or of an installed app.
 fn is_app_origin(origin: &str) -> bool {
-    let scheme = origin.split_once("://").map_or("", |it| it.0);
+    let scheme = origin.split_once("://").map_or("", |(scheme, _)| scheme);
     scheme.ends_with("-extension") || matches!(scheme, "app" | "capacitor" | "ionic" | "tauri")
 }
 
@@ -95,7 +95,12 @@ fn is_app_origin(origin: &str) -> bool {
 async fn handle(service: &Service, mut request: StreamRequest) -> Result<StreamAnswer, Refusal> {
     // A key works under any host name, but never from a page of another site.
     let fields = request.head.fields.as_mut();
-    let is_app = fields.is_ok_and(|it| it.origin.take_if(|it| is_app_origin(it)).is_some());
+    let is_app = fields.is_ok_and(|fields| {
+        fields
+            .origin
+            .take_if(|origin| is_app_origin(origin))
+            .is_some()
+    });
     check_head_for(&request.head, &|_| true)?;
     if request.head.method == "OPTIONS" {
         return Ok(options(METHODS).into());

@@ -31,7 +31,7 @@ fn is_date(property: &Element) -> bool {
 fn date_of(property: &Element) -> Option<i128> {
     let text = property.text.trim();
     parse_date(text)
-        .map(|it| i128::from(it) * 1_000_000_000)
+        .map(|seconds| i128::from(seconds) * 1_000_000_000)
         .or_else(|| mtime::parse(text))
 }
 
@@ -46,7 +46,7 @@ fn apply(changes: &[(Element, bool)], metadata: &mut Metadata) -> Result<(), Obj
     let mut take = |name: &str| {
         Some(
             metadata
-                .remove(metadata.iter().position(|it| it.0 == name)?)
+                .remove(metadata.iter().position(|(field, _)| *field == name)?)
                 .1,
         )
     };
@@ -59,7 +59,7 @@ fn apply(changes: &[(Element, bool)], metadata: &mut Metadata) -> Result<(), Obj
         if is_date(property) {
             date = date_of(property).filter(|_| *is_set).map(mtime::format);
         } else {
-            stored.retain(|it| !is_same(it, property));
+            stored.retain(|other| !is_same(other, property));
             stored.extend(is_set.then(|| property.clone()));
         }
     }
@@ -77,7 +77,10 @@ impl DavCall {
         let document = self.document().await?;
         let changes = request::patch(&document)?;
         // The changes wait for their turn without a permit.
-        let parsed_bytes: usize = changes.iter().map(|it| it.0.parsed_bytes()).sum();
+        let parsed_bytes: usize = changes
+            .iter()
+            .map(|(property, _)| property.parsed_bytes())
+            .sum();
         let charged = self
             .service
             .charge_body(&self.request, document.len() + parsed_bytes);
@@ -99,7 +102,9 @@ impl DavCall {
                 .await;
             match self
                 .objects
-                .amend((&name, &resource), time_ms, |it| apply(&changes, it))
+                .amend((&name, &resource), time_ms, |metadata| {
+                    apply(&changes, metadata)
+                })
                 .await
             {
                 Err(ObjectError::MetadataTooLarge) => 507,
@@ -107,8 +112,10 @@ impl DavCall {
             }
         };
         let names = |wanted: bool| -> String {
-            let chosen = changes.iter().filter(|it| is_refused(it) == wanted);
-            chosen.map(|it| fragment(&name_of(&it.0))).collect()
+            let chosen = changes.iter().filter(|change| is_refused(change) == wanted);
+            chosen
+                .map(|(property, _)| fragment(&name_of(property)))
+                .collect()
         };
         let (mut text, href) = (
             MULTISTATUS_START.to_owned(),

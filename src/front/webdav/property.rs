@@ -42,7 +42,8 @@ pub(super) struct Query {
 impl Query {
     /// Returns whether the request names one of these properties.
     pub(super) fn lists(find: &Find, names: &[&str]) -> bool {
-        matches!(find, Find::Listed(all) if all.iter().any(|it| names.contains(&it.name.as_str())))
+        matches!(find, Find::Listed(all)
+            if all.iter().any(|property| names.contains(&property.name.as_str())))
     }
 
     /// Appends the response for a resource. `is_target` says that the request names it.
@@ -53,9 +54,11 @@ impl Query {
         resource: &Resource,
         is_target: bool,
     ) {
-        let stored = resource.object().and_then(|it| it.header(STORED));
+        let stored = resource.object().and_then(|object| object.header(STORED));
         let mut stored = stored.map(decode_stored).unwrap_or_default();
-        stored.retain(|it| it.namespace != DAV || !COMPUTED.contains(&it.name.as_str()));
+        stored.retain(|property| {
+            property.namespace != DAV || !COMPUTED.contains(&property.name.as_str())
+        });
         let compute = |name: &str| self.compute(name, place, resource);
         let (mut found, mut missing) = (String::new(), String::new());
         if let Find::Listed(names) = &self.find {
@@ -63,8 +66,13 @@ impl Query {
                 let computed = (name.namespace == DAV)
                     .then(|| compute(&name.name))
                     .flatten();
-                let value = computed.map(|it| own(&name.name, &it));
-                match value.or_else(|| stored.iter().find(|it| is_same(it, name)).map(fragment)) {
+                let value = computed.map(|value| own(&name.name, &value));
+                match value.or_else(|| {
+                    stored
+                        .iter()
+                        .find(|property| is_same(property, name))
+                        .map(fragment)
+                }) {
                     Some(value) => found += &value,
                     None => missing += &fragment(name),
                 }
@@ -72,11 +80,13 @@ impl Query {
         } else {
             let has_values = self.find == Find::All;
             for name in &COMPUTED[..if is_target { 8 } else { 6 }] {
-                found.extend(compute(name).map(|it| own(name, if has_values { &it } else { "" })));
+                found.extend(
+                    compute(name).map(|value| own(name, if has_values { &value } else { "" })),
+                );
             }
-            found.extend(stored.iter().map(|it| match has_values {
-                true => fragment(it),
-                false => fragment(&name_of(it)),
+            found.extend(stored.iter().map(|property| match has_values {
+                true => fragment(property),
+                false => fragment(&name_of(property)),
             }));
         }
         push_properties(
@@ -109,10 +119,10 @@ impl Query {
             }
             "supportedlock" => SUPPORTED_LOCKS.to_owned(),
             "lockdiscovery" => {
-                let all = self.locks.iter().filter(|it| it.covers(&place.key));
+                let all = self.locks.iter().filter(|lock| lock.covers(&place.key));
                 // A lock on a folder would be repeated for each of its files.
                 all.take(8)
-                    .map(|it| describe(it, |it| it.encode()))
+                    .map(|lock| describe(lock, |active| active.encode()))
                     .collect()
             }
             "quota-available-bytes" if file.is_none() => usage?.writable_bytes.to_string(),

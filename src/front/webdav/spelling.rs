@@ -26,10 +26,9 @@ impl DavCall {
             if others[0] == others[1] && others[0] == given {
                 continue;
             }
-            for form in [&given]
-                .into_iter()
-                .chain(Vec::from_iter(others.iter().filter(|it| **it != given)))
-            {
+            for form in [&given].into_iter().chain(Vec::from_iter(
+                others.iter().filter(|other| **other != given),
+            )) {
                 parts[at].clone_from(form);
                 if self.exists(&name, &parts[..=at].join("/")).await? {
                     continue 'parts;
@@ -49,7 +48,10 @@ impl DavCall {
             return Ok(false);
         };
         unless_offline(
-            self.objects.resource(&name).await.map(|it| it.is_some()),
+            self.objects
+                .resource(&name)
+                .await
+                .map(|resource| resource.is_some()),
             true,
         )
     }

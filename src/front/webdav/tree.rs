@@ -55,7 +55,7 @@ impl DavCall {
             let removed = self.objects.delete(name, condition).await?;
             changes
                 .written
-                .extend(removed.map(|it| (name.clone(), true, it)));
+                .extend(removed.map(|stamp| (name.clone(), true, stamp)));
             self.notify(&mut changes).await;
             return Ok(changes);
         }
@@ -125,8 +125,8 @@ impl DavCall {
             (_, Some("F" | "f")) => refused(412, "the destination exists; choose another name"),
             (_, Some("T" | "t")) => Ok(old),
             // `mv photo.jpg album` means into the folder, but some clients send just that.
-            (Some(it), _)
-                if it.is_folder() != source.is_folder()
+            (Some(existing), _)
+                if existing.is_folder() != source.is_folder()
                     && self.objects.contents_after(to, None).await?.0 != ["/"] =>
             {
                 refused(
@@ -172,7 +172,7 @@ impl DavCall {
         // Two folders are merged, and a file replaces another. Otherwise the old one must go.
         let replaced = old
             .as_ref()
-            .filter(|it| it.is_folder() != source.is_folder());
+            .filter(|resource| resource.is_folder() != source.is_folder());
         if let Some(replaced) = replaced.filter(|_| changes.failed.is_empty()) {
             drop(slot);
             changes = self.remove(&to, replaced, &Condition::None).await?;
@@ -191,7 +191,7 @@ impl DavCall {
             for key in keys {
                 let folders = key
                     .match_indices('/')
-                    .map(|it| it.0)
+                    .map(|(at, _)| at)
                     .filter(|at| *at > 0 && !last.starts_with(&key[..=*at]));
                 for end in Vec::from_iter(folders.chain((!key.ends_with('/')).then_some(key.len())))
                 {
@@ -203,7 +203,7 @@ impl DavCall {
                         .objects
                         .resource(&self.name(&place, Scope::Write)?)
                         .await?;
-                    if old.is_some_and(|it| it.is_folder() != (end < key.len()))
+                    if old.is_some_and(|resource| resource.is_folder() != (end < key.len()))
                         || self.stored_spelling(place.clone()).await? != place
                     {
                         return refused(
@@ -250,7 +250,7 @@ impl DavCall {
                 .map_err(FileError::from)?;
             if keys
                 .iter()
-                .any(|it| to.key().len() + it.len() > KEY_BYTES_MAX)
+                .any(|key| to.key().len() + key.len() > KEY_BYTES_MAX)
             {
                 return refused(
                     403,

@@ -41,8 +41,18 @@ impl Credentials {
             return Some(Credentials::Basic(user.to_owned(), password.to_owned()));
         }
         let first = split_challenges(value).into_iter().next();
-        let parameters = first.filter(|it| it.scheme == "digest")?.parameters;
-        let get = |name: &str| Some(parameters.iter().find(|it| it.0 == name)?.1.clone());
+        let parameters = first
+            .filter(|credentials| credentials.scheme == "digest")?
+            .parameters;
+        let get = |name: &str| {
+            Some(
+                parameters
+                    .iter()
+                    .find(|(parameter, _)| *parameter == name)?
+                    .1
+                    .clone(),
+            )
+        };
         Some(Credentials::Digest(Digest {
             user: get("username")?,
             uri: get("uri")?,

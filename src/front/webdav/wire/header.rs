@@ -39,7 +39,7 @@ impl Place {
             return Ok((authority, None));
         };
         let mut segments = Vec::new();
-        for segment in path.split('/').filter(|it| !it.is_empty()) {
+        for segment in path.split('/').filter(|segment| !segment.is_empty()) {
             let segment = form::decode(segment).or_else(|error| malformed(error.to_string()))?;
             if !is_segment(&segment) {
                 return malformed("a name must not be . or .., or have a slash or NUL; rename it");
@@ -57,8 +57,10 @@ impl Place {
     pub fn href(&self, is_folder: bool) -> String {
         let parts = [&self.bucket, &self.key]
             .into_iter()
-            .filter(|it| !it.is_empty());
-        let path: String = parts.map(|it| format!("/{}", form::encode(it))).collect();
+            .filter(|part| !part.is_empty());
+        let path: String = parts
+            .map(|part| format!("/{}", form::encode(part)))
+            .collect();
         format!("{ROOT}{path}{}", if is_folder { "/" } else { "" })
     }
 }
@@ -109,7 +111,8 @@ fn read_if(mut rest: &str) -> Option<Vec<IfList>> {
                 url = Some(text.to_owned());
             }
             (')', Some((conditions, true))) if !conditions.is_empty() => {
-                let (url, conditions) = (url.clone(), open.take()?.0);
+                let url = url.clone();
+                let (conditions, _) = open.take()?;
                 lists.push(IfList { url, conditions });
             }
             ('N' | 'n', Some((_, is_expected @ true))) => {
@@ -135,8 +138,8 @@ fn read_if(mut rest: &str) -> Option<Vec<IfList>> {
 pub fn parse_timeout(text: Option<&str>, max: u32) -> u32 {
     let first = text.and_then(|it| it.split(',').next()?.trim().strip_prefix("Second-"));
     first
-        .and_then(|it| it.parse().ok())
-        .map_or(max, |it: u32| it.clamp(1, max))
+        .and_then(|seconds| seconds.parse().ok())
+        .map_or(max, |seconds: u32| seconds.clamp(1, max))
 }
 
 #[cfg(test)]

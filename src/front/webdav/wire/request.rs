@@ -62,8 +62,8 @@ pub fn fragment(element: &Element) -> String {
 
 /// A response repeats the names for each resource, so they are bounded.
 fn check_names<'a>(properties: impl Iterator<Item = &'a Element>) -> Result<(), Malformed> {
-    let mut sums = properties.scan(0, |sum, it| {
-        *sum += attribute_bytes(&it.namespace) + it.name.len() + 8;
+    let mut sums = properties.scan(0, |sum, property| {
+        *sum += attribute_bytes(&property.namespace) + property.name.len() + 8;
         Some(*sum)
     });
     match sums.any(|sum| sum > PROPERTIES_BYTES_MAX) {
@@ -86,8 +86,8 @@ pub fn find(body: &[u8]) -> Result<Find, Malformed> {
             check_names(listed.children.iter())?;
             // A repeated name would repeat its value for each resource.
             let mut seen = BTreeSet::new();
-            let names =
-                (listed.children.iter()).filter(|it| seen.insert((&it.namespace, &it.name)));
+            let names = (listed.children.iter())
+                .filter(|property| seen.insert((&property.namespace, &property.name)));
             Ok(Find::Listed(names.map(name_of).collect()))
         }
         [None, Some(_), None] => Ok(Find::Names),
@@ -104,11 +104,14 @@ pub fn patch(body: &[u8]) -> Result<Vec<(Element, bool)>, Malformed> {
     let mut changes = Vec::new();
     for step in root(body, "propertyupdate")?.children {
         if step.namespace == DAV && matches!(step.name.as_str(), "set" | "remove") {
-            let properties = step.child("prop").into_iter().flat_map(|it| &it.children);
-            changes.extend(properties.map(|it| (it.clone(), step.name == "set")));
+            let properties = step
+                .child("prop")
+                .into_iter()
+                .flat_map(|prop| &prop.children);
+            changes.extend(properties.map(|property| (property.clone(), step.name == "set")));
         }
     }
-    check_names(changes.iter().map(|it| &it.0))?;
+    check_names(changes.iter().map(|(property, _)| property))?;
     match changes.is_empty() {
         true => malformed("the propertyupdate names no property; add set or remove"),
         false => Ok(changes),
@@ -145,13 +148,13 @@ pub fn decode_stored(value: &str) -> Vec<Element> {
     let text = STANDARD
         .decode(value)
         .ok()
-        .filter(|it| it.len() <= PROPERTIES_BYTES_MAX);
-    let root = text.and_then(|it| Element::parse_verbatim(&it).ok());
+        .filter(|bytes| bytes.len() <= PROPERTIES_BYTES_MAX);
+    let root = text.and_then(|bytes| Element::parse_verbatim(&bytes).ok());
     let properties = root.map(|it| it.children).unwrap_or_default();
     // A prefix lets a short document stand for a long one.
     let mut bytes = 0;
-    let fits = |it: &Element| {
-        bytes += fragment(it).len();
+    let fits = |property: &Element| {
+        bytes += fragment(property).len();
         bytes <= PROPERTIES_BYTES_MAX
     };
     properties.into_iter().take_while(fits).collect()

@@ -79,7 +79,7 @@ fn status(code: u16) -> String {
 /// Appends the response for a resource. Each group has a status, and its properties as XML.
 pub fn push_properties(out: &mut String, href: &str, groups: &[(u16, &str)]) {
     let _ = write!(out, "<D:response><D:href>{href}</D:href>");
-    let is_empty = groups.iter().all(|it| it.1.is_empty());
+    let is_empty = groups.iter().all(|(_, properties)| properties.is_empty());
     for (at, (code, properties)) in groups.iter().enumerate() {
         if !properties.is_empty() || (is_empty && at == 0) {
             out.push_str(&own(
