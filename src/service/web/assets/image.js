@@ -42,7 +42,12 @@ export function show({ image, hash }) {
 
 async function ask(file) {
   complain('');
-  const steps = await rollout.plan(file, own).catch(fail);
+  button.disabled = true;
+  done.replaceChildren('Checking the boards …');
+  const steps = await rollout.plan(file, own).catch(fail).finally(() => {
+    done.replaceChildren();
+    button.disabled = false;
+  });
   if (!steps) return;
   if (!steps.some((it) => it.update)) list(steps);
   else {

@@ -78,12 +78,18 @@ export async function plan(file, own) {
     if (!image) steps.push({ board, state: 'skipped, because it runs no SD card image' });
     else if (!update) steps.push({ board, state: `skipped, because this file has nothing for ${image.board} with Linux ${image.kernel}` });
     else if (update.commit === image.commit) steps.push({ board, state: 'up to date' });
-    else if ((await poll('_get_machine', board.hash))?.software?.has_update_key === false) {
+    else if (await lacksKey(board)) {
       throw new Failure(`${called(board)} has no update key yet. Choose Allow updates below its name, and then the file again.`);
     } else steps.push({ board, update, state: `gets version ${update.version}` });
   }
   return steps;
 }
+
+/** @param {Board} board One of an earlier release does not tell. */
+const lacksKey = ({ hash }) => insist('_get_machine', {}, hash).then((it) => it?.software?.has_update_key === false, (error) => {
+  if (isTransient(error)) throw error;
+  return false;
+});
 
 /** @param {any} image */
 const isChanging = (image) => ['waiting', 'trying'].includes(image?.last_update?.outcome);
@@ -144,6 +150,7 @@ async function send({ hash }, content, tell) {
       // A part whose answer was lost may have arrived. Released boards say so only in their message.
       const next = /next part begins at byte (\d+)/.exec(String(error));
       failures += 1;
+      if (String(error).includes('begin_update')) throw new Failure('It has restarted during the upload. Choose the file again.');
       if (!(next || isTransient(error)) || failures === ATTEMPTS_MAX) throw error;
       if (next) offset = Number(next[1]);
       else {
@@ -154,10 +161,11 @@ async function send({ hash }, content, tell) {
   }
   // A slow SD card may take longer than a forwarded call waits.
   await call('finish_update', {}, hash).catch(async (error) => {
-    if (error.code === -32602) throw error;
+    if (!isTransient(error)) throw error;
     await until(error.message, async () => {
       if (isChanging((await poll('get_node_state', hash))?.image)) return true;
-      return call('finish_update', {}, hash).then(() => true, () => false);
+      // A refusal means that the upload is over, and `untilKept` finds out how.
+      return call('finish_update', {}, hash).then(() => true, (again) => !isTransient(again));
     });
   });
 }
