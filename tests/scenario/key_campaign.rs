@@ -271,6 +271,11 @@ fn run(seed: u64) {
 }
 
 #[test]
+fn old_card_takes_the_key_of_a_quarantined_board_that_knows_of_a_revocation() {
+    [2_383, 2_503, 5_715].into_iter().for_each(run);
+}
+
+#[test]
 fn only_a_revoked_board_is_out_and_it_gets_no_later_key() {
     let number = |name| std::env::var(name).ok()?.parse().ok();
     let count = std::env::var_os("ROUNDEL_LONG").map_or(SEEDS, |_| SEEDS_LONG);

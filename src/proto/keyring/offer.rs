@@ -182,9 +182,11 @@ impl Keys {
             return changed;
         }
         let precedes = !knows_less && {
-            let more = (offer.confirmed, offer.settled, knows_more);
+            // A revocation counts even if its sender is in no ring, as during a quarantine: the
+            // revoked board has the key that this one would keep.
+            let more = (offer.confirmed, knows_more, offer.settled);
             let mine = &self.keyring.current;
-            match more.cmp(&(self.confirmed, sender.settled, false)) {
+            match more.cmp(&(self.confirmed, false, sender.settled)) {
                 Ordering::Equal => supersedes(&key, mine),
                 order => order.is_gt(),
             }
