@@ -95,7 +95,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 
-pub use backend::{Backend, BoardHandle};
+pub use backend::{Backend, BoardHandle, Topic};
 pub use failure::Failure;
 #[doc(hidden)]
 pub use file::keep_histories;
@@ -308,7 +308,7 @@ impl Service {
         self.board.sleep(duration)
     }
 
-    /// Returns the state of the board. For its problems, use [`Service::health`].
+    /// Returns the state of the board. For its problems, use `Service::health`.
     pub async fn overview(&self) -> Result<Box<Overview>, CallError> {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(overview) => Ok(overview),

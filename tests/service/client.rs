@@ -11,7 +11,7 @@ use roundel_service::stream::{
 use serde_json::{Value, json};
 
 use crate::executor::sleep;
-use crate::world::{Board, SECOND, any_board, log};
+use crate::world::{SECOND, any_board, log};
 
 /// Attempts, a second apart, after which a request must have succeeded.
 const ATTEMPTS_MAX: usize = 200;

@@ -116,7 +116,7 @@ async fn run(service: &Service, peer: Board, pairing: Id, connection: Connection
         () = sites.maintain_site_link(&link) => {}
         () = sites.copy_from_site(&link) => {}
     }
-    Sites::of(&service).close_site_link(&link);
+    Sites::of(service).close_site_link(&link);
 }
 
 /// Carries out the outputs and timeouts of a link until it ends.

@@ -13,8 +13,8 @@ use roundel_base::id::Id;
 use roundel_base::site::SiteName;
 use roundel_base::time::Time;
 use roundel_security::identity::Signer;
+use roundel_service::Topic;
 use roundel_service::front::site::Link;
-use roundel_service::rpc::topic::Topic;
 
 use super::CouncilDriver;
 use super::page::{Page, Selection};

@@ -182,8 +182,7 @@ impl Keys {
             return changed;
         }
         let precedes = !knows_less && {
-            // A revocation counts even if its sender is in no ring, as during a quarantine: the
-            // revoked board has the key that this one would keep.
+            // A revocation counts even if its sender is in no ring, as during a quarantine.
             let more = (offer.confirmed, knows_more, offer.settled);
             let mine = &self.keyring.current;
             match more.cmp(&(self.confirmed, false, sender.settled)) {

@@ -34,7 +34,7 @@ pub use upkeep::run;
 
 use self::setting::{Certificate, LocalCertificate, ring_host};
 use crate::Service;
-use crate::rpc::topic::Topic;
+use crate::Topic;
 use crate::setting::Setting;
 
 /// The ring's name in mDNS.

@@ -17,7 +17,7 @@ use roundel_base::time::Time;
 use roundel_proto::owner::Token;
 
 use super::{Failover, LOCAL_NAME, is_same_host};
-use crate::rpc::topic::Topic;
+use crate::Topic;
 
 /// The other boards learn of a session's use this often.
 const SHARE_INTERVAL: Duration = Duration::from_secs(60);

@@ -27,8 +27,8 @@ use crate::Service;
 use crate::context::CallContext;
 use crate::duplex::{DuplexAnswer, DuplexBody};
 use crate::health::{Alert, Report};
-use crate::http::charge::Arrival;
 use crate::method::{Args, Method, Outcome, not_served};
+use crate::quota::Arrival;
 use crate::stream::StreamRequest;
 use frame::{FrameAnswer, FrameRequest, error_frame};
 pub use route::{Audience, Route, StreamRoute};
@@ -74,7 +74,7 @@ pub trait FrontEnd: Any + Send + Sync {
         None
     }
 
-    /// Answers a request of another board, if its [`Topic`](crate::rpc::topic::Topic) is that of
+    /// Answers a request of another board, if its [`Topic`](crate::Topic) is that of
     /// this front end.
     fn answer_board(&self, service: &Service, request: &[u8]) -> Option<Bytes> {
         None

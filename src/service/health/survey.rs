@@ -15,8 +15,8 @@ use roundel_base::id::Id;
 use roundel_security::hex;
 
 use super::Health;
+use crate::Topic;
 use crate::race;
-use crate::rpc::topic::Topic;
 
 /// A survey is reused for this long for each member, since it asks them all.
 const AGE_MAX: Duration = Duration::from_secs(2);

@@ -1,7 +1,5 @@
 //! Charges an HTTP request and its answer to their source. `call/charge` holds the ticket.
 
-use std::sync::Arc;
-
 use roundel_base::access::Caller;
 use roundel_script::BoxFuture;
 
@@ -10,7 +8,7 @@ use super::path::{kv_key, path};
 use crate::exchange::{Answer, Fields, Request};
 use crate::web::is_asset;
 
-use crate::quota::{Connection, Overload, RequestMemory, Source, has_credentials};
+use crate::quota::{Overload, Source, has_credentials};
 
 use crate::Service;
 use crate::principal::is_local;
@@ -19,15 +17,7 @@ use crate::principal::is_local;
 /// memory for responses.
 const FREE_PAGE_BYTES_MAX: usize = 32 * 1_024;
 
-/// The information that a transport has about a request that it received.
-pub struct Arrival {
-    /// The source that is charged for the request.
-    pub source: Source,
-    /// The charge for the request's text.
-    pub memory: RequestMemory,
-    /// The request's connection; `None` for a datagram.
-    pub connection: Option<Arc<dyn Connection>>,
-}
+pub use crate::quota::Arrival;
 
 impl Entry {
     /// Returns whether the caller presented the cluster key, a token or the owner's session.

@@ -121,10 +121,7 @@ impl Service {
         request: &Request,
         principal: &Principal,
     ) -> Result<Answer, Refusal> {
-        let fields = match &request.fields {
-            Ok(fields) => fields,
-            Err(error) => return refuse(400, error.to_string()),
-        };
+        let fields = (request.fields.as_ref()).or_else(|error| refuse(400, error.to_string()))?;
         if request.transport == Transport::Zmq {
             return Ok(Box::pin(self.handle_zmq(request, principal)).await);
         }

@@ -22,11 +22,11 @@ use super::format::{Event, Format, Undelivered};
 use super::ledger::Ledger;
 use super::problem::{Problems, UNDELIVERED};
 use super::{FallbackTargets, Notifier};
+use crate::Topic;
 use crate::health::{OUTAGE, Report, name_of, prefix_of};
 use crate::program::device::Post;
 use crate::race;
 use crate::rpc::join_all;
-use crate::rpc::topic::Topic;
 
 /// Leaves room for a resolver that needs its second server.
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(30);

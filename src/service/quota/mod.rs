@@ -98,6 +98,16 @@ impl Source {
     }
 }
 
+/// The information that a transport has about a request that it received.
+pub struct Arrival {
+    /// The source that is charged for the request.
+    pub source: Source,
+    /// The charge for the request's text.
+    pub memory: RequestMemory,
+    /// The request's connection; `None` for a datagram.
+    pub connection: Option<Arc<dyn Connection>>,
+}
+
 /// Returns whether a caller belongs to [`Class::Authenticated`].
 pub fn has_credentials(caller: Caller) -> bool {
     matches!(

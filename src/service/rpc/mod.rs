@@ -8,7 +8,7 @@
 //! runs. The Lamport clock advances only for a request that carries `ts`.
 //!
 //! At `/rpc` every response has a `ts`, and each error has its own HTTP status; clients rely on
-//! both. `/jsonrpc` follows the specification strictly ([`Dialect`]), because some libraries reject
+//! both. `/jsonrpc` follows the specification strictly (`Dialect`), because some libraries reject
 //! unknown members, or ignore errors whose status is not 200.
 //!
 //! Source: JSON-RPC 2.0 §4 to §6.
@@ -17,7 +17,6 @@ mod destination;
 mod handler;
 mod response;
 pub(crate) mod retry;
-pub mod topic;
 
 use std::borrow::Cow;
 use std::sync::Arc;

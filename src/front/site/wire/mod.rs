@@ -249,7 +249,7 @@ pub enum Message {
     Called(Id),
     /// A ZRE shout, with its group and content.
     Shout(String, Bytes),
-    /// An encoded message of [`roundel_council::wire`].
+    /// An encoded message of the council.
     Council(Bytes),
     /// The receiver has sent a frame of this type, which the sender does not know.
     Unsupported(u8),

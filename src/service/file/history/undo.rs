@@ -63,9 +63,8 @@ impl Histories<'_> {
             .undo_with_account(bucket, &undo, flag(args, "all")?)
             .await?;
         if !done.written.is_empty() {
-            service
-                .create_missing_bucket(bucket, service.write_time_ms().await)
-                .await?;
+            let time_ms = service.write_time_ms().await;
+            service.create_missing_bucket(bucket, time_ms).await?;
         }
         for (name, is_removed, version) in &done.written {
             service
@@ -76,9 +75,8 @@ impl Histories<'_> {
             lock(&self.state.moves).take();
             // An undo that had to leave everything to another key has not dealt with the warning.
             let is_void = left.others > 0 && done.restored + done.reverted == 0 && after.is_none();
-            if let Some(time) =
-                time.filter(|_| is_admin && undo.is_applied && path.is_empty() && !is_void)
-            {
+            let is_answer = is_admin && undo.is_applied && path.is_empty() && !is_void;
+            if let Some(time) = time.filter(|_| is_answer) {
                 objects.note_undo(bucket, time.wall_ms(), &by).await?;
                 let _ = self.read().await;
                 self.request_pass(bucket);

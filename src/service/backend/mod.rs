@@ -1,5 +1,9 @@
 //! The board behind a service.
 
+mod topic;
+
+pub use topic::Topic;
+
 use std::sync::Arc;
 use std::time::Duration;
 
