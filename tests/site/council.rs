@@ -99,7 +99,7 @@ fn council_survives_mutated_and_random_input() {
 #[test]
 fn proof_survives_mutated_and_random_input() {
     // Real signatures are random, so the seed is made only if it is missing.
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/corpus/council_proof/proof");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus/council_proof/proof");
     let mut text = std::fs::read(path).unwrap_or_default();
     if std::env::var_os("ROUNDEL_RENEW").is_some() && text.is_empty() {
         let keys = Vec::from_iter((0..SITES).map(|_| Identity::generate().unwrap()));

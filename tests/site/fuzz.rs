@@ -186,7 +186,7 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
 }
 
 pub fn run(name: &str, target: fn(&[u8]), inputs: &Inputs, rounds: usize) {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/corpus");
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
     for (file, input) in inputs {
         let path = corpus.join(name).join(file);
         if std::env::var_os("ROUNDEL_RENEW").is_some() {
