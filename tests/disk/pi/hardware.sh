@@ -88,7 +88,7 @@ driver_of() {
     echo "quiet $3" >proc/cmdline
     : >sys/bus/usb/drivers_probe
     # shellcheck disable=SC2016
-    chroot . /bin/sh -c 'modprobe() { echo "$1"; }
+    chroot . /bin/sh -c 'modprobe() { echo "$*"; }
         echo() { if [ "$1" = 2-1:1.0 ]; then cat $quirks; else command echo "$@"; fi; }
         . /lib/roundel/usb-disk'
     cat sys/bus/usb/drivers_probe
@@ -103,8 +103,8 @@ uas_is_used_only_on_request_or_without_alternative() {
     echo 152d:0578:t >sys/module/usb_storage/parameters/quirks
     [ "$(driver_of 50 62 '')" = 152d:0578:ut,152d:0578:t ]
     grep -x 152d:0578:t sys/module/usb_storage/parameters/quirks
-    [ "$(driver_of 50 62 roundel.uas=on)" = uas ]
-    [ "$(driver_of 62 62 '')" = uas ]
+    [ "$(driver_of 50 62 roundel.uas=on)" = $'usb-storage\nuas' ]
+    [ "$(driver_of 62 62 usb-storage.quirks=1:2:t)" = $'usb-storage quirks=1:2:t\nuas' ]
     [ -z "$(driver_of 50 50 '')" ]
 }
 
