@@ -1,4 +1,4 @@
-//! What a front end registers with the service: routes, methods, problems and upkeep.
+//! The trait by which a front end registers its routes, methods, problems and upkeep.
 //!
 //! The core knows no front end. `node/front` has their list, and each is a crate in `src/front/`.
 //! In turn, a front end may use only what this crate makes public.
@@ -103,7 +103,7 @@ pub trait FrontEnd: Any + Send + Sync {
     fn receive_site_frame(&self, service: &Service, link: Link, frame: &Bytes) {}
 }
 
-/// What the node offers a front end when it starts.
+/// The resources that the node passes to a front end when it starts.
 pub struct Resources<'a> {
     /// The board's identity key, as a PKCS#8 document.
     pub identity: &'a [u8],

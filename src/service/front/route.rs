@@ -28,7 +28,7 @@ pub struct Route {
 /// The callers that reach the handler of a [`Route`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Those that a ring admits, except for tokens that are limited to a prefix or a bucket.
+    /// The ring's usual clients, except for tokens that are limited to a prefix or a bucket.
     Standard,
     /// Limited tokens too. The handler keeps them within their limits.
     LimitedTokens,
