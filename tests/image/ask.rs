@@ -1,6 +1,7 @@
 //! The script `ask`, on whose answers the card kills the daemon or rolls back an update, against a
 //! real board.
 
+use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
@@ -69,5 +70,22 @@ fn ask_takes_nothing_but_an_address_from_the_daemon() {
             assert_eq!(ask(&root, ""), "");
             assert!(listener.accept().is_err(), "{text}");
         }
+    });
+}
+
+#[test]
+fn ask_waits_for_a_slow_daemon_on_request() {
+    namespace::isolated(|| {
+        let (root, listener) = (Root::new(), TcpListener::bind("127.0.0.1:4000").unwrap());
+        root.write(ADDRESS_FILE, "127.0.0.1 4000");
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            std::thread::sleep(Duration::from_secs(5));
+            assert_ne!(stream.read(&mut [0; 512]).unwrap(), 0);
+            stream.write_all(br#"{"ready":true}"#).unwrap();
+        });
+        let mut command = Command::new("chroot");
+        command.arg(root.path("")).arg("/lib/roundel/ask");
+        assert_eq!(output(command.env("ASK_SECONDS", "29")).trim(), "ring");
     });
 }
