@@ -136,7 +136,7 @@ fn describe(state: &Value) -> String {
         (Some(address), Some("router")) => format!("{}, chosen by the ring", escaped(address)),
         (Some(address), _) => escaped(address),
         (None, Some("pending")) => {
-            "none yet; it needs two boards and a router, or --address".into()
+            "none yet; it needs a router and two boards, all updated, or --address".into()
         }
         (None, Some("refused")) => {
             "none, because the router gives no second one; choose one with --address".into()

@@ -36,7 +36,8 @@ impl Software {
             .map(|built| now.0.saturating_sub(built.0) / DAY_MS);
         let mut sentences =
             Vec::from_iter(days.map(|it| format!("The software is {} old", counted(it, "day"))));
-        sentences.extend(kernel_date.map(|date| format!("The SD card has a Linux of {date}")));
+        sentences
+            .extend(kernel_date.map(|date| format!("The SD card's Linux was built on {date}")));
         if is_old {
             let advice = "Updates do not renew that, so write a new card when you can. Replace one \
                           at a time, and keep the old card until the ring is healthy";

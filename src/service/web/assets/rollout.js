@@ -137,7 +137,7 @@ const untilSafe = (board, tell) => until('The other boards cannot stand in for i
 
 /** @type {(board: Board, content: Blob, tell: (state: string) => void) => Promise<void>} */
 async function send({ hash }, content, tell) {
-  tell('prepares the upload');
+  tell('prepares the upload; after an interrupted one, that takes a minute');
   await insist('begin_update', { head_base64: await base64(content.slice(0, HEAD_BYTES)) }, hash);
   const root = content.slice(HEAD_BYTES);
   let [offset, length, failures] = [0, PART_BYTES, 0];
@@ -175,7 +175,7 @@ async function untilKept({ hash }, { commit, version }, tell) {
   await until('It has not come back. Unplug its power and plug it in again, and it starts the old version.', async () => {
     const image = (await poll('get_node_state', hash))?.image;
     if (!image || isChanging(image)) {
-      tell(image?.trial ? 'tries the new version for a minute' : 'restarts');
+      tell(image?.trial ? 'tries the new version for a minute' : 'restarts and is offline for a minute; leave it plugged in');
       return false;
     }
     if (image.commit !== commit) throw new Failure(`It runs its old version, because ${image.last_update?.reason ?? 'the update was lost'}.`);
