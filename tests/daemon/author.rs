@@ -86,3 +86,22 @@ fn warning_outlasts_forgetting_what_is_normal_and_an_undo_that_restores_nothing(
         obey 'to undo' --yes; grep 'nothing was brought back' done
         roundel history ring:box --now | grep 'warning:.*laptop'"#);
 }
+
+#[test]
+fn undo_goes_back_to_before_the_first_of_two_waves() {
+    for (writer, first_wave) in [("other", 17), ("laptop", 17), ("laptop", 8)] {
+        run(&format!(
+            "put ${writer} doc 20 good; put $laptop doc {first_wave} junk; put $laptop doc 18 worse
+            warnings 1; obey 'to undo' --yes
+            for i in $(seq 20); do has doc$i good; done"
+        ));
+    }
+}
+
+#[test]
+fn earlier_edit_by_another_key_does_not_date_the_warning() {
+    run(r#"
+        put $laptop doc 29 good; put $laptop list 1 good; put $phone list 1 edit
+        put $laptop new 5 good; put $laptop doc 29 junk
+        warnings 1; obey 'to undo' --yes; has new5 good; has doc1 good; has list1 edit"#);
+}

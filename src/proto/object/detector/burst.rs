@@ -1,19 +1,22 @@
 //! Finds the time before the losses that have caused an alarm.
 //!
-//! The search goes back from the middle of the losses. Each earlier loss or move is a reason to go
-//! on. Each write of a file that was lost too is a reason to stop, since an undo to before it would
-//! miss that file. The search never passes a new snapshot of restic, or an index that is lost.
+//! The search goes back from the middle of the losses. Each earlier loss or move by the same
+//! authors is a reason to go on. Each write of an original that was lost too is a reason to stop,
+//! since an undo to before it would miss that file. The search never passes a new snapshot of
+//! restic, or an index that is lost.
 //!
 //! The owner's last overwrites can look like the beginning of a slow attack. The time is then too
 //! early, which is the safer error: an undo puts those versions into the trash, and says so.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
 use super::life::Life;
 use super::name::Restic;
 use super::{HOUR_MS, Losses, MINUTE_MS};
+use crate::object::author::AuthorTag;
 
 /// A warning is about at least this many files.
 const FILES_MIN: u64 = 3;
@@ -68,7 +71,7 @@ impl Losses {
             it.born_ms <= alarm_ms
                 && (alarm_ms + 1..=alarm_ms + 1 + reach_ms(it)).contains(&it.ended_ms)
         };
-        let causes = Vec::from_iter(lost.iter().filter(is_cause));
+        let causes = Vec::from_iter(lost.iter().filter(is_cause).copied());
         let (middle_ms, last_ms) = (
             causes.get(causes.len() * 3 / 4)?.ended_ms,
             causes.last()?.ended_ms,
@@ -97,7 +100,11 @@ impl Losses {
         });
         let early_ms = causes[causes.len() / 4].ended_ms.max(from_ms + 1);
         keep_originals(&mut lost, early_ms..last_ms, end_ms);
-        let (time_ms, main_ms) = go_back(&self.steps(&lost, from_ms, middle_ms), middle_ms, count);
+        let patterns = self.patterns(alarm_ms + 1..=end_ms);
+        let culprits = Vec::from_iter(patterns.iter().map(|pattern| pattern.author));
+        self.drop_first_waves(&mut lost, &causes, &culprits, middle_ms);
+        let steps = self.steps(&lost, &culprits, from_ms + 1..=middle_ms);
+        let (time_ms, main_ms) = go_back(&steps, middle_ms, count);
         let mut burst = Burst {
             time_ms,
             main_ms: Some(main_ms),
@@ -114,6 +121,32 @@ impl Losses {
             }
         }
         Some(burst)
+    }
+
+    /// Drops the files that the culprits have written over the `causes` of the alarm, in the run
+    /// of losses that leads up to `middle_ms`. They are no originals, even if a second wave has
+    /// replaced them again.
+    fn drop_first_waves(
+        &self,
+        lost: &mut Vec<&Life>,
+        causes: &[&Life],
+        culprits: &[AuthorTag],
+        middle_ms: u64,
+    ) {
+        let (mut start_ms, mut ends) = (middle_ms, BTreeSet::new());
+        for cause in causes.iter().rev() {
+            // An earlier change of a key's own file is more likely to be an ordinary edit.
+            let pause_ms = if cause.is_foreign { HOUR_MS } else { PAUSE_MS };
+            if !cause.ended_by.is_outside(culprits) && cause.ended_ms + pause_ms >= start_ms {
+                start_ms = start_ms.min(cause.ended_ms);
+                ends.insert((cause.path.whole, cause.ended_ms));
+            }
+        }
+        lost.retain(|life| match self.0.ended.level {
+            0 => !ends.contains(&(life.path.whole, life.born_ms)),
+            // A sample rarely has both a file and its successor.
+            _ => life.born_ms < start_ms,
+        });
     }
 
     /// Returns the times of restic's snapshots and indexes, unless they have overwritten another.
@@ -141,8 +174,13 @@ impl Losses {
             .collect()
     }
 
-    /// Returns the changes and the writes of lost files within a range, from the latest.
-    fn steps(&self, lost: &[&Life], after_ms: u64, until_ms: u64) -> Vec<Step> {
+    /// Returns the culprits' changes and the writes of lost files within a span, from the latest.
+    fn steps(
+        &self,
+        lost: &[&Life],
+        culprits: &[AuthorTag],
+        span: RangeInclusive<u64>,
+    ) -> Vec<Step> {
         let omitted = self.0.minutes.values().filter(|_| self.0.ended.level > 0);
         let mut last_ends = BTreeMap::new();
         for it in self.0.ended.lives.iter().chain(&self.0.recent.lives) {
@@ -155,6 +193,7 @@ impl Losses {
             it.is_removal && last_ms.is_some_and(|last| *last > it.ended_ms + PAUSE_MS)
         };
         let changes = self.0.ended.lives.iter().chain(omitted);
+        let changes = changes.filter(|life| !life.ended_by.is_outside(culprits));
         // An attack may begin with losses that look normal.
         let written_ms = lost.iter().map(|it| it.born_ms).max().unwrap_or(0);
         let changes = changes.filter(|it| !it.is_normal || it.ended_ms > written_ms + PAUSE_MS);
@@ -175,7 +214,7 @@ impl Losses {
             reach_ms: u64::MAX,
         });
         let mut steps = Vec::from_iter(changes.chain(writes));
-        steps.retain(|it| (after_ms + 1..=until_ms).contains(&it.time_ms));
+        steps.retain(|it| span.contains(&it.time_ms));
         steps.sort_unstable_by_key(|it| std::cmp::Reverse(it.time_ms));
         steps
     }
