@@ -94,7 +94,11 @@ fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
         };
         lines.push(format!("  to shut it out:  `roundel key {command}`"));
     }
-    let ids = Vec::from_iter(authors(warning).map(|it| text(&it["id"]))).join(",");
+    let ids = Vec::from_iter(authors(warning).map(|it| text(&it["id"])));
+    let choice = "  if one of these keys did no harm, leave it out after --by, and dismiss the \
+                  warning afterwards";
+    lines.extend((ids.len() > 1).then(|| choice.to_owned()));
+    let ids = ids.join(",");
     let by = if ids.is_empty() {
         ids
     } else {

@@ -52,8 +52,11 @@ const leftOut = ({ renamed, temporary, earlier, later, thinned, others }) => [
  * @param {{timeMs?: number, isPartial?: boolean}} past
  */
 export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(place)}`, async ({ signal, report }) => {
-  const params = { bucket: place.bucket, path: place.key, as_of: timeMs, partial: isPartial };
   const history = timeMs && place.key === '' ? (await retention.count(place.bucket, signal)).buckets[0] : undefined;
+  const suspects = history?.warnings.find((it) => it.time_ms === timeMs)?.by ?? [];
+  const culprits = suspects.length > 1 ? await chooseAmong(suspects) : undefined;
+  if (culprits === '') return 'Nothing was restored.';
+  const params = { bucket: place.bucket, path: place.key, as_of: timeMs, partial: isPartial, by: culprits };
   const next = history?.warnings.filter((it) => it.time_ms >= (timeMs ?? 0))[1];
   let by = '';
   const plan = await repeat('_undo_objects', { ...params, count: true }, signal, (_, text) => { by = text; });
@@ -79,7 +82,11 @@ export const restore = (place, { timeMs, isPartial }) => run(`Restore ${titleOf(
  */
 async function chooseCulprits(bucket, afterMs) {
   const suspects = await call('_purge_history', { bucket, written_after: afterMs, count: true }).then(() => null, (error) => error.data?.by);
-  if (!suspects) return undefined;
+  return suspects ? chooseAmong(suspects) : undefined;
+}
+
+/** @param {any[]} suspects */
+async function chooseAmong(suspects) {
   const ids = [];
   for (const author of suspects) {
     const text = 'Several keys took part in that change. Cancel keeps what this one has stored.';
