@@ -297,12 +297,15 @@ impl Sites<'_> {
             Some(restore) if (&restore.origin, &restore.target) == (&origin, &target) => {
                 return Ok(describe(restore));
             }
-            Some(_) => {
+            // Another time for the same target replaces the restore, if that is still empty.
+            Some(restore)
+                if restore.target != target || restore.origin.part().0 != origin.part().0 =>
+            {
                 let reason = "this copy is being restored; wait for that, or end it with `roundel \
                               site restore SITE SHARE --stop`";
                 return Err(Failure::params(reason));
             }
-            None => self.refresh().await,
+            _ => self.refresh().await,
         }
         let files = self.files_of_copy(&site, &share)?;
         if let Share::Bucket(bucket) = &target {
