@@ -17,6 +17,7 @@ mod failure;
 mod front;
 pub mod key_file;
 pub mod key_import;
+mod main_loop;
 mod members;
 mod notify;
 mod part;
@@ -42,7 +43,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::strategy::Advisors;
-use roundel_base::call::{Call, Event};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::IncarnationId;
@@ -98,8 +98,6 @@ use task::{announce_key, feed_watchdog, hint, send_posts, sync_owner_credential}
 const STREAMS_WAITING: usize = 64;
 /// The capacity of the queue of notices from discovery to the node.
 const NOTICES_WAITING: usize = 1_024;
-/// After this time a board reports that it is ready, even without a ring or a fingerprint.
-const READY_TIME_MAX: Duration = Duration::from_secs(3);
 /// The interval at which the supervisor's start timeout is extended until the store is open.
 const OPENING_PERIOD: Duration = Duration::from_secs(15);
 /// The timeout of each shutdown step, such as announcing that the board stops.
@@ -524,84 +522,5 @@ impl Node {
         ));
         *write_lock(&self.discovery) = Some(Arc::new(discovery));
         Ok(())
-    }
-
-    /// Runs the node's main loop until the board has left or stops.
-    async fn serve(
-        &mut self,
-        process: &mut Process,
-        signals: &mut Signals,
-    ) -> Result<(), RunError> {
-        let mut stopping = false;
-        let mut waiting = true;
-        let ready_deadline = tokio::time::sleep(READY_TIME_MAX);
-        tokio::pin!(ready_deadline);
-        let (mut belongs, mut keys) = (self.is_in_ring().await, self.handle.keys());
-        let (service, mut front) = (self.service.clone(), self.handle.front());
-        // A board that resumes alone has no event.
-        self.elect();
-        self.members
-            .refresh(self.handle.clone(), self.service.clone());
-        tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
-        loop {
-            if waiting && belongs && !self.is_fingerprint_pending().await {
-                waiting = false;
-                self.report_ready(process).await;
-            }
-            tokio::select! {
-                () = &mut ready_deadline, if waiting => {
-                    waiting = false;
-                    self.report_ready(process).await;
-                }
-                report = self.reports.recv() => match report {
-                    Some(Report::Event(Event::Departed)) if stopping => {
-                        self.service.after_leaving().await;
-                        return Ok(());
-                    }
-                    Some(report) => {
-                        belongs |=
-                            matches!(report, Report::Event(Event::Founded(_) | Event::Joined(_)));
-                        if let Some(error) = self.handle_report(report) {
-                            return Err(error);
-                        }
-                    }
-                    None => return Ok(()),
-                },
-                () = task::sleep_until(self.election_at) => {
-                    self.election_at = None;
-                    self.elect();
-                }
-                Ok(()) = keys.changed() => self.elect(),
-                Ok(()) = front.changed() => self.elect(),
-                Some(notice) = self.notices.recv() => self.handle_notice(notice),
-                () = signals.next() => {
-                    if stopping || !self.config.leaves() {
-                        return Ok(());
-                    }
-                    stopping = true;
-                    tracing::info!("leaving the ring; send the signal again to stop immediately");
-                    let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
-                    let (service, handle) = (self.service.clone(), self.handle.clone());
-                    let time_max = self.config.leave_timeout;
-                    tokio::spawn(async move {
-                        service.before_leaving().await;
-                        handle.stop(time_max);
-                    });
-                }
-            }
-        }
-    }
-
-    async fn shut_down(&mut self) {
-        // A board that has left has nothing to hand over. One that does not reply stops anyway.
-        let pause = self.handle.call(Call::Pause);
-        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, pause).await;
-        if let Some(mdns) = &self.mdns {
-            let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, mdns.stop()).await;
-        }
-        let discovery = write_lock(&self.discovery).take();
-        if let Some(discovery) = discovery.and_then(Arc::into_inner) {
-            let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, discovery.stop()).await;
-        }
     }
 }
