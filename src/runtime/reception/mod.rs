@@ -153,8 +153,7 @@ impl Connections {
             connection: Some(slot.clone()),
         };
         if !entry.is_proved() {
-            // Boxed, so that a connection between requests takes little memory.
-            return Box::pin(self.service.attend_charged(&request, entry, arrival)).await;
+            return self.service.attend_charged(&request, entry, arrival).await;
         }
         let service = self.service.clone();
         // Boxed, because the scheduler moves a task's future many times.

@@ -55,7 +55,7 @@ impl Service {
             let service = self.charged(source, Some(arrival.memory), arrival.connection);
             let answer = match service.begin_work(is_heavy(request)).await {
                 Ok(()) => {
-                    let answer = service.attend(request, entry).await;
+                    let answer = service.attend_in_place(request, entry).await;
                     self.charge_answer(answer, path(&request.target), source)
                 }
                 Err(overload) => Err(overload),

@@ -41,24 +41,27 @@ impl Service {
 
     /// As [`Service::handle`], for an authenticated sender and without the limits of its source.
     pub fn attend<'a>(&'a self, request: &'a Request, entry: Entry) -> BoxFuture<'a, Answer> {
-        Box::pin(async move {
-            let principal = match entry.principal {
-                Ok(principal) => principal,
-                Err(refusal) => return self.encode_answer(self.refuse(&refusal), entry.notation),
-            };
-            let routed = self.route(request, &principal).await;
-            let answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal));
-            let mut answer = self.encode_answer(answer, entry.notation);
-            answer.seal = principal.seal;
-            let has_challenge = answer
-                .headers
-                .iter()
-                .any(|field| field.0 == CHALLENGE_FIELD.0);
-            match answer.status == 401 && !has_challenge {
-                true => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
-                false => answer,
-            }
-        })
+        Box::pin(self.attend_in_place(request, entry))
+    }
+
+    /// As [`Service::attend`], without an allocation.
+    pub(super) async fn attend_in_place(&self, request: &Request, entry: Entry) -> Answer {
+        let principal = match entry.principal {
+            Ok(principal) => principal,
+            Err(refusal) => return self.encode_answer(self.refuse(&refusal), entry.notation),
+        };
+        let routed = self.route(request, &principal).await;
+        let answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal));
+        let mut answer = self.encode_answer(answer, entry.notation);
+        answer.seal = principal.seal;
+        let has_challenge = answer
+            .headers
+            .iter()
+            .any(|field| field.0 == CHALLENGE_FIELD.0);
+        match answer.status == 401 && !has_challenge {
+            true => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
+            false => answer,
+        }
     }
 
     /// Returns the refusal for a sender that failed authentication, without waiting.
