@@ -20,11 +20,13 @@ use std::time::Duration;
 pub mod advertiser;
 pub mod cache;
 pub mod link;
+mod recent;
 pub mod searcher;
 
 use advertiser::{Advertiser, Profile};
 use cache::{Cache, Entry, Sighting};
 use link::{LinkKey, Links, PORT};
+use recent::RecentSets;
 use roundel_base::endpoint::Name;
 use roundel_base::hint::{Hint, HintMac};
 use roundel_base::id::Id;
@@ -135,6 +137,7 @@ pub struct Ssdp {
     shared: Option<Advertiser>,
     searcher: Searcher,
     cache: Cache,
+    recent: RecentSets,
     rng: Rng,
     transmits: VecDeque<Transmit>,
     events: VecDeque<Hint>,
@@ -157,6 +160,7 @@ impl Ssdp {
             shared: None,
             searcher: Searcher::new(settings.friendly_name, settings.user_agent),
             cache: Cache::default(),
+            recent: RecentSets::default(),
             rng,
             transmits: VecDeque::new(),
             events: VecDeque::new(),
@@ -202,6 +206,7 @@ impl Ssdp {
             self.cache.handle_link_down(key);
         }
         self.links = links;
+        self.recent.clear();
         if let Some(next) = boot_id {
             for advertiser in self.advertiser.iter_mut().chain(&mut self.shared) {
                 advertiser.handle_boot_id(next, &self.links, &staying, &mut self.transmits);
@@ -280,6 +285,9 @@ impl Ssdp {
             self.stats.off_link += 1;
             return;
         }
+        if via == Via::Multicast && self.recent.contains(now, (key, from), bytes) {
+            return;
+        }
         let Ok(message) = Message::parse(bytes) else {
             self.stats.malformed += 1;
             return;
@@ -298,9 +306,12 @@ impl Ssdp {
             (Message::Alive(m), Via::Multicast) => {
                 let announced =
                     Announcement::new(m.usn, m.vendor, m.counters.boot_id, m.search_port);
-                self.on_announcement(now, key, from, announced, &m.location, Some(m.max_age));
+                if self.on_announcement(now, key, from, announced, &m.location, Some(m.max_age)) {
+                    self.recent.insert(now, (key, from), bytes);
+                }
             }
             (Message::Update(m), Via::Multicast) => {
+                self.recent.clear();
                 let announced =
                     Announcement::new(m.usn, m.vendor, Some(m.next_boot_id), m.search_port);
                 self.on_announcement(now, key, from, announced, &m.location, None);
@@ -425,6 +436,7 @@ impl Ssdp {
     }
 
     /// Handles an announcement, but only if LOCATION points to the datagram's source address.
+    /// Returns whether it has reached the cache.
     fn on_announcement(
         &mut self,
         now: Time,
@@ -433,10 +445,10 @@ impl Ssdp {
         announced: Announcement,
         location: &Location,
         max_age: Option<u32>,
-    ) {
-        if self.listens && location.address().ip() == from.ip() {
-            self.record_board(now, key, from, announced, location, max_age);
-        }
+    ) -> bool {
+        self.listens
+            && location.address().ip() == from.ip()
+            && self.record_board(now, key, from, announced, location, max_age)
     }
 
     fn record_board(
@@ -447,15 +459,15 @@ impl Ssdp {
         announced: Announcement,
         location: &Location,
         max_age: Option<u32>,
-    ) {
+    ) -> bool {
         let (Some(node), Some(cluster)) = (announced.vendor.node, announced.vendor.cluster) else {
-            return;
+            return false;
         };
         let uuid = announced.usn.uuid();
         let genuine = uuid == node.udn(false) || uuid == node.udn(true);
         let port = location.address().port();
         if !genuine || port == 0 || self.is_own(node, from) {
-            return;
+            return false;
         }
         let sighting = Sighting {
             node,
@@ -469,6 +481,7 @@ impl Ssdp {
         };
         self.events
             .extend(self.cache.handle_sighting(now, key, sighting));
+        true
     }
 
     fn on_byebye(&mut self, key: LinkKey, from: SocketAddr, message: &ByeBye) {
@@ -476,6 +489,7 @@ impl Ssdp {
             return;
         };
         if self.listens && !self.is_own(node, from) {
+            self.recent.clear();
             let hint = self.cache.handle_farewell(key, node, from.ip());
             self.events.extend(hint);
         }
