@@ -399,7 +399,7 @@ impl Board {
                     self.cx.rearm(now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
                 }
                 Timer::Bootstrap => {
-                    let opening = self.links.opening_count();
+                    let opening = self.links.first_contact_count(&self.cx);
                     self.member.bootstrap(&mut self.cx, opening);
                 }
                 Timer::Connect(id) => self.member.connect_hinted(&mut self.cx, id),

@@ -17,6 +17,7 @@ use crate::serf::{self, Serf};
 
 const NUMBER: u32 = 13;
 const TIME: (&str, &str) = ("start of 30 until all see all", "s");
+const SETTLED: (&str, &str) = ("until all are full members", "s");
 
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
@@ -25,22 +26,24 @@ pub const ROW: Row = Row {
     goals: &[Goal::at_most(NUMBER, TIME.0, 0.75, "serf").when_quiet()],
 };
 
-type Measure = fn(&Context) -> Result<f64, Fault>;
-
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [(&str, Measure); 2] = [("roundel", measure_roundel), ("serf", measure_serf)];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in rotated(&systems, rep) {
-            let seconds = catch_panic(|| measure(context))?;
-            figures.add(NUMBER, system, TIME, seconds);
+        for system in rotated(&["roundel", "serf"], rep) {
+            if *system == "serf" {
+                figures.add(NUMBER, system, TIME, catch_panic(|| measure_serf(context))?);
+            } else {
+                let [seen, settled] = catch_panic(|| measure_roundel(context))?;
+                figures.add(NUMBER, system, TIME, seen);
+                figures.add(NUMBER, system, SETTLED, settled);
+            }
         }
     }
     Ok(figures.into_vec())
 }
 
 /// roundel's nodes are polled, so the result includes the time of those requests.
-fn measure_roundel(context: &Context) -> Result<f64, Fault> {
+fn measure_roundel(context: &Context) -> Result<[f64; 2], Fault> {
     let lab = keyed_lab(context, "forming", BOARDS, Storage::Memory);
     let start = Instant::now();
     let mut nodes = ring::spawn(&lab, 0..BOARDS);
@@ -55,7 +58,9 @@ fn measure_roundel(context: &Context) -> Result<f64, Fault> {
             }
         });
     }
-    Ok(start.elapsed().as_secs_f64())
+    let seen = start.elapsed();
+    ring::wait_until_settled(&nodes);
+    Ok([seen, start.elapsed()].map(|time| time.as_secs_f64()))
 }
 
 fn measure_serf(_: &Context) -> Result<f64, Fault> {

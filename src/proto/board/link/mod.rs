@@ -128,6 +128,12 @@ impl Links {
             .count()
     }
 
+    /// Returns the number of pending links, without those to boards that are linked already.
+    pub(super) fn first_contact_count(&self, cx: &Context) -> usize {
+        let is_first = |link: &&Link| !link.wanted.is_some_and(|id| cx.is_linked(&id));
+        self.links.values().filter(is_first).count()
+    }
+
     pub(super) fn is_own_address(&self, remote: &SocketAddr) -> bool {
         self.own_addresses.contains(remote)
     }

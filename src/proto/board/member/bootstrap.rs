@@ -21,9 +21,9 @@ const LOWER_ID_TIMEOUT: Duration = Duration::from_secs(3);
 const LINKED_LOWER_ID_TIMEOUT: Duration = Duration::from_secs(10);
 /// Additional time to wait for pending links to boards that may be in a ring.
 const OPENING_TIMEOUT: Duration = Duration::from_millis(700);
-/// A board that has reached the likely founder defers call-backs to newly discovered boards for
-/// this long. The rest of `LOWER_ID_TIMEOUT` suffices for a call-back if no ring is founded.
-const CALL_BACK_DELAY: Duration = Duration::from_millis(1_500);
+/// A board that has found the likely founder defers its links to newly discovered boards for
+/// this long. The rest of `LOWER_ID_TIMEOUT` suffices for a link if no ring is founded.
+const LINK_DELAY: Duration = Duration::from_millis(1_500);
 /// A hint that is not renewed within this time expires.
 const HINT_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of pending links to boards known only from hints. This bounds the cost of forged
@@ -135,7 +135,8 @@ impl Member {
     }
 
     /// Runs one bootstrap step: probes discovered boards, waits, or founds a ring after
-    /// `FOUND_DELAY` without a lower id. `opening` is the number of pending links.
+    /// `FOUND_DELAY` without a lower id. `opening` is the number of pending links to boards
+    /// that have not said yet whether they are in a ring.
     pub(in crate::board) fn bootstrap(&mut self, cx: &mut Context, opening: usize) {
         self.advance_join_call(cx);
         if cx.phase == Phase::Joined && cx.is_rejoining() {
@@ -189,12 +190,16 @@ impl Member {
         let mut is_opening = opening > 0;
         let mut has_founder = false;
         for (id, discovered) in &lowest_first {
-            if !cx.is_linked(id) {
+            let may_found = *id < cx.me && !discovered.diskless;
+            if has_founder && can_defer_link(cx, id, discovered) {
+                continue;
+            } else if !cx.is_linked(id) {
                 cx.open_link_unless_busy(discovered.endpoint, Some(*id), PROBES_MAX);
                 is_opening = true;
+                has_founder |= may_found && cx.now.time.since(discovered.first_seen) < FOUND_DELAY;
             } else if cx.has_reached(id) {
-                has_founder |= *id < cx.me && !discovered.diskless;
-            } else if !(has_founder && can_defer_call_back(cx, id, discovered)) {
+                has_founder |= may_found;
+            } else {
                 // The peer's own link stays up, so nothing else would trigger another call-back.
                 cx.notify(Notice::CallBackAgain(*id));
             }
@@ -294,12 +299,10 @@ impl Member {
     }
 }
 
-/// Returns whether the call-back to a linked board can wait while a lower id founds a ring. The
-/// founder calls back every joiner, and a second link between all other pairs would double the
-/// handshakes. A board that connects from another address than it announces is called back at once,
-/// to find the route to it.
-fn can_defer_call_back(cx: &Context, id: &Id, discovered: &DiscoveredBoard) -> bool {
+/// Returns whether a link to a board can wait while a lower id founds a ring. The founder links to
+/// every board, and handshakes between all other pairs would only delay it. A board that connects
+/// from another address than it announces is called back at once, to find the route to it.
+fn can_defer_link(cx: &Context, id: &Id, discovered: &DiscoveredBoard) -> bool {
     let is_direct = |peer: &LinkedPeer| peer.remote.ip() == peer.contact.endpoint.ip();
-    cx.now.time.since(discovered.first_seen) < CALL_BACK_DELAY
-        && cx.linked.get(id).is_some_and(is_direct)
+    cx.now.time.since(discovered.first_seen) < LINK_DELAY && cx.linked.get(id).is_none_or(is_direct)
 }

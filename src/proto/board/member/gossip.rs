@@ -259,6 +259,9 @@ impl Member {
             Standing::Member | Standing::Leaving => None,
         };
         cx.out.events.extend(event);
+        if entry.standing == Standing::Joining {
+            self.membership.last_admission = cx.now.time;
+        }
         cx.notify(Notice::Data(DataEvent::Entry(entry.clone())));
         if !entry.standing.belongs() && entry.id != cx.me {
             cx.detector.remove(cx.now.time, &entry.id);
@@ -322,7 +325,15 @@ impl Member {
             }
         }
         let digest = roster.knowledge();
+        let has_joined = matches!(&changes.entries[..],
+            [entry] if entry.id == cx.me && entry.standing == Standing::Member);
         for member in cx.online_peers() {
+            // Boards that join together learn of each other's progress from their sponsor and by
+            // gossip. A handshake and three rosters for each pair would delay them all.
+            let is_joining = cx.standing_of(&member) == Some(Standing::Joining);
+            if has_joined && is_joining && !cx.is_linked(&member) {
+                continue;
+            }
             let body = RingCall::Roster {
                 state: delta.clone(),
                 digest,

@@ -15,6 +15,9 @@ use roundel_base::call::{JoinFailure, Unavailability};
 /// Range of the delay before a retry when another board is joining at the same position, in
 /// milliseconds.
 const JOIN_RETRY_MS: (u64, u64) = (200, 500);
+/// The wait for further admissions, for each joining board beyond two, and in all.
+const ADMISSION_TIME: Duration = Duration::from_millis(25);
+const ADMISSION_WAIT_MAX: Duration = Duration::from_millis(200);
 
 impl Member {
     /// Sends a join request to a member, unless another request is pending.
@@ -354,6 +357,9 @@ impl Member {
         if joining && cx.data.is_taking_blocks {
             return cx.rearm(cx.now.time + RANGE_REQUEST_PERIOD, Timer::RequestRanges);
         }
+        if let Some(end) = self.end_of_admissions(cx).filter(|_| joining) {
+            return cx.rearm(end, Timer::RequestRanges);
+        }
         let mut is_pending = false;
         for member in view.old_boards().to_vec() {
             let synced = match joining {
@@ -386,6 +392,16 @@ impl Member {
         if is_pending {
             cx.rearm(cx.now.time + RANGE_REQUEST_PERIOD, Timer::RequestRanges);
         }
+    }
+
+    /// Returns until when further boards are expected, if many are joining. They then all take
+    /// their ranges from the same members in one pass. Otherwise each would also have to ask every
+    /// board that has finished before it.
+    fn end_of_admissions(&self, cx: &Context) -> Option<Time> {
+        let members = cx.roster.as_ref()?.members();
+        let joiners = members.filter(|entry| entry.standing == Standing::Joining);
+        let wait = (ADMISSION_TIME * joiners.skip(2).count() as u32).min(ADMISSION_WAIT_MAX);
+        Some(self.membership.last_admission + wait).filter(|end| cx.now.time < *end)
     }
 
     /// Ends the join if no full member is left to complete it. A clone may have asked to join in

@@ -89,6 +89,8 @@ pub(in crate::board) struct Membership {
     discovered: Table<Id, DiscoveredBoard>,
     since: Time,
     joining: Option<(Id, Time)>,
+    /// When this board last learnt of a joining board.
+    last_admission: Time,
     /// Number of redirects during the current join.
     join_hops: u32,
     join_call: Option<CallId>,
@@ -157,6 +159,7 @@ impl Default for Membership {
             discovered: Table::new(),
             since: Time::ZERO,
             joining: None,
+            last_admission: Time::ZERO,
             join_hops: 0,
             join_call: None,
             refused: None,
