@@ -26,3 +26,22 @@ jobs:
     uses: ./.github/workflows/ci.yml
     with:
       targets: ${{ matrix.targets }}
+
+  # Fails if the code has moved away from the recorded profile (image/pgo/readme.md).
+  profile:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+
+      - name: Compare the profile with a fresh recording
+        run: |
+          docker run --rm --init --privileged --volume "$PWD:/src" --workdir /src \
+            --env DEBIAN_FRONTEND=noninteractive debian:12 sh -euc '
+              apt-get update -q
+              apt-get install -q -y --no-install-recommends build-essential ca-certificates \
+                iproute2 python3-venv
+              image/pgo/record.sh --check
+            '

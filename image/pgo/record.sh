@@ -1,7 +1,15 @@
 #!/usr/bin/env bash
 # Records the profile for the static binaries: builds an instrumented one, loads a ring of three in a
 # network namespace, and replaces profile.xz and hot.xz. Needs root, and Debian on amd64.
+# With --check it replaces nothing, and fails if the profile has gone stale.
 set -euo pipefail
+
+# The profile is stale if it matches less than this share of the busy functions.
+match_percent_min=90
+case ${1:-} in
+'' | --check | --in-namespace) ;;
+*) echo "usage: image/pgo/record.sh [--check]" >&2 && exit 2 ;;
+esac
 
 script=$(realpath "$0")
 cd "$(dirname "$script")/../.."
@@ -35,6 +43,17 @@ load() {
     repeat 20 1 /files/box/large
 }
 
+# start_ring NAME NUMBER...
+start_ring() {
+    local board
+    for board in "${@:2}"; do
+        LLVM_PROFILE_FILE=$PWD/$board/board.profraw "$binary" run --interface lo --data "$board" \
+            --cluster "$1" --port $((38400 + board)) --key-file cluster.key --config roundel.toml &
+        boards+=($!)
+    done
+    sleep 8
+}
+
 if [[ ${1:-} == --in-namespace ]]; then
     binary=$2 boards=()
     cd "$3"
@@ -43,13 +62,10 @@ if [[ ${1:-} == --in-namespace ]]; then
     "$binary" key new cluster.key
     echo 'on_terminate = "stop"' >roundel.toml
     trap 'kill "${boards[@]}"; wait' EXIT
-    for board in 0 1 2; do
-        LLVM_PROFILE_FILE=$PWD/$board/board.profraw "$binary" run --interface lo --data $board \
-            --port 3840$board --key-file cluster.key --config roundel.toml &
-        boards+=($!)
-    done
-    sleep 8
+    start_ring roundel {0..2}
     load
+    # For discovery, handshakes and gossip.
+    start_ring large {10..39}
     exit
 fi
 
@@ -71,16 +87,38 @@ C
 binary=$PWD/$(PROFILER_RUNTIME=$work/runtime.o image/cross.sh x86_64)
 unshare --net "$script" --in-namespace "$binary" "$work"
 
+"llvm-profdata-$llvm" merge "$work"/*/board.profraw --output "$work/all"
+rm "$work"/*/board.profraw
+
+# records PROFILE: prints a paragraph for each function.
+records() {
+    "llvm-profdata-$llvm" merge --text "$1" | grep -v '^[#:]'
+}
+
 # functions COUNT: prints the record of each function with a block that ran this often: its name,
 # hash, number of counters, and the counters. sha2 is left out, because a Pi 4 runs other code in it.
 functions() {
-    "llvm-profdata-$llvm" merge --text "$work"/*/board.profraw | grep -v '^[#:]' |
+    records "$work/all" |
         awk -v RS= -v ORS='\n\n' -F '\n' -v least="$1" '
             $1 !~ /^sha2\.|_4sha2$|^_RN[a-zA-Z]*Cs[0-9a-zA-Z]*_4sha2/ {
                 for (at = 4; at < 4 + $3; at++) if ($at >= least) { print; next }
             }
         '
 }
+
+if [[ ${1:-} == --check ]]; then
+    xz -dc image/pgo/profile.xz >"$work/committed"
+    # LLVM uses the counters of a function only if its name and its hash both match.
+    percent=$(awk -v RS= -F '\n' '
+        NR == FNR { known[$1, $2]; next }
+        { busy++; matching += ($1, $2) in known }
+        END { print int(100 * matching / busy) }
+    ' <(records "$work/committed") <(functions 40000))
+    echo "The profile matches $percent % of the busy functions."
+    ((percent < match_percent_min)) || exit 0
+    echo "It is stale: run image/pgo/record.sh, and commit the result." >&2
+    exit 1
+fi
 
 { echo :ir && functions 5000; } >"$work/profile.txt"
 "llvm-profdata-$llvm" merge "$work/profile.txt" --output "$work/profile"
