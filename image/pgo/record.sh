@@ -5,7 +5,7 @@
 set -euo pipefail
 
 # The profile is stale if it matches less than this share of the busy functions.
-match_percent_min=90
+match_percent_min=95
 case ${1:-} in
 '' | --check | --in-namespace) ;;
 *) echo "usage: image/pgo/record.sh [--check]" >&2 && exit 2 ;;
