@@ -420,10 +420,10 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
         CopyProblem::Held(count) => format!(
             "This ring has removed or replaced {}, much of the copy with earlier changes. \
              Site {site} keeps the earlier files for {HOLD_DAYS} days. If you did not mean that, \
-             undo it, or restore the copy into a new bucket. That has the latest content of each \
-             file: for the originals of overwritten ones, also restore the old files (`--old`), \
-             and look in the folders that end in .before. If the copy has history, restore it \
-             instead with `--as-of` and a time before the change. {}",
+             undo it, or restore the copy into a new bucket. If the copy has history, add \
+             `--as-of` with a time before the change. Otherwise you get the latest content of \
+             each file: for the originals, also restore the old files (`--old`), and look in the \
+             folders that end in .before. {}",
             counted(count, "file"),
             ask("accept the change once you have all your files")
         ),

@@ -58,7 +58,8 @@ pub(super) async fn pass_before<R: Ring>(
     rest.or(found.copied()).ok_or_else(|| {
         Refusal::Unavailable(match passes.0.first() {
             Some(first) => format!(
-                "its oldest state is from {} UTC; add --partial to get what is left",
+                "its oldest state is from {} UTC; choose that time or a later one, or add \
+                 --partial to get what may be left",
                 WallTime(first.wall_ms() + 999)
             ),
             None => "its copy has not been complete since its history began; add --partial".into(),
