@@ -105,3 +105,15 @@ fn earlier_edit_by_another_key_does_not_date_the_warning() {
         put $laptop new 5 good; put $laptop doc 29 junk
         warnings 1; obey 'to undo' --yes; has new5 good; has doc1 good; has list1 edit"#);
 }
+
+#[test]
+fn edits_before_the_damage_outlast_the_undo_and_the_purge() {
+    run(r#"
+        put $other doc 12 good; put $other doc 3 edit; put $laptop doc 9 junk
+        put $laptop doc 12 worse; warnings 1; obey 'to undo' --yes
+        has doc1 edit; has doc3 edit; has doc4 good"#);
+    run(r#"
+        put $laptop doc 12 good; put $laptop doc 3 edit; put $laptop doc 12 junk
+        warnings 1; obey 'to undo' --yes; warnings 0; obey written-after --yes
+        grep 'dropped 12 ' done"#);
+}

@@ -102,9 +102,21 @@ impl Losses {
         keep_originals(&mut lost, early_ms..last_ms, end_ms);
         let patterns = self.patterns(alarm_ms + 1..=end_ms);
         let culprits = Vec::from_iter(patterns.iter().map(|pattern| pattern.author));
+        let search = |lost: &[&Life]| {
+            go_back(
+                &self.steps(lost, &culprits, from_ms + 1..=middle_ms),
+                middle_ms,
+                count,
+            )
+        };
+        // A first wave may be the owner's edits, so an undo takes it back but a purge spares it.
+        let (without_waves_ms, main_ms) = search(&lost);
         self.drop_first_waves(&mut lost, &causes, &culprits, middle_ms);
-        let steps = self.steps(&lost, &culprits, from_ms + 1..=middle_ms);
-        let (time_ms, main_ms) = go_back(&steps, middle_ms, count);
+        let time_ms = search(&lost).0.min(without_waves_ms);
+        Some(self.count_losses(time_ms, main_ms, end_ms))
+    }
+
+    fn count_losses(&self, time_ms: u64, main_ms: u64, end_ms: u64) -> Burst {
         let mut burst = Burst {
             time_ms,
             main_ms: Some(main_ms),
@@ -120,11 +132,11 @@ impl Losses {
                 burst.newest_ms = burst.newest_ms.max(life.born_ms);
             }
         }
-        Some(burst)
+        burst
     }
 
-    /// Drops the files that the culprits have written over the `causes` of the alarm, in the run
-    /// of losses that leads up to `middle_ms`. They are no originals, even if a second wave has
+    /// Drops the files that the culprits have written over others, during the run of the alarm's
+    /// `causes` that leads up to `middle_ms`. They are no originals, even if a second wave has
     /// replaced them again.
     fn drop_first_waves(
         &self,
@@ -133,15 +145,19 @@ impl Losses {
         culprits: &[AuthorTag],
         middle_ms: u64,
     ) {
-        let (mut start_ms, mut ends) = (middle_ms, BTreeSet::new());
-        for cause in causes.iter().rev() {
+        let is_in_run = |life: &Life, start_ms: u64| {
             // An earlier change of a key's own file is more likely to be an ordinary edit.
-            let pause_ms = if cause.is_foreign { HOUR_MS } else { PAUSE_MS };
-            if !cause.ended_by.is_outside(culprits) && cause.ended_ms + pause_ms >= start_ms {
+            let pause_ms = if life.is_foreign { HOUR_MS } else { PAUSE_MS };
+            !life.ended_by.is_outside(culprits) && life.ended_ms + pause_ms >= start_ms
+        };
+        let mut start_ms = middle_ms;
+        for cause in causes.iter().rev() {
+            if is_in_run(cause, start_ms) {
                 start_ms = start_ms.min(cause.ended_ms);
-                ends.insert((cause.path.whole, cause.ended_ms));
             }
         }
+        let run = lost.iter().filter(|life| is_in_run(life, start_ms));
+        let ends = BTreeSet::from_iter(run.map(|life| (life.path.whole, life.ended_ms)));
         lost.retain(|life| match self.0.ended.level {
             0 => !ends.contains(&(life.path.whole, life.born_ms)),
             // A sample rarely has both a file and its successor.
