@@ -117,3 +117,12 @@ fn edits_before_the_damage_outlast_the_undo_and_the_purge() {
         warnings 1; obey 'to undo' --yes; warnings 0; obey written-after --yes
         grep 'dropped 12 ' done"#);
 }
+
+#[test]
+fn first_wave_may_write_the_same_note_over_every_file() {
+    run(r#"
+        put $other doc 12 good
+        for i in $(seq 12); do echo pay | roundel cp - ring:box/doc$i; done
+        for i in $(seq 12); do roundel rm ring:box/doc$i; done
+        warnings 1; obey 'to undo' --yes; has doc1 good; has doc12 good"#);
+}

@@ -157,9 +157,9 @@ impl Losses {
             }
         }
         let run = lost.iter().filter(|life| is_in_run(life, start_ms));
-        let ends = BTreeSet::from_iter(run.map(|life| (life.path.whole, life.ended_ms)));
+        let ends = BTreeSet::from_iter(run.map(|life| life.ended_ms));
         lost.retain(|life| match self.0.ended.level {
-            0 => !ends.contains(&(life.path.whole, life.born_ms)),
+            0 => !ends.contains(&life.born_ms),
             // A sample rarely has both a file and its successor.
             _ => life.born_ms < start_ms,
         });
