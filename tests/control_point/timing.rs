@@ -36,7 +36,9 @@ fn alive_is_announced_soon_after_exec() {
     let mut times = Vec::new();
     for start in 0..5 {
         let socket = lab.board(1).agent().run(|| {
-            let socket = UdpSocket::bind((GROUP, 1_900)).expect("the port is free");
+            // A child that another test has forked holds the previous socket until its exec.
+            let bind = || UdpSocket::bind((GROUP, 1_900)).map_err(|error| error.to_string());
+            let socket = roundel_test_support::wait::until("the port is free", TIMEOUT, bind);
             let any = Ipv4Addr::UNSPECIFIED;
             socket
                 .join_multicast_v4(&GROUP, &any)
