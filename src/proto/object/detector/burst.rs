@@ -113,7 +113,14 @@ impl Losses {
         let (without_waves_ms, main_ms) = search(&lost);
         self.drop_first_waves(&mut lost, &causes, &culprits, middle_ms);
         let time_ms = search(&lost).0.min(without_waves_ms);
-        Some(self.count_losses(time_ms, main_ms, end_ms))
+        let [earlier, later] =
+            [time_ms, without_waves_ms].map(|time_ms| self.count_losses(time_ms, main_ms, end_ms));
+        // Changes from before many of the files existed are ordinary use, and no wave.
+        Some(if 10 * earlier.files >= 9 * later.files {
+            earlier
+        } else {
+            later
+        })
     }
 
     fn count_losses(&self, time_ms: u64, main_ms: u64, end_ms: u64) -> Burst {
@@ -157,7 +164,10 @@ impl Losses {
             }
         }
         let run = lost.iter().filter(|life| is_in_run(life, start_ms));
-        let ends = BTreeSet::from_iter(run.map(|life| life.ended_ms));
+        // A file that is saved again and again counts once.
+        let mut paths = BTreeSet::new();
+        let firsts = run.filter(|life| paths.insert(life.path.whole));
+        let ends = BTreeSet::from_iter(firsts.map(|life| life.ended_ms));
         lost.retain(|life| match self.0.ended.level {
             0 => !ends.contains(&life.born_ms),
             // A sample rarely has both a file and its successor.
