@@ -29,7 +29,7 @@ pub const ROW: Row = Row {
     goals: &[
         Goal::at_least(5, GETS.0, 0.7, "hello").when_quiet(),
         Goal::compare(5, CPU.0, "hello"),
-        Goal::at_least(6, GETS.0, 4.0, "etcd").when_quiet(),
+        Goal::at_least(6, GETS.0, 5.0, "etcd").when_quiet(),
         Goal::compare(6, CPU.0, "etcd"),
     ],
 };

@@ -40,7 +40,7 @@ pub const MANY_CLIENTS: Row = Row {
     name: "durable quorum puts, 64 clients",
     run: many_clients,
     goals: &[
-        Goal::at_least(1, PUTS.0, 2.5, "etcd").when_quiet(),
+        Goal::at_least(1, PUTS.0, 3.0, "etcd").when_quiet(),
         Goal::at_least(1, PUTS.0, 0.65, "ceiling").when_quiet(),
         Goal::at_most(1, P99.0, 0.5, "etcd").when_quiet(),
         Goal::at_most(2, CPU.0, 0.4, "etcd"),
