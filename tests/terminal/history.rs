@@ -89,7 +89,7 @@ fn backup_after_an_ignored_warning_is_not_offered_for_purging() {
         r#"roundel rm -r ring:box/old --yes; roundel history ring:box --now
         snapshot=ring:box/snapshots/$(printf %064d 1); roundel cp good/old/1 $snapshot
         roundel undo ring:box --remove-new --yes 2>said
-        if grep -e --written-after said; then exit 1; fi
+        if grep -e --purge said; then exit 1; fi
         $(grep -o 'roundel cp [^`]*' said); cmp later/snapshots/* good/old/1
         fails 'only good ones' roundel history ring:box --purge --yes"#,
     );

@@ -84,8 +84,9 @@ fn remedies(warning: &Value, bucket: &str) -> Vec<String> {
         text(&warning["text"]),
         by(warning),
     );
+    let verb = if warning["files"] == 1 { "was" } else { "were" };
     let mut lines = vec![format!(
-        "warning: {files} were replaced or removed after {shown}{by}"
+        "warning: {files} {verb} replaced or removed after {shown}{by}"
     )];
     for author in authors(warning).filter(|it| it["revocable"] == true) {
         let command = match author["kind"] == "key" {
@@ -125,9 +126,10 @@ pub(super) fn advice(row: &Value) -> Vec<String> {
     let is_displaced = lines.is_empty() && needed.is_u64() && row["unwanted_after_ms"].is_null();
     lines.extend(is_displaced.then(|| {
         format!(
-            "the undo has also taken back later files, which may be yours: `roundel cp -r {name} \
-             later --as-of {}` saves them to a folder, with the undone changes. Once you have all \
-             that you want, `roundel history {name} --purge --force` frees the room",
+            "the undo has also taken back later files, which may be yours. They stay in the \
+             history for the usual time. `roundel cp -r {name} later --as-of {}` saves only the \
+             last of them, which may be damaged; `roundel history {name} --changes` shows the \
+             times of the others. A purge would delete them for good",
             exact_time(needed)
         )
     }));

@@ -41,8 +41,8 @@ const leftOut = ({ renamed, temporary, earlier, later, thinned, others }) => [
   others && `Left out: ${many(others, 'file')} that another key has replaced or removed since. See the History.`,
   renamed && `Left out: ${many(renamed, 'file')} with the same content as a newer file, as after a rename. See the History.`,
   temporary && `Left out: ${many(temporary, 'file')} named like a lock or a temporary file. See the History.`,
-  earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Changes.`,
-  later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Changes.`,
+  earlier && `Left out: ${many(earlier, 'file')} replaced or removed in the two weeks before that time. See Hour by hour.`,
+  later && `Left out: ${many(later, 'file')} written after that time, and then replaced or removed. See Hour by hour.`,
   thinned && THINNED,
 ].filter(Boolean).map(String);
 
