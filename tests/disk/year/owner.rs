@@ -78,7 +78,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             run_quoted(house, problem, "nodes --forget")
         }
         // restic's prune was meant.
-        _ if says("The copy of the bucket backup") && says("to accept the removals") => {
+        _ if says("The copy of the bucket backup") && says("to accept the change") => {
             aunt.command("site keep home backup --accept-removals");
         }
         _ if says("check --accept") => run_quoted(house, problem, "check --accept"),

@@ -237,9 +237,13 @@ impl<'a> Home<'a> {
     /// Runs a shell script on the laptop, and returns its standard output. `$S3` is the URL of the
     /// first board, and `ring:` is the same for rclone.
     pub fn shell(&self, commands: &str) -> String {
+        self.shell_with_key(&self.call("make_s3_key", json!(["write"])), commands)
+    }
+
+    /// Like [`Home::shell`], with a result of `make_s3_key` instead of a new key.
+    pub fn shell_with_key(&self, key: &Value, commands: &str) -> String {
         let directory = self.lab.directory().join("laptop");
         fs::create_dir_all(&directory).unwrap();
-        let key = self.call("make_s3_key", json!(["write"]));
         let url = format!("http://{}", self.nodes[0].endpoint());
         let mut command = bound_command("sh");
         command

@@ -78,7 +78,8 @@ fn back_up_and_attack(home: &Home, aunt: &Home) -> Vec<File> {
     let backup = home.files("backup");
 
     home.shell("sleep 3");
-    home.shell(ATTACK);
+    let stolen = home.call("make_s3_key", json!(["write"]));
+    home.shell_with_key(&stolen, ATTACK);
     // The aunt accepts the change without asking.
     pass("now");
     aunt.wait_for_copy("home", "backup", |copy| {
@@ -87,7 +88,7 @@ fn back_up_and_attack(home: &Home, aunt: &Home) -> Vec<File> {
     pass("accept_removals");
     aunt.wait_for_equal_copy(home, "backup");
     aunt.wait_for_problem(&["home.backup were replaced or removed", "site restore"]);
-    home.shell(FILL);
+    home.shell_with_key(&stolen, FILL);
     backup
 }
 
