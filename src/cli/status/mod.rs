@@ -498,7 +498,10 @@ fn replicated(
         .filter(|it| *it != "yes" && storage_members != 1)
     {
         let reason = Some(stats.unplug_reason.as_str()).filter(|it| !it.is_empty());
-        let reason = reason.unwrap_or("a disk has no room for files");
+        let reason = reason.unwrap_or(match word.as_str() {
+            "no" => "a board has no working disk",
+            _ => "a disk has no room for files",
+        });
         return paint.warn(&escaped(&format!("{word}: {reason}")));
     }
     let files = match files.has_accepted_two() {

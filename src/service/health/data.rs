@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use roundel_base::call::{Health, HealthProblem, MemberView, Risk};
 use roundel_base::integrity::Finding;
+use roundel_base::limit;
+use roundel_base::member::Standing;
 use roundel_base::text::counted;
 
 pub(super) const FOREIGN_STORE: &str = "The files in `store/previous` of this board's data \
@@ -181,12 +183,20 @@ pub(crate) fn replicated(health: &Health, members: &[MemberView]) -> &'static st
         )
     };
     let has_outage = |it: &MemberView| !it.alive && it.standing.belongs();
+    let storing = members
+        .iter()
+        .filter(|member| member.standing.is_storage_member());
+    let lacks_disk = storing.count() < limit::COPIES_MAX
+        && members
+            .iter()
+            .any(|member| member.standing == Standing::Diskless);
     match health.risk {
         // A diskless board is safe to unplug, but knows nothing of the replicas.
         None if health.store == "diskless" => match members.iter().any(has_outage) {
             true => "no",
             false => "unknown",
         },
+        None if lacks_disk => "no",
         None if health.troubles.iter().any(is_full) => "unknown",
         None => "yes",
         Some(Risk::Unconfirmed(_) | Risk::Unsettled | Risk::Copying(_)) => "unknown",
