@@ -14,8 +14,8 @@ use crate::output::out::{Out, note};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The copy is brought up to date every hour. Removed and replaced files move to the bucket \
-BUCKET.old. A copy stops if the other ring is replaced by a new one; once that ring is restored, \
-repeat this command to continue.")]
+BUCKET.old, or with --history to the copy's history. A copy stops if the other ring is replaced \
+by a new one; once that ring is restored, repeat this command to continue.")]
 pub(super) struct Args {
     /// The site's name.
     site: String,

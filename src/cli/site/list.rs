@@ -148,7 +148,11 @@ fn show_copy(title: &str, copy: &CopyState, out: &mut Out) -> io::Result<()> {
         _ => paint.good("complete"),
     };
     let amount = copy.progress().unwrap_or_else(|| copy.contents());
-    writeln!(out, "  {}: {state}, {amount}", escaped(title))?;
+    // The totals of a finished restore do not survive a restart.
+    match copy.done && copy.objects == 0 {
+        true => writeln!(out, "  {}: {state}", escaped(title))?,
+        false => writeln!(out, "  {}: {state}, {amount}", escaped(title))?,
+    }
     if !copy.restore {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_s = now.unwrap_or_default().as_secs();

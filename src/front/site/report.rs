@@ -369,7 +369,7 @@ fn own_problem(problem: &CopyProblem, copy: &SiteCopy, is_detailed: bool) -> Str
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "Site {site} has removed or replaced {}, much of the copy with earlier changes. \
+            "Site {site} has removed or replaced {}, so much of the copy has now changed. \
              The earlier files are kept for {HOLD_DAYS} days, and new ones still arrive while \
              there is room. If its owner meant that, run `{keep} --accept-removals`, or with \
              --normal if it happens regularly.",
@@ -418,7 +418,7 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     }
     match problem {
         CopyProblem::Held(count) => format!(
-            "This ring has removed or replaced {}, much of the copy with earlier changes. \
+            "This ring has removed or replaced {}, so much of the copy has now changed. \
              Site {site} keeps the earlier files for {HOLD_DAYS} days. If you did not mean that, \
              undo it, or restore the copy into a new bucket. If the copy has history, add \
              `--as-of` with a time before the change. Otherwise you get the latest content of \

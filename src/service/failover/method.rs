@@ -121,10 +121,14 @@ impl Failover<'_> {
             PairState::Waiting { synced_ms } => ("waiting", synced_ms),
         };
         let (program, port) = (self.state.program(), self.service.env().endpoint.port());
-        let certified = Certificate::get(&program, "").and_then(|it| it.certified());
+        // The certificate of an earlier address is about to be replaced.
+        let host = ring_host(&program);
+        let certified = Certificate::get(&program, "")
+            .filter(|certificate| host.is_none() || certificate.host == host)
+            .and_then(|certificate| certificate.certified());
         let source = match self.script_report() {
             _ if Chosen::get(&program, "").is_some() => "owner",
-            _ if ring_host(&program).is_some() => "router",
+            _ if host.is_some() => "router",
             Some(_) => "pending",
             None => "manual",
         };
@@ -132,7 +136,7 @@ impl Failover<'_> {
         let view = json!({"on": NoFailover::get(&program, "").is_none(), "state": state,
             "synced_ms": synced_ms, "source": source,
             "incomplete": incomplete.map(|it| json!({"count": it.count, "files": it.names})),
-            "address": ring_host(&program).map(|it| format!("{it}:{port}")),
+            "address": host.map(|it| format!("{it}:{port}")),
             "name": self.state.has_mdns().then(|| format!("{LOCAL_NAME}:{port}")),
             "local": LocalCertificate::get(&program, "").is_some(),
             "fingerprint": certified.and_then(|it| Some(Id::of(it.cert.first()?)))});

@@ -7,8 +7,7 @@
 //! A share link is the URL of a file with the query `expires=SECONDS&share=TAG`. The tag is an
 //! HMAC under a key derived from the cluster key, followed by the id of the revocable token that
 //! made the link, if any. It covers that id, the expiry, the file's name, entity tag and time, and
-//! the salt that `end_shares` replaces. No link is stored. Links of earlier releases cover only
-//! the expiry, name and entity tag, and are valid until there is a salt.
+//! the salt that `end_shares` replaces. No link is stored.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

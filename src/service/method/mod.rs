@@ -206,7 +206,7 @@ impl Method {
                     | FileMethod::History(HistoryMethod::Get | HistoryMethod::ListVersions)
             ) | Run::Notify(NotifyMethod::List)
         );
-        self.scope > Scope::Read && !is_read_only
+        self.scope > Scope::Read && !is_read_only && self.name != "get_boot_report"
     }
 }
 

@@ -7,7 +7,9 @@
 //! 1. over half of the files or bytes are lost within an hour;
 //! 2. over a third are lost within two weeks, counting only *old* files: those of the first upload,
 //!    and those that had lasted for 60 days; or
-//! 3. half of the files and four more are lost, each within a fifth of its age or ten hours.
+//! 3. half of the files and four more are lost slowly. A loss counts if it comes within ten hours,
+//!    or within a fifth of the age that the file had at that moment. For example, of 100 files that
+//!    were ten days old, 54 are lost within two days.
 //!
 //! No steady turnover reaches the last two, however fast it is. One or two files count only if they
 //! are all, or if the bucket shrinks by 60 %. The removals of restic count only if they take every
