@@ -32,7 +32,7 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
             .map(|it| format!("use {} where it resolves, or ", escaped(it)));
         note(&format!(
             "{board} is one board, and fails when that does; {}give the ring an address with \
-             `roundel nodes --address`",
+             `roundel nodes --address ADDRESS`",
             name.unwrap_or_default()
         ));
     }

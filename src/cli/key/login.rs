@@ -96,8 +96,8 @@ fn token_name() -> String {
 
 /// Returns the board's id, and the result of `create_token` if a token is wanted and needed.
 async fn create_token(client: &mut Client, params: Option<&Value>) -> Result<(Id, Value), Failure> {
-    const NEXT: &str = "give the owner's password on a terminal, add --key FILE, or create a token \
-        under Access on the web page and run its command";
+    const NEXT: &str = "add --key FILE, or give the owner's password on a terminal. If the ring \
+        has no password yet, set one on its web page. It also creates tokens, under Access";
     let own: Value = client.call_as("get_node_state", &json!({})).await?;
     let id = own["hash"].as_str().and_then(|it| it.parse().ok());
     let id = id.ok_or_else(|| Failure::failed("the board sent an invalid id"))?;

@@ -69,7 +69,9 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
         "accept_removals": args.accept_removals.then_some(true), "stop": args.stop.then_some(true),
         "normal": (args.normal || args.forget_normal).then_some(args.normal),
     });
-    let result = call(board, "_set_copy", params).await?;
+    let result =
+        super::retry_until_announced(async || call(board, "_set_copy", params.clone()).await)
+            .await?;
     let bucket = result["bucket"].as_str().unwrap_or_default();
     let text = match args.stop {
         true => format!("stopped copying {share} from {site}; what has arrived stays"),

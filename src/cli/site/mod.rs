@@ -9,6 +9,7 @@ mod size;
 mod state;
 
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -109,7 +110,7 @@ pub(crate) async fn revocation_advice(board: &mut Client) -> Option<String> {
         format!(
             "this ring's sites ({}) may still accept the revoked board. Pair each again: `roundel \
              site invite NAME` on one side, and `roundel site add INVITATION --name NAME` on the \
-             other",
+             other. Each side gives its own name for the other site",
             names.join(", ")
         )
     })
@@ -169,4 +170,19 @@ fn failure_of(error: RpcError) -> Failure {
         }
         None => failure,
     }
+}
+
+/// Repeats a request for three seconds while it finds nothing. A site announces a new share or its
+/// copies a moment after the command that has changed them, which a script does not wait for.
+async fn retry_until_announced<T>(
+    mut request: impl AsyncFnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    for _ in 0..6 {
+        match request().await {
+            Err(failure) if failure.kind() == Kind::NotFound => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    request().await
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::state::{CopyState, Site};
-use super::{call, report, sites};
+use super::{call, report, retry_until_announced, sites};
 use crate::client::args::ClientArgs;
 use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
@@ -69,7 +69,7 @@ pub(super) struct Args {
 pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Result<(), Failure> {
     let shares = match &args.share {
         Some(share) => vec![share.clone()],
-        None => kept_shares(board, &args.site).await?,
+        None => retry_until_announced(async || kept_shares(board, &args.site).await).await?,
     };
     let as_of = match &args.as_of {
         Some(text) => Some(earlier::resolve(board, "as of", text).await?),
@@ -99,6 +99,13 @@ pub(super) async fn run(board: &mut Client, args: &Args, out: &mut Out) -> Resul
     }
     if refused.is_ok() && args.share.is_none() && !args.client.json {
         note("a copy has no S3 keys, tokens, webhooks, share links, scripts or strong keys");
+    }
+    if refused.is_ok() && args.to.is_none() && !(args.old || args.stop || args.client.json) {
+        note(
+            "on a new ring, protect each restored bucket again: switch on its history with \
+             `roundel history`, share it with `roundel site share`, and have the other owner \
+             repeat `roundel site keep`",
+        );
     }
     refused
 }

@@ -199,7 +199,7 @@ function progressOf(copy, title) {
   const amount = copy.lacking > 0 ? `${bytes(copy.bytes)} of ${bytes(total)}, ${many(copy.lacking, noun)} to go`
     : `${many(copy.objects, noun)}, ${bytes(copy.bytes)}`;
   const last = copy.whole_at ? `${moment(copy.whole_at).slice(0, -3)}, ${ago(Date.now() - copy.whole_at)}` : 'none yet';
-  return [make('p', { class: 'fact' }, icon(SHAPES[tone], tone), `${word}: ${amount}`),
+  return [make('p', { class: 'fact' }, icon(SHAPES[tone], tone), copy.done && !copy.objects ? word : `${word}: ${amount}`),
     copy.lacking > 0 && make('progress', { 'aria-label': `Progress: ${title}`, value: total && copy.bytes / total }),
     !copy.restore && make('p', { class: 'quiet' }, `Last complete copy: ${last}`)];
 }
