@@ -37,7 +37,7 @@ use serde_json::Value;
 
 /// The pages in the order in which their commands run. Later pages may read what earlier ones
 /// stored.
-const PAGES: [(&str, &str); 40] = [
+const PAGES: [(&str, &str); 44] = [
     ("README.md", include_str!("../../README.md")),
     page!("concepts"),
     page!("install"),
@@ -71,6 +71,10 @@ const PAGES: [(&str, &str); 40] = [
     page!("zre"),
     page!("decube"),
     page!("keys"),
+    page!("boards"),
+    page!("access"),
+    page!("retention"),
+    page!("compatibility"),
     page!("upgrading"),
     page!("releasing"),
     page!("SECURITY"),
