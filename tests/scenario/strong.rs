@@ -245,6 +245,31 @@ fn merged_ring_has_the_strong_keys_of_both() {
 }
 
 #[test]
+fn own_strong_keys_never_seem_missing_during_a_merge() {
+    let mut world = World::new(4);
+    world.partition(&[&[0, 1], &[2, 3]]);
+    world.start_all();
+    let sides = [(0, "strong/left"), (2, "strong/right")];
+    for (at, name) in sides {
+        world.converge(&[at, at + 1], SECOND * 4);
+        world.put(at, name, "1").expect("it is decided");
+        wait_for_voters(&mut world, at, &[at, at + 1]);
+    }
+    world.heal();
+    (0..4).for_each(|index| world.announce(index));
+    for _ in 0..100 {
+        for (at, name) in sides {
+            assert_ne!(world.get(at, name), Err(CallError::NotFound));
+            assert_ne!(put_new(&mut world, at + 1, name, "2"), Ok(true));
+        }
+        world.run_for(SECOND / 5);
+    }
+    for (at, name) in sides {
+        assert_eq!(world.get(2 - at, name).as_deref(), Ok("\"1\""));
+    }
+}
+
+#[test]
 fn merged_keys_over_the_limit_wait_until_there_is_room() {
     let mut world = World::new(4);
     world.partition(&[&[0, 1], &[2, 3]]);

@@ -28,6 +28,7 @@ impl Strong {
         let submission = Submission::for_key_call(id, call)?;
         self.check_available(cx)?;
         self.follow_ring(cx);
+        self.check_merged(cx)?;
         self.submit(cx, submission)?;
         self.process(cx);
         Ok(())
@@ -44,6 +45,9 @@ impl Strong {
         self.follow_ring(cx);
         if cx.is_partial() {
             return Err(Rejection::StrongKeysNeedFullMode.into());
+        }
+        if !matches!(call, StrongCall::State) {
+            self.check_merged(cx)?;
         }
         match call {
             // Without a quorum the request would only time out, so the local state is reported.
@@ -100,7 +104,7 @@ impl Strong {
             wait_ms: 0,
         };
         let submission = Submission::internal(ReplyKind::Scan(scan), op, SCAN_TIMEOUT);
-        if self.submit(cx, submission).is_err() {
+        if self.check_merged(cx).is_err() || self.submit(cx, submission).is_err() {
             cx.notify(Notice::StrongPage { scan, page: None });
         }
         self.process(cx);
@@ -115,6 +119,16 @@ impl Strong {
         match boards.find(|id| !cx.lists_protocol(id, VERSION_RAISED)) {
             Some(id) => Err(Unavailability::RaiseNeedsUpdate(cx.name_of(&id)).into()),
             None => Ok(()),
+        }
+    }
+
+    /// Refuses a call while the keys of this board's former ring are on their way into the new one.
+    /// They would seem to be missing, and a write on that condition would replace them.
+    fn check_merged(&self, cx: &Context) -> Result<(), CallError> {
+        let is_merging = self.retirement.has_keys() && self.retirement.blocked_keys().is_none();
+        match is_merging && !self.keys_are_ordinary(cx) {
+            true => Err(Unavailability::Busy.into()),
+            false => Ok(()),
         }
     }
 
