@@ -93,6 +93,20 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
     }
 }
 
+#[test]
+fn waiting_board_does_not_advise_accepting_another() {
+    let lab = Lab::new(ROUNDEL, "two-waiting", 3);
+    let member = Node::start(&lab, 0);
+    member.call("confirm_cluster", json!({})).unwrap();
+    let waiting = Node::start_configured(&lab, 1, "n2", "pairing = false\n");
+    let _late = Node::start(&lab, 2);
+    wait::until_true("the late board asks", TIMEOUT, || {
+        waiting.call("get_key_state", json!({})).unwrap()["asking"][0].is_object()
+    });
+    let status = wait_status(&lab, 1, "A board is waiting: this one");
+    assert!(!status.contains("waiting to join this ring"), "{status}");
+}
+
 /// Clones the first card of a ring. The board that starts first gets a newer file. No process may
 /// exit, so a supervisor would have nothing to do.
 fn clone_joins(count: usize, is_clone_first: bool) {

@@ -8,7 +8,8 @@ use roundel_site::wire::{Chunk, Comparison, Origin, Request};
 use serde_json::json;
 
 use crate::client::{http, insist};
-use crate::world::{add_ring, any_board, run};
+use crate::executor::sleep;
+use crate::world::{SECOND, add_ring, any_board, run};
 
 #[test]
 fn keeper_lists_the_old_versions_from_any_position_and_reads_them() {
@@ -62,6 +63,32 @@ fn keeper_lists_the_old_versions_from_any_position_and_reads_them() {
                 .await;
                 assert_eq!(Chunk::decode(chunk).unwrap().bytes.len() as u64, head.size);
             }
+        });
+        checked.await.unwrap();
+    });
+}
+
+#[test]
+fn keeper_reports_the_time_before_an_attack_also_after_its_undo() {
+    run(1, 1, async {
+        let ring = add_ring(1).await;
+        insist(ring, "set_bucket", json!({"bucket": "box"})).await;
+        let pass = json!({"bucket": "box", "keep_s": 86_400, "now": true});
+        insist(ring, "set_history", pass.clone()).await;
+        for content in ["good", "junk", "good"] {
+            for key in 0..12 {
+                let (request, body) = (format!("PUT /files/box/{key}"), format!("{content}{key}"));
+                http(ring, &request, body.into()).await.unwrap();
+            }
+            insist(ring, "set_history", pass.clone()).await;
+            sleep(SECOND * 900).await;
+        }
+        let checked = any_board(ring).await.spawn(async |service| {
+            let bucket = BucketName::new("box").unwrap();
+            let all = service.objects().history(&bucket).await.unwrap().warnings();
+            assert_eq!(all.len(), 2);
+            let reported = service.histories().first_warning(&bucket).unwrap();
+            assert!(reported.time_ms < all[1].time_ms);
         });
         checked.await.unwrap();
     });

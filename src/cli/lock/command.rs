@@ -69,7 +69,8 @@ impl Running {
             return Err(Failure::new(
                 Kind::Unmet,
                 "the lock was lost, so the command was terminated",
-                "check the voters with `roundel status`, then run the command again",
+                "check the voters with `roundel status`, then run the command again. To renew a \
+                 lock through another board of a keyed ring, add --key or run `roundel login`",
             ));
         };
         if !is_interrupted && self.forwarded.is_none() {

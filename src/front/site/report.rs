@@ -411,9 +411,9 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
         return format!(
             "Site {site} reports that much of its copy of this ring's data was replaced or \
              removed. If you did not mean that, run `roundel site restore {site} SHARE --to BUCKET \
-             --as-of {}`. {}",
+             --as-of {}`, with the shared bucket and a new one. {}",
             roundel_service::file::exact_time(time_ms),
-            ask("dismiss the warning otherwise")
+            ask("dismiss the warning once you have all your files")
         );
     }
     match problem {

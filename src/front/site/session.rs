@@ -160,7 +160,7 @@ impl Sites<'_> {
             let mut status: CopyStatus = status.unwrap_or_default();
             let warning = copy
                 .bucket()
-                .and_then(|bucket| self.service.histories().warning(bucket));
+                .and_then(|bucket| self.service.histories().first_warning(bucket));
             let changed = warning
                 .filter(|_| takes_warnings)
                 .map(|warning| CopyProblem::changed(warning.time_ms));

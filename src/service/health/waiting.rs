@@ -35,7 +35,8 @@ impl Health<'_> {
     }
 }
 
-/// Adds the alerts of both sides. `boards` wait for this ring.
+/// Adds the alerts of both sides. `boards` wait for this ring. A board that is waiting itself
+/// does not advise accepting them, because they would form a second ring with it.
 pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
     let has = |name| counter(&report.overview, name).is_some();
     if has(COUNTER_AWAITS_ADMISSION) {
@@ -46,8 +47,7 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
         let key = prefix_of(&me) + "waiting";
         let alert = Alert::new(AlertKind::BoardWaiting, Subject::Board(me), key, text);
         report.alerts.insert(0, alert);
-    }
-    if !boards.is_empty() {
+    } else if !boards.is_empty() {
         // A board that waits is here, and needs no plugging in.
         let missing = [AlertKind::BoardAwaited, AlertKind::BoardRemoved];
         let is_waiting = |text: &str| boards.iter().any(|it| text.contains(&it.id.short()));

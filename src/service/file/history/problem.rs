@@ -83,9 +83,10 @@ impl Histories<'_> {
         self.room_advice().map(str::to_owned)
     }
 
-    /// Returns the warning of a bucket.
-    pub fn warning(&self, bucket: &BucketName) -> Option<Warning> {
-        lock(&self.state.known).histories.get(bucket)?.warning()
+    /// Returns the earliest warning of a bucket. A later one may report the undo of that change.
+    pub fn first_warning(&self, bucket: &BucketName) -> Option<Warning> {
+        let warnings = lock(&self.state.known).histories.get(bucket)?.warnings();
+        warnings.into_iter().next().map(Warning::from)
     }
 
     /// Adds the warnings of all buckets.

@@ -68,11 +68,13 @@ export const isWaiting = () => waiting;
 export const showsWaiting = () => waiting || isAsked;
 
 /** What the owner has to decide, for the verdict. */
-export function findings(node) {
+export function findings(node, alerts) {
   const rows = [];
   const session = owner.current();
   near = near.filter((board) => waiting || !removed.has(board.hash));
-  const asking = owner.rules() ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
+  // A board that waits for a ring would form a second one with the boards that it accepts.
+  const awaitsRing = alerts.some((alert) => alert.kind === 'board_waiting' && alert.subject);
+  const asking = owner.rules() && !awaitsRing ? (state?.asking ?? []).filter((board) => !ring.nodeOf(board.id)) : [];
   isAsked = asking.length > 0;
   waiting = node.waiting_to_join === true && !isAsked;
   if (session.access === 'open') {

@@ -50,7 +50,7 @@ function alertsOf({ alerts }) {
  */
 export function show(state, isConnected) {
   /** @type {Finding[]} What only this page knows: its connection, and the decisions of its reader. */
-  const own = isConnected ? /** @type {any} */ (key.findings(state.node)).concat(space.hints())
+  const own = isConnected ? /** @type {any} */ (key.findings(state.node, state.health.alerts)).concat(space.hints())
     : [{ tone: 'bad', text: 'This board does not answer, so what you see may be out of date. The other boards have the same page.',
       actions: [['Reload', () => location.reload()]] }];
   const all = isConnected ? [...own, ...alertsOf(state.health)] : own;
