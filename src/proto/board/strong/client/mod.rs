@@ -304,11 +304,11 @@ impl Client {
         self.earliest = earliest.unwrap_or(now);
     }
 
-    /// Fails all requests, because this board has left its ring.
-    pub(super) fn abort_all(&mut self) {
+    /// Fails all requests, because this board is no longer in the ring that they were meant for.
+    pub(super) fn abort_all(&mut self, reason: &Unavailability) {
         for in_flight in std::mem::take(&mut self.in_flight).into_values() {
             let error = CallError::NotServed {
-                reason: Unavailability::Left,
+                reason: reason.clone(),
                 outcome: in_flight.write_outcome(),
             };
             self.outputs

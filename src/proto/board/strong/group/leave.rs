@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use roundel_base::call::Unavailability;
 use roundel_base::time::Time;
 
 use crate::board::context::{Context, Notice};
@@ -52,7 +53,7 @@ impl Strong {
         }
         self.reset_ring_state();
         self.leave.deadline = None;
-        self.with_client(cx, |client, _, _| client.abort_all());
+        self.with_client(cx, |client, _, _| client.abort_all(&Unavailability::Left));
         self.process(cx);
     }
 

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{CallError, Event, Reply, StrongReply};
+use roundel_base::call::{CallError, Event, Reply, StrongReply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
@@ -278,6 +278,8 @@ impl Strong {
         match voter.and_then(|voter| RetiredKeys::from_log(*voter, old.ring, old.epoch)) {
             Some(keys) => {
                 keys.report_if_outdated(cx);
+                // A retry would reach the new ring before the keys do.
+                self.with_client(cx, |client, _, _| client.abort_all(&Unavailability::Busy));
                 self.retirement.start(cx.now.time, keys);
             }
             None => self.storage.clear(cx),
