@@ -1,7 +1,9 @@
 //! A laptop that logs in once, and then works with files and tokens without options.
 
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
+use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::{namespace, process};
 
@@ -22,27 +24,50 @@ roundel remove ring:box/a 2>&1 | grep 'roundel rm'
 roundel key token --name tv --scope read --bucket box
 roundel key token --list | grep 'tv .* read .* box'
 roundel key token --remove tv
+roundel nodes --address nas.example.net 2>&1 | grep keepalived
+roundel nodes --address none
 roundel notify add ntfy.sh 2>&1 | grep 'must begin with'
 "#;
+
+fn run_on_laptop(lab: &Lab, script: &str) {
+    let mut shell = process::command("sh");
+    shell.args([
+        "-exc",
+        &format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {script}"),
+    ]);
+    shell
+        .current_dir(lab.directory())
+        .env("XDG_CONFIG_HOME", lab.directory());
+    shell.env_remove("ROUNDEL_NODE");
+    let output = lab.board(3).agent().run(move || shell.output().unwrap());
+    assert!(output.status.success(), "{}", namespace::text(&output));
+}
+
+#[test]
+fn login_outlasts_boards_that_leave_and_return_in_turn() {
+    let lab = Lab::new(ROUNDEL, "login-restart", 4);
+    (0..2).for_each(|board| give_key(&lab, board, 1));
+    let mut nodes = ring::form(&lab, 0..2);
+    let login = format!(
+        "roundel login --key data1/cluster.key --node {}",
+        nodes[0].endpoint()
+    );
+    run_on_laptop(&lab, &login);
+    for board in 0..2 {
+        assert!(nodes[board].terminate().success());
+        run_on_laptop(&lab, "roundel put lamp on");
+        nodes[board] = Node::start(&lab, board);
+        ring::wait_for_ring(&nodes, Duration::from_secs(60));
+        ring::wait_until_settled(&nodes);
+    }
+}
 
 #[test]
 fn login_outlasts_its_board_and_new_addresses_and_ends_with_logout() {
     let lab = Lab::new(ROUNDEL, "login", 4);
     (0..3).for_each(|board| give_key(&lab, board, 1));
     let mut nodes = ring::form(&lab, 0..3);
-    let laptop = |script: &str| {
-        let mut shell = process::command("sh");
-        shell.args([
-            "-exc",
-            &format!("roundel() {{ '{ROUNDEL}' \"$@\"; }}; {script}"),
-        ]);
-        shell
-            .current_dir(lab.directory())
-            .env("XDG_CONFIG_HOME", lab.directory());
-        shell.env_remove("ROUNDEL_NODE");
-        let output = lab.board(3).agent().run(move || shell.output().unwrap());
-        assert!(output.status.success(), "{}", namespace::text(&output));
-    };
+    let laptop = |script: &str| run_on_laptop(&lab, script);
     let login = format!("roundel login --node {}", nodes[0].endpoint());
     laptop(&format!(
         "{login} 2>&1 | grep 'add --key'; {login} --key data1/cluster.key"

@@ -182,6 +182,14 @@ impl Login {
                 boards.push(*board);
             }
         }
+        // A board that has left rejoins when it starts, perhaps while the others are off. The token
+        // is no secret from it, because it has had the cluster key that made the token.
+        let former = self
+            .boards
+            .iter()
+            .filter(|board| !is_member(board) && **board != first);
+        let room = TRIED_MAX.saturating_sub(boards.len());
+        boards.extend(former.filter(|_| self.token.is_some()).take(room));
         boards
     }
 }
