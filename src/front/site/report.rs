@@ -248,6 +248,20 @@ impl SiteView<'_> {
         Duration::from_millis(self.now.wall.0.saturating_sub(time_ms)) > age
     }
 
+    /// Returns this ring's shares, and those of the ring that it has replaced. The owner must not
+    /// forget to resume their copies.
+    fn watched_shares(&self) -> impl Iterator<Item = &Share> {
+        let former = self.remote_copies().filter(|(share, status)| {
+            status.problem == Some(CopyProblem::OtherRing) && !self.site.shares.contains(share)
+        });
+        let all = self
+            .site
+            .shares
+            .iter()
+            .chain(former.map(|(share, _)| share));
+        all.filter(|_| self.site.is_paired())
+    }
+
     fn problems(&self) -> Vec<Alert> {
         let (name, pairing) = (&self.site.name, self.pairing);
         let alert = |suffix: &str, text| {
@@ -281,7 +295,7 @@ impl SiteView<'_> {
             problems.extend(text.map(|text| alert(&format!("/{}", copy.id), text)));
         }
         let is_long_known = self.now.time.since(pairing.since) > INCOMPLETE_TIME_MAX;
-        for share in self.site.shares.iter().filter(|_| self.site.is_paired()) {
+        for share in self.watched_shares() {
             let reported = self.remote_copies().find(|(copied, _)| *copied == share);
             let status = reported
                 .map(|(_, status)| status.clone())
@@ -432,7 +446,8 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
         }
         CopyProblem::DiskFull => format!("The disks there are too full. {}", ask("make room")),
         CopyProblem::OtherRing => format!(
-            "The copy is of an earlier ring. Restore it with `roundel site restore`. {}",
+            "The copy is of an earlier ring. Restore it with `roundel site restore`, unless you \
+             have, and share it again with `roundel site share`. {}",
             ask("repeat `roundel site keep` afterwards")
         ),
         CopyProblem::NotShared => {
