@@ -30,9 +30,12 @@ pub(crate) async fn of_ring_or(client: &mut Client, board: SocketAddr) -> String
         let name = state["name"]
             .as_str()
             .map(|it| format!("use {} where it resolves, or ", escaped(it)));
+        let remedy = match state["source"] == "manual" {
+            true => "use another board's address then. docs/failover.md shows how to automate that",
+            false => "give the ring an address with `roundel nodes --address ADDRESS`",
+        };
         note(&format!(
-            "{board} is one board, and fails when that does; {}give the ring an address with \
-             `roundel nodes --address ADDRESS`",
+            "{board} is one board, and fails when that does; {}{remedy}",
             name.unwrap_or_default()
         ));
     }

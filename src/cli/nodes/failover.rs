@@ -65,6 +65,17 @@ impl Options {
             )?,
             _ => write!(out, "{}", describe(&state))?,
         }
+        if self.address.is_some() && state["address"].is_string() && !as_json {
+            let node: Value = client.call_as("get_node_state", &json!({})).await?;
+            if node["image"].is_null() {
+                out.flush()?;
+                note(
+                    "only boards with an SD card image take that address themselves. Lead it to a \
+                     board with DNS or keepalived (docs/failover.md), or programs get an address \
+                     that does not answer; `--address none` removes it",
+                );
+            }
+        }
         Ok(true)
     }
 }
