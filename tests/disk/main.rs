@@ -19,6 +19,7 @@ mod io_error;
 mod key_file;
 mod log_writes;
 mod matrix;
+mod notification;
 mod notify;
 mod pi;
 mod power;

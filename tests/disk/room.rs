@@ -121,6 +121,8 @@ fn small_card_joins_two_large_disks_and_catches_up_once_it_has_room() {
                 &["Replicated no", "--file-replicas 2", "Safe to unplug yes"],
             );
         }
+        wait_for_status(&ring.boards[0], &["uploads stop without it"]);
+        assert!(!run_cli(small, &["status"]).1.contains("uploads stop"));
         model.check(small.client(), "0", "through the small board");
         assert_eq!(
             run_cli(small, &["check", "--file-replicas", "1"]).0,

@@ -82,17 +82,18 @@ fn drop_outages_of_disks(report: &mut Report) {
         let offline = members
             .iter()
             .find(|it| !it.alive && it.endpoint == running.endpoint);
-        let name = offline.unwrap_or(running).name.as_ref();
-        let Some(prefix) = name.map(|name| format!("{}{name} (", super::OUTAGE)) else {
+        let Some(name) = &offline.unwrap_or(running).name else {
             continue;
         };
+        let prefix = format!("{}{name} (", super::OUTAGE);
         let exact = offline.map(|it| format!("{prefix}{})", it.id.short()));
         report.alerts.retain(|alert| match alert.kind {
             AlertKind::BoardOffline => exact.as_ref() != Some(&alert.key),
             AlertKind::BoardRemoved => !alert.key.starts_with(&prefix),
             _ => true,
         });
-        report.undecided.push(prefix);
+        // The failure of the disk is not resolved when the earlier identity is removed.
+        report.undecided.extend([prefix, format!("board {name} (")]);
     }
 }
 

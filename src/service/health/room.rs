@@ -38,7 +38,7 @@ impl Room {
             return;
         }
         let (left, stored) = (left_bytes(&files), usage.bytes.max(STORED_BYTES_MIN));
-        self.is_ample = !usage.is_raised || (are_all_online && left > stored / 7);
+        self.is_ample = !usage.is_raised || (are_all_online && has_an_eighth(&files));
         self.is_low = !self.is_ample && (self.is_low || left < stored / 9);
         self.is_full &= self.is_low;
         let is_steady = (self.files.as_ref()).is_some_and(|it| it.usage.bytes == usage.bytes);
@@ -82,6 +82,16 @@ impl Room {
             ),
             false => (AlertKind::RoomLow, LOW_KEY, "The ring is nearly full"),
         };
+        if has_an_eighth(files) {
+            let text = format!(
+                "{fact}. The board that is offline may still be short of room. Get it running, or \
+                 replace it by one with a larger disk."
+            );
+            return Some(Alert {
+                fact_sentences: 2,
+                ..Alert::new(kind, Subject::Ring, key.into(), text)
+            });
+        }
         let disks = match (files.accepts_two, files.usage.limited_by.as_deref()?) {
             (true, _) => "each board that has all files".to_owned(),
             (false, name) => format!("{name}, and in any other board that is as full"),
@@ -98,6 +108,11 @@ impl Room {
             ..Alert::new(kind, Subject::Ring, key.into(), text)
         })
     }
+}
+
+/// Returns whether over an eighth of the room is free on the boards that have answered.
+fn has_an_eighth(files: &FileReplicas) -> bool {
+    left_bytes(files) > files.usage.bytes.max(STORED_BYTES_MIN) / 7
 }
 
 /// Returns the bytes that can be stored with the replicas that the owner wants.
@@ -143,6 +158,8 @@ mod tests {
             (files.usage.bytes, files.usage.room_bytes) = ((100 - percent) << 30, percent << 30);
             room.update(files, are_all_online);
             assert_eq!(room.alert(None).is_some(), is_low, "{percent}");
+            let is_blamed = room.alert(None).is_some_and(|it| it.text.contains("attic"));
+            assert_eq!(is_blamed, is_low && are_all_online, "{percent}");
         }
     }
 }
