@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, escaped};
+use crate::output::out::{Out, escaped, note};
 
 /// The description of a private ring in the output.
 pub(crate) const PRIVATE: &str =
@@ -64,6 +64,14 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
             "board {} did not answer; it keeps its former setting until it reconnects",
             escaped(&short)
         )?;
+    }
+    if args.setting == Some(Setting::On) {
+        out.flush()?;
+        note(
+            "backup programs and drives that use http:// are refused from now on. Give each \
+             https:// instead, let it accept the certificate (restic: --insecure-tls), and try a \
+             backup",
+        );
     }
     Ok(())
 }

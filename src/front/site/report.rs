@@ -433,7 +433,8 @@ fn remote_problem(problem: &CopyProblem, site: &SiteName, is_detailed: bool) -> 
     match problem {
         CopyProblem::Held(count) => format!(
             "This ring has removed or replaced {}, so much of the copy has now changed. \
-             Site {site} keeps the earlier files for {HOLD_DAYS} days. If you did not mean that, \
+             Site {site} keeps the earlier files for {HOLD_DAYS} days. An undo is such a change \
+             too, and only needs to be accepted. If you did not mean the change, \
              undo it, or restore the copy into a new bucket. If the copy has history, add \
              `--as-of` with a time before the change. Otherwise you get the latest content of \
              each file: for the originals, also restore the old files (`--old`), and look in the \

@@ -131,8 +131,9 @@ impl Histories<'_> {
         let (files, time) = (counted(warning.files, "file"), exact_time(warning.time_ms));
         let remedy = match self.service.copied_site(bucket) {
             Some(site) => format!(
-                "Ask the owner of site {site} whether that was meant. `roundel site restore` with \
-                 `--as-of {time}` brings them back there."
+                "Ask the owner of site {site} whether that was meant, or was the undo of an \
+                 earlier change. If neither, `roundel site restore` with `--as-of {time}` brings \
+                 them back there."
             ),
             None => format!(
                 "If you did not mean that, stop the program that writes there, and run `roundel \
