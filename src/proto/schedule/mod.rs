@@ -71,6 +71,9 @@ const NOTIFIED_MAX: usize = 3;
 const TAKE_OVER_TIME: Duration = Duration::from_secs(10);
 /// The time after its start by which a board knows which others are online.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// After a power cut the boards start one by one, and a run without a quorum would fail. So stored
+/// timers and delays wait for a majority, but at most this long after the start.
+const MAJORITY_WAIT_MAX: Duration = Duration::from_secs(180);
 
 /// The placement of keys, as the scheduler needs it.
 pub trait Ring {
@@ -459,6 +462,10 @@ impl Scheduler {
 
     fn is_settled(&self, now: Now) -> bool {
         now.time >= self.started + SETTLE_TIME
+    }
+
+    fn awaits_majority(&self, now: Now) -> bool {
+        !self.has_majority && now.time < self.started + MAJORITY_WAIT_MAX
     }
 
     fn next_number(&mut self) -> u64 {

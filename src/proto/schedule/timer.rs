@@ -257,6 +257,7 @@ impl Scheduler {
     pub(super) fn check_timer(&mut self, now: Now, name: &str, ring: &mut dyn Ring) {
         let is_first = self.is_first(name);
         let settled = self.started + MISSED_TIME;
+        let awaits_majority = self.awaits_majority(now);
         let Some(rule) = self.rules.get_mut(name) else {
             return;
         };
@@ -277,6 +278,13 @@ impl Scheduler {
         }
         match rule.check_due(now, settled) {
             Err(at) => self.set_timer_wake(name, at),
+            Ok(firing) if awaits_majority && rule.countdown.is_persisted => {
+                // The countdown stays due, without falling behind.
+                let countdown = &mut rule.countdown;
+                (countdown.next, countdown.late) =
+                    (countdown.next.and(Some(now.time)), firing.late);
+                self.set_timer_wake(name, Some(now.time + MISSED_TIME));
+            }
             Ok(firing) => {
                 let at = self.fire(now, name, &firing, ring);
                 self.set_timer_wake(name, at);

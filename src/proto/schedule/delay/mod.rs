@@ -375,6 +375,7 @@ impl Scheduler {
 
     /// Requests a delay's run if it is due, and schedules its next check.
     pub(super) fn check_delay(&mut self, now: Now, name: &str, ring: &mut dyn Ring) {
+        let awaits_majority = self.awaits_majority(now);
         let Some(Entry {
             version,
             pending: Some(pending),
@@ -386,6 +387,8 @@ impl Scheduler {
         let at = pending.due.max(pending.not_before);
         if at > now.time {
             return self.wake_delay(name, Some(clock_check.map_or(at, |it| it.min(at))));
+        } else if awaits_majority && pending.is_estimate {
+            return self.wake_delay(name, Some(now.time + DUE_CHECK_INTERVAL));
         }
         let cause = Cause::Delay {
             version: *version,

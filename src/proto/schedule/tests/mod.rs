@@ -231,6 +231,45 @@ fn missed_time_of_day_runs_once_after_a_restart() {
 }
 
 #[test]
+fn missed_firing_waits_three_minutes_at_most_for_a_majority() {
+    let when = When::At {
+        minute: 0,
+        zone: "UTC0".into(),
+        again: true,
+    };
+    let daily = Schedule {
+        when,
+        ..timer(0, true)
+    };
+    let later = |seconds: u32| Now {
+        time: at(seconds.into()).time,
+        wall: WallTime(at(seconds.into()).wall.0 + 3 * 86_400_000),
+    };
+    for schedule in [daily, timer(3_600_000, true)] {
+        let rules = [("job", schedule)];
+        let mut before = single_board(&rules);
+        let stored = std::iter::from_fn(|| before.poll()).find_map(|output| match output {
+            Output::Keep(stored) => Some(stored),
+            _ => None,
+        });
+        for (majority_s, expected_s) in [(65, 65), (999, 180)] {
+            let mut scheduler = Scheduler::new(id(0), Time::ZERO);
+            scheduler.restore(stored.as_ref().unwrap());
+            scheduler.handle_program(later(0), &program(&rules, WALL_MS), &mut NoReplicas);
+            let fired_s = (0..300).find(|&second| {
+                if [0, majority_s].contains(&second) {
+                    let boards = BTreeMap::from([(id(0), 2)]);
+                    scheduler.handle_boards(later(second), boards, second > 0, &mut NoReplicas);
+                }
+                scheduler.handle_timeout(later(second), &mut NoReplicas);
+                scheduler.poll_due().is_some()
+            });
+            assert_eq!(fired_s, Some(expected_s));
+        }
+    }
+}
+
+#[test]
 fn power_cut_resumes_long_timers_and_restarts_short_ones() {
     let rules = [
         ("long", timer(4 * 3_600_000, true)),
