@@ -26,6 +26,14 @@ pub(crate) fn prefix_of(board: &str) -> String {
     format!("board {board}/")
 }
 
+/// Like [`prefix_of`], for all identities of a board. It has another one while it lacks its disk.
+pub(crate) fn prefix_of_namesakes(board: &str) -> String {
+    match board.rsplit_once(" (") {
+        Some((name, _)) => format!("board {name} ("),
+        None => prefix_of(board),
+    }
+}
+
 /// Returns an alert for each problem of an overview, and for each offline board.
 pub(super) fn alerts(overview: &Overview) -> Vec<Alert> {
     use HealthProblem as P;

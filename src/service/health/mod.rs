@@ -50,7 +50,7 @@ use roundel_base::time::Time;
 pub(crate) use alert::Severity;
 pub use alert::{Alert, AlertKind, Subject};
 pub use board::unwritable_voters;
-pub(crate) use board::{OUTAGE, name_of, prefix_of};
+pub(crate) use board::{OUTAGE, name_of, prefix_of, prefix_of_namesakes};
 pub(crate) use data::{describe_finding, outage_remedy, replicated};
 pub(crate) use network::NO_ROUTER_KEY;
 pub(crate) use outage::reassurance;

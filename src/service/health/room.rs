@@ -84,8 +84,8 @@ impl Room {
         };
         if has_an_eighth(files) {
             let text = format!(
-                "{fact}. The board that is offline may still be short of room. Get it running, or \
-                 replace it by one with a larger disk."
+                "{fact}. The board that is offline or lacks its disk may still be short of room. \
+                 Repair it first, or replace it by one with a larger disk."
             );
             return Some(Alert {
                 fact_sentences: 2,

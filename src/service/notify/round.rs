@@ -23,7 +23,7 @@ use super::ledger::Ledger;
 use super::problem::{Problems, UNDELIVERED};
 use super::{FallbackTargets, Notifier};
 use crate::Topic;
-use crate::health::{OUTAGE, Report, name_of, prefix_of};
+use crate::health::{OUTAGE, Report, name_of, prefix_of, prefix_of_namesakes};
 use crate::program::device::Post;
 use crate::race;
 use crate::rpc::join_all;
@@ -143,7 +143,7 @@ impl Notifier<'_> {
         problems.undecided.extend(
             silent
                 .map(|it| prefix_of(&it))
-                .chain(removed.map(prefix_of)),
+                .chain(removed.map(prefix_of_namesakes)),
         );
         // A board outside its ring knows nothing about the ring's problems.
         problems
