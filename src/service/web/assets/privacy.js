@@ -26,7 +26,7 @@ export function start(refresh) {
     if (on) {
       ask('Make this ring private?', [
         'Clients will need the cluster key, a token or your password, and must use https.',
-        'Change http:// to https:// in your drives and other backup programs, or they are refused. '
+        'Change http to https in your drives and other backup programs, or they are refused. '
           + 'The daily backups that this page has set up keep working.',
         'UPnP control points, ZeroMQ and ZRE programs, and scripts on other machines that use plain '
           + 'HTTP will stop working.',
