@@ -23,6 +23,7 @@ struct DelayChange {
 fn ring_of(count: usize) -> World {
     let mut world = World::new(1, &[], Mutant::None, false);
     world.serve = Box::new(|_, _, _, _| (30, RunOutcome::Done));
+    world.members = count;
     (count..BOARDS).for_each(|index| world.crash(index));
     world.run_for(10_000);
     world
@@ -197,6 +198,22 @@ fn restarts_every_second_are_written_once_in_ten_minutes() {
     }
     assert_eq!((world.boards[0].disk.1, world.boards[1].disk.1), (6, 6));
     assert!(world.begun.is_empty());
+}
+
+#[test]
+fn overdue_delay_waits_for_the_second_board_of_three() {
+    let mut world = ring_of(3);
+    world.set(0, "hall", Some(5 * MINUTE_MS));
+    world.run_for(MINUTE_MS);
+    (0..3).for_each(|index| world.crash(index));
+    world.run_for(60 * MINUTE_MS);
+    let start = world.now;
+    world.start(0);
+    world.run_for(MINUTE_MS);
+    assert!(world.fired(start).is_empty());
+    world.start(1);
+    world.run_for(MINUTE_MS);
+    assert_eq!(world.fired(start).len(), 1);
 }
 
 #[test]

@@ -118,6 +118,8 @@ struct Board {
 type Serve = Box<dyn FnMut(&mut Rng, Time, usize, &Firing) -> (u64, RunOutcome)>;
 
 struct World {
+    /// The number of boards in the roster, online or not.
+    members: usize,
     now: Time,
     rng: Rng,
     mutant: Mutant,
@@ -197,6 +199,7 @@ impl World {
     /// Creates five connected boards with these rules.
     fn new(seed: u64, rules: &[(&str, Schedule)], mutant: Mutant, is_verbose: bool) -> World {
         let mut world = World {
+            members: BOARDS,
             now: Time::ZERO,
             rng: seeded([7; 32], seed),
             mutant,
@@ -380,7 +383,7 @@ impl World {
             Some(start) => board.sees.insert(id(about as u8), start),
             None => board.sees.remove(&id(about as u8)),
         };
-        let has_majority = board.sees.len() * 2 > BOARDS;
+        let has_majority = board.sees.len() * 2 > self.members;
         let sees = board.sees.clone();
         board
             .scheduler
