@@ -1,4 +1,4 @@
-//! What the owner is told about a disk that stays dead.
+//! Tests that no notification reports a failed disk as resolved before it is repaired.
 
 use std::net::TcpListener;
 use std::time::Duration;
