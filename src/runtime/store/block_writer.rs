@@ -85,6 +85,10 @@ impl Job {
             })
         })
     }
+
+    pub(super) fn follows_drop(&self) -> bool {
+        matches!(self, Job::Committed { was_pending, .. } if !was_pending)
+    }
 }
 
 /// The handle of the thread, which the first job starts.
@@ -314,7 +318,10 @@ impl BlockWriter {
     }
 
     fn on_committed(&mut self, block: &Key, was_pending: bool, mut may_unlink: bool) {
-        if was_pending && let Some(count) = self.inventory.pending.get_mut(block) {
+        if !was_pending {
+            let in_progress = &self.inventory.shared.drops_in_progress;
+            in_progress.fetch_sub(1, Ordering::SeqCst);
+        } else if let Some(count) = self.inventory.pending.get_mut(block) {
             *count -= 1;
             if *count == 0 {
                 self.inventory.pending.remove(block);

@@ -373,6 +373,8 @@ struct Shared {
     is_closing: AtomicBool,
     /// Counts the damaged blocks whose records were dropped.
     blocks_dropped: AtomicUsize,
+    /// Drops of blocks, from the start of their commit until the block thread has handled its end.
+    drops_in_progress: AtomicUsize,
     /// The file of one stored block. If it vanishes, others may have too.
     sample_file: Mutex<Option<std::path::PathBuf>>,
     /// Failed reads of the database since an unreadable record was last replaced.

@@ -14,6 +14,7 @@ use std::fs::{self, ReadDir};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use roundel_base::item::{Item, Key};
@@ -53,6 +54,10 @@ impl Inventory {
         let db = read_lock(&self.shared.db);
         let record = db.as_ref().map(|db| db.items.get(block.to_bytes()));
         !self.pending.contains_key(block) && matches!(record, Some(Ok(None)))
+    }
+
+    fn is_dropping(&self) -> bool {
+        self.shared.drops_in_progress.load(Ordering::SeqCst) > 0
     }
 }
 
@@ -125,6 +130,10 @@ impl Sweep {
                         return self.examine_record(inventory, block, head);
                     }
                 }
+            }
+            // The file of a block that was just dropped has no record either, until it is unlinked.
+            Step::Files if !self.names.is_empty() && inventory.is_dropping() => {
+                self.not_before = Instant::now() + READ_PAUSE
             }
             Step::Files => match self.names.pop_first() {
                 Some(name) => return examine_file(inventory, &directory, &name),

@@ -127,6 +127,9 @@ impl Committer {
                 .iter()
                 .flat_map(|(id, batch)| Job::after(*id, batch));
             let jobs: Vec<Job> = jobs.collect();
+            let drops = jobs.iter().filter(|job| job.follows_drop()).count();
+            let in_progress = &self.shared.drops_in_progress;
+            in_progress.fetch_add(drops, Ordering::SeqCst);
             let is_certain = self.commit(batches);
             for mut job in jobs {
                 if let Job::Committed { may_unlink, .. } = &mut job {

@@ -152,6 +152,32 @@ fn blocks_are_files_that_count_as_bytes_and_not_as_items() {
 }
 
 #[test]
+fn sweep_does_not_take_in_a_block_that_was_just_dropped() {
+    const PAUSE: Duration = Duration::from_millis(100);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut fixture = raised(path);
+    fixture.commit(vec![store_block(0)]).unwrap();
+    // The committer needs the first lock during the commit, and the second to report its end.
+    let shared = fixture.store.shared.clone();
+    let committing = shared.tree();
+    fixture.send(Batch {
+        changes: vec![drop_block(0)],
+        ..Batch::default()
+    });
+    thread::sleep(PAUSE);
+    let reporting = shared.status();
+    drop(committing);
+    thread::sleep(PAUSE);
+    shared.blocks.send(crate::store::block_writer::Job::Start);
+    thread::sleep(PAUSE);
+    drop(reporting);
+    assert!(matches!(fixture.reply(), StoreReply::Stored(_, Ok(_))));
+    wait_until("the file is unlinked", || !file(path, 0).exists());
+    assert_eq!(fixture.block(0), Ok(None));
+}
+
+#[test]
 fn block_that_is_stored_again_while_it_is_dropped_keeps_its_file() {
     let directory = tempfile::tempdir().unwrap();
     let mut fixture = raised(directory.path());
