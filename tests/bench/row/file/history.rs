@@ -49,7 +49,7 @@ pub const RATES_ROW: Row = Row {
     name: "history: puts, and reads of names with 1,000 versions",
     run: run_rates,
     goals: &[
-        Goal::at_least(WRITE, PUTS.0, 0.45, PLAIN).when_quiet(),
+        Goal::at_least(WRITE, PUTS.0, 0.7, PLAIN).when_quiet(),
         Goal::at_least(WRITE, UPLOAD.0, 0.95, PLAIN).when_quiet(),
         Goal::at_least(WRITE, PUTS.0, 0.9, PREVIOUS)
             .for_system(PLAIN)

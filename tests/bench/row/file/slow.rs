@@ -67,7 +67,7 @@ pub const REFILL_ROW: Row = Row {
     name: "files: refilling a replaced board on slow storage",
     run: |context| repeat(context, &[ROUNDEL, RSYNC], refill),
     goals: &[
-        Goal::at_least(REFILL, RATE.0, 0.7, RSYNC).when_quiet(),
+        Goal::at_least(REFILL, RATE.0, 0.8, RSYNC).when_quiet(),
         Goal::compare(REFILL, FLUSHES.0, RSYNC),
     ],
 };
