@@ -56,7 +56,7 @@ pub const DATAGRAM_BYTES_MAX: usize = 1_400;
 pub const SWIM_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - SEAL_BYTES_MAX - 32;
 /// Bytes we accept in one datagram.
 pub const DATAGRAM_RECEIVE_BYTES_MAX: usize = 65_535;
-/// HTTPU requests answered per source and second; loopback and ring members are exempt. A source
+/// HTTPU requests answered per source and second; loopback and signed ones are exempt. A source
 /// address can be forged, and a response may be larger than its request.
 pub const HTTPU_ANSWERS_PER_SOURCE_MAX: u32 = 128;
 /// HTTPU requests answered per second for all unauthenticated clients together.

@@ -1,5 +1,5 @@
 //! The latest entries of the log, in memory. An audit line or a refusal is evicted only by a newer
-//! entry of its own kind, so that no client can push it out.
+//! entry of its own kind, so that ordinary entries cannot push it out.
 
 use std::collections::VecDeque;
 
