@@ -143,6 +143,9 @@ else
         fi
         export HOT_FUNCTIONS="$profile/hot" RUSTFLAGS="$RUSTFLAGS -C profile-use=$profile/profile"
     fi
-    cargo zigbuild --locked --bin roundel --target "$triple" --profile board >&2
+    # zig links to a fixed address, so x86-64 can use its shorter instructions with absolute addresses.
+    set --
+    [ "${triple%%-*}" != x86_64 ] || set -- -- -C relocation-model=static
+    cargo-zigbuild rustc --locked --bin roundel --target "$triple" --profile board "$@" >&2
     echo "${CARGO_TARGET_DIR#"$PWD/"}/$triple/board/roundel"
 fi
