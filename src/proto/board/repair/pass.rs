@@ -341,9 +341,10 @@ impl Repair {
             self.handoff.under_replicated = pass.under_replicated;
         }
         if pass.holds_all {
-            let is_online = |id: &Id| *id == cx.me || cx.is_online(id);
-            let all_complete =
-                pass.failed.is_empty() && pass.view.new_boards().iter().all(is_online);
+            // Only replicas count: no pass is repeated for a failed link to a removed board.
+            let is_complete =
+                |id: &Id| *id == cx.me || (cx.is_online(id) && !pass.failed.contains(id));
+            let all_complete = pass.view.new_boards().iter().all(is_complete);
             self.handoff.displaced_left = 0;
             self.handoff.new_hints = 0;
             self.handoff.under_replicated = if all_complete { 0 } else { EVERY_ITEM };
