@@ -63,6 +63,30 @@ fn login_outlasts_boards_that_leave_and_return_in_turn() {
 }
 
 #[test]
+fn login_works_on_a_board_that_joins_later_but_not_on_another_ring() {
+    let lab = Lab::new(ROUNDEL, "login-later", 4);
+    (0..2).for_each(|board| give_key(&lab, board, 1));
+    give_key(&lab, 2, 2);
+    let mut nodes = ring::form(&lab, 0..1);
+    let first = nodes[0].endpoint();
+    run_on_laptop(
+        &lab,
+        &format!("roundel login --key data1/cluster.key --node {first}"),
+    );
+    nodes.push(Node::start(&lab, 1));
+    ring::wait_for_ring(&nodes, Duration::from_secs(60));
+    ring::wait_until_settled(&nodes);
+    let strangers = ring::form(&lab, 2..3);
+    let (later, stranger) = (nodes[1].endpoint(), strangers[0].endpoint());
+    let script = format!(
+        "roundel put lamp on --node {later}
+         roundel put lamp on --node {stranger} 2>&1 | grep 'requires the cluster key'
+         ! grep -F {stranger} roundel/login.json"
+    );
+    run_on_laptop(&lab, &script);
+}
+
+#[test]
 fn login_outlasts_its_board_and_new_addresses_and_ends_with_logout() {
     let lab = Lab::new(ROUNDEL, "login", 4);
     (0..3).for_each(|board| give_key(&lab, board, 1));

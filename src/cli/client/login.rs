@@ -27,6 +27,8 @@ use roundel_runtime::tls::Pin;
 /// The next board is tried if the earlier ones have not answered within this time.
 const STAGGER: Duration = Duration::from_millis(300);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// A command for another ring waits this long if the login's ring is out of reach.
+const REFRESH_TIME_MAX: Duration = Duration::from_millis(1_500);
 const TRIED_MAX: usize = 8;
 pub(crate) const LOG_IN_AGAIN: &str = "run `roundel login` again, or `roundel logout`";
 
@@ -104,7 +106,11 @@ impl Login {
         Ok(client.with_credential(Credential::of(&args)?))
     }
 
-    /// Returns the stored board that has an address now, and saves that: the ring's address moves.
+    pub(crate) fn knows(&self, id: Id) -> bool {
+        self.boards.iter().any(|board| board.id == id)
+    }
+
+    /// Returns the ring's board that has an address now, and saves that: the ring's address moves.
     pub(crate) async fn identify(&self, address: SocketAddr) -> Option<Board> {
         // A local process has rights of its own.
         Some(address).filter(|it| !it.ip().to_canonical().is_loopback())?;
@@ -113,9 +119,13 @@ impl Login {
         let Ok(Err(super::rpc::RpcError::OtherBoard { found: id, .. })) = reply else {
             return None;
         };
-        self.boards.iter().find(|it| it.id == id)?;
         let (board, mut login) = (Board { id, address }, self.clone());
-        if self.boards.iter().find(|it| it.address == address) != Some(&board) {
+        if !login.knows(id) {
+            // It may have joined since the list was saved. Only a stored board can confirm that.
+            let refreshed = timeout(REFRESH_TIME_MAX, self.refresh(&self.boards)).await;
+            (_, login) = refreshed.ok()?.ok().filter(|(_, login)| login.knows(id))?;
+        }
+        if login.boards.iter().find(|it| it.address == address) != Some(&board) {
             login.boards.retain(|it| *it != board);
             login.boards.insert(0, board);
             // This command works without the file.
@@ -126,6 +136,11 @@ impl Login {
 
     /// Connects to the first of `boards` that answers, and saves the ring's current boards.
     pub(crate) async fn connect(&self, boards: &[Board]) -> Result<Client, Failure> {
+        self.refresh(boards).await.map(|(client, _)| client)
+    }
+
+    /// Like [`Login::connect`], and also returns the updated login.
+    async fn refresh(&self, boards: &[Board]) -> Result<(Client, Login), Failure> {
         let mut attempts = JoinSet::new();
         for (index, &board) in boards.iter().take(TRIED_MAX).enumerate() {
             let mut client = self.client(board)?;
@@ -143,18 +158,16 @@ impl Login {
             match attempt.ok().flatten() {
                 // A board that has left knows no others.
                 Some((Ok(state), board, client)) if !state.cluster.nodes.is_empty() => {
-                    let boards = self.updated(board, &state);
-                    let cluster = Some(state.cluster.name);
-                    if boards != self.boards || cluster != self.cluster {
+                    let login = Login {
+                        boards: self.updated(board, &state),
+                        cluster: Some(state.cluster.name),
+                        ..self.clone()
+                    };
+                    if login.boards != self.boards || login.cluster != self.cluster {
                         // The old list still works, so a read-only file is no error.
-                        let _ = Login {
-                            boards,
-                            cluster,
-                            ..self.clone()
-                        }
-                        .save();
+                        let _ = login.save();
                     }
-                    return Ok(client);
+                    return Ok((client, login));
                 }
                 Some((Err(error @ super::rpc::RpcError::Answer(_)), ..)) => {
                     failure = Failure::from(error).with_next(LOG_IN_AGAIN);

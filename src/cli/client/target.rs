@@ -61,7 +61,7 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
                 .await
                 .unwrap_or_default()
                 .into_iter();
-            let known = found.filter(|found| login.boards.iter().any(|it| it.id == found.id));
+            let known = found.filter(|found| login.knows(found.id));
             let moved = known.map(|Found { id, address, .. }| Board { id, address });
             login.connect(&Vec::from_iter(moved)).await
         }

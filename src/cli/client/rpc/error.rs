@@ -89,7 +89,7 @@ pub enum RpcError {
     },
     /// The board's id is not the pinned one, or none was pinned. Nothing was sent.
     #[error("the board at {address} has the id {found}, {}", if *.pinned {
-        "which does not match the id given with --tls"
+        "which does not match the id given with --tls or stored by your login"
     } else {
         "but no id was given with --tls"
     })]
@@ -171,7 +171,8 @@ impl From<RpcError> for Failure {
                 what,
                 format!(
                     "no request was sent. Check the id with `roundel status` on that board. If \
-                     it matches, use --tls {found} or set ROUNDEL_TLS={found}"
+                     it matches, run `roundel login`, or use --tls {found} or set \
+                     ROUNDEL_TLS={found}"
                 ),
             ),
             RpcError::NoTls { .. } => Failure::new(
