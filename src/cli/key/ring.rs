@@ -210,8 +210,8 @@ impl KeyRequest<'_> {
     }
 }
 
-const AFTER_NEW_KEY: &str = "a new cluster key also ends your own credentials; run `roundel \
-                             login`, and see with `roundel key show` whether the key is new";
+const AFTER_NEW_KEY: &str = "this attempt changed nothing. Run `roundel login`, and repeat it \
+                             unless `roundel key show` shows that an earlier one succeeded";
 
 /// Runs the subcommand and prints the board's key state afterwards.
 ///
@@ -256,9 +256,9 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         let digits = previous_state
             .fingerprint
             .as_deref()
-            .unwrap_or("unavailable");
+            .map_or_else(String::new, |it| format!("fingerprint {}, ", escaped(it)));
         let boards = counted(previous_state.members, "board");
-        writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
+        writeln!(out, "confirmed: {digits}{boards}")?;
     }
     show_result(&result, client.json, out)?;
     if method == KEY_STATE && !client.json {
@@ -345,9 +345,9 @@ fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     if state.access == "keyed" && state.members <= 1 && state.revoked.is_empty() {
         writeln!(
             out,
-            "This board is alone. If its ring has changed the cluster key, run `roundel key export \
-             FILE` on a board of that ring and `roundel key import FILE` here, then restart this \
-             board."
+            "This board is alone, which is normal in a new ring. If it belongs to another ring \
+             whose cluster key has changed, run `roundel key export FILE` there and `roundel key \
+             import FILE` here, then restart this board."
         )?;
     }
     show_details(state, out)
