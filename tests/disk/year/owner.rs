@@ -58,7 +58,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
             house.power_on(at);
         }
         Some((at, Defect::LooseDiskCable)) if is_about_disk => restart(house, at),
-        Some((at, Defect::DeadDisk)) if says("or replace it, and restart") => {
+        Some((at, Defect::DeadDisk)) if says("or replace it") => {
             house.power_off(at, SIGKILL);
             house.replace_disk(at);
             restart(house, at);
