@@ -32,8 +32,7 @@ use roundel_wire::ssdp::{
 
 /// The longest delay before a link's first set of advertisements.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// The delay between repeated sets, in milliseconds. When thirty boards start together, one set
-/// from each is thousands of datagrams, which should not coincide with their hellos.
+/// The delay between repeated sets, in milliseconds.
 const REPEAT_DELAY: std::ops::Range<u64> = 300..500;
 
 /// The content of a board's announcements.
@@ -170,6 +169,18 @@ impl Advertiser {
         let delay = Duration::from_micros(rng.random_range(0..=FIRST_DELAY.as_micros() as u64));
         let left = limit::SSDP_REPEATS - 1;
         self.schedule(now + delay, Task::Sets { key, left });
+    }
+
+    /// Delays the sets that repeat an earlier one.
+    pub(super) fn postpone_repeats(&mut self, delay: Duration) {
+        let is_repeat = |_: &_, task: &mut Task| match task {
+            Task::Sets { left, .. } => *left < limit::SSDP_REPEATS - 1,
+            Task::Answer { .. } => false,
+        };
+        let repeats = Vec::from_iter(self.tasks.extract_if(.., is_repeat));
+        for ((time, _), task) in repeats {
+            self.schedule(time + delay, task);
+        }
     }
 
     /// Sends byebyes on a link that is going down, since its socket may still work.

@@ -37,6 +37,13 @@ use roundel_wire::description::Description;
 use roundel_wire::ssdp::{BootId, ByeBye, Location, Message, Text, Usn, Vendor};
 use searcher::Searcher;
 
+/// Cache entries up to which nothing is postponed: four other boards on three links.
+const FEW_ENTRIES: usize = 12;
+/// Each further entry postpones the repeated advertisements and searches by this much.
+const POSTPONEMENT: Duration = Duration::from_millis(50);
+/// Postponements after a link has come up, so that forged boards cannot silence this one.
+const POSTPONEMENTS_MAX: u32 = 60;
+
 /// The socket of a link on which a datagram arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
@@ -142,6 +149,7 @@ pub struct Ssdp {
     transmits: VecDeque<Transmit>,
     events: VecDeque<Hint>,
     announced: bool,
+    postponements_left: u32,
     stats: Stats,
 }
 
@@ -165,6 +173,7 @@ impl Ssdp {
             transmits: VecDeque::new(),
             events: VecDeque::new(),
             announced: false,
+            postponements_left: 0,
             stats: Stats::default(),
         }
     }
@@ -228,6 +237,7 @@ impl Ssdp {
             advertiser.handle_link_up(now, key, &mut self.rng);
         }
         self.searcher.handle_link_up(now, key);
+        self.postponements_left = POSTPONEMENTS_MAX;
         self.handle_timeout(now);
     }
 
@@ -479,9 +489,26 @@ impl Ssdp {
             search: with_port(from, announced.search_port.unwrap_or(PORT)),
             max_age,
         };
+        let entries = self.cache.len();
         self.events
             .extend(self.cache.handle_sighting(now, key, sighting));
+        if self.cache.len() > entries.max(FEW_ENTRIES) {
+            self.postpone_repeats();
+        }
         true
+    }
+
+    /// Lets many boards that start together join first. The repeats only make up for lost
+    /// datagrams, and for thirty boards they cause 7,000 more.
+    fn postpone_repeats(&mut self) {
+        let Some(left) = self.postponements_left.checked_sub(1) else {
+            return;
+        };
+        self.postponements_left = left;
+        self.searcher.postpone(POSTPONEMENT);
+        if let Some(advertiser) = &mut self.advertiser {
+            advertiser.postpone_repeats(POSTPONEMENT);
+        }
     }
 
     fn on_byebye(&mut self, key: LinkKey, from: SocketAddr, message: &ByeBye) {

@@ -62,6 +62,13 @@ impl Searcher {
         }
     }
 
+    /// Delays the next search on every link.
+    pub(super) fn postpone(&mut self, delay: Duration) {
+        for (time, _) in self.due.values_mut() {
+            *time = *time + delay;
+        }
+    }
+
     /// Sends a unicast search to one board, which responds immediately (UDA 2.0 §1.3.2).
     pub fn probe(&self, key: LinkKey, to: SocketAddr, out: &mut VecDeque<Transmit>) {
         let message = self.message(SocketAddr::new(to.ip(), to.port()), None);

@@ -200,3 +200,29 @@ fn idle_machine_does_not_wake_more_than_every_few_seconds() {
     }
     assert!(wakes < 600 / 5, "{wakes} in ten minutes");
 }
+
+#[test]
+fn many_new_boards_postpone_only_the_repeats_and_only_for_seconds() {
+    // Returns the times of the three sets and of the three searches.
+    let times_among = |boards: u8| {
+        let mut harness = Harness::new(1);
+        harness.run(100 * MS);
+        for number in 0..boards {
+            let from = format!("192.0.2.{}:38400", number + 2);
+            let message = Message::Alive(alive(&from, &from)).emit();
+            harness.receive(Via::Multicast, &from, &message);
+        }
+        harness.run(8 * SECOND);
+        [false, true].map(|is_search| {
+            let sent = harness.sent.iter();
+            let sent = sent.filter(|(.., it)| matches!(it, Message::Search(_)) == is_search);
+            Vec::from_iter(BTreeSet::from_iter(sent.map(|(time, ..)| *time)))
+        })
+    };
+    let alone = times_among(0);
+    for (boards, delay) in [(12, Duration::ZERO), (32, SECOND), (200, 3 * SECOND)] {
+        for (times, alone) in times_among(boards).iter().zip(&alone) {
+            assert_eq!(*times, [alone[0], alone[1] + delay, alone[2] + delay]);
+        }
+    }
+}
