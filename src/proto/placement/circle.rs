@@ -27,17 +27,24 @@ impl Circle {
         let boards: Vec<Id> = boards.into_iter().collect();
         let stays = |id| boards.binary_search(id).ok().map(|board| board as u16);
         let stay: Vec<Option<u16>> = self.boards.iter().map(stays).collect();
-        let mut circle = Vec::with_capacity(boards.len() * points as usize);
-        let reused = self.points.iter();
-        circle
-            .extend(reused.filter_map(|&(point, board)| Some((point, stay[usize::from(board)]?))));
+        let mut added = Vec::new();
         for (board, id) in boards.iter().enumerate() {
             if self.boards.binary_search(id).is_err() {
-                circle.extend((0..points).map(|index| (id.point(index), board as u16)));
+                added.extend((0..points).map(|index| (id.point(index), board as u16)));
             }
         }
-        // The reused points are already sorted, and a stable sort merges sorted runs cheaply.
-        circle.sort();
+        // The static binary's sort is built for size, and gains nothing from the sorted points.
+        added.sort();
+        let mut added = added.into_iter().peekable();
+        let mut circle = Vec::with_capacity(boards.len() * points as usize);
+        let reused = self.points.iter();
+        for kept in reused.filter_map(|&(point, board)| Some((point, stay[usize::from(board)]?))) {
+            while let Some(earlier) = added.next_if(|new| *new < kept) {
+                circle.push(earlier);
+            }
+            circle.push(kept);
+        }
+        circle.extend(added);
         Circle {
             points: circle,
             boards,
