@@ -144,8 +144,10 @@ else
         export HOT_FUNCTIONS="$profile/hot" RUSTFLAGS="$RUSTFLAGS -C profile-use=$profile/profile"
     fi
     # zig links to a fixed address, so x86-64 can use its shorter instructions with absolute addresses.
+    # Its binary is the largest, so it also inlines less in cold code.
     set --
-    [ "${triple%%-*}" != x86_64 ] || set -- -- -C relocation-model=static
+    [ "${triple%%-*}" != x86_64 ] || set -- -- -C relocation-model=static \
+        -C llvm-args=-inline-cold-callsite-threshold=0 -C llvm-args=-inlinecold-threshold=0
     cargo-zigbuild rustc --locked --bin roundel --target "$triple" --profile board "$@" >&2
     echo "${CARGO_TARGET_DIR#"$PWD/"}/$triple/board/roundel"
 fi
