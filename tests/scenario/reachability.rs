@@ -1,6 +1,7 @@
 //! Boards that advertise a wrong address, or cannot be reached at all.
 
-use roundel_base::call::HealthProblem;
+use roundel_base::call::{Call, Consistency, HealthProblem, Reply};
+use roundel_base::item::{Key, Value};
 
 use crate::driver::World;
 use crate::{SECOND, problems};
@@ -114,31 +115,29 @@ fn killed_voters_are_not_dialled_in_a_tight_loop() {
     }
 }
 
-#[test]
-fn put_of_a_board_that_is_finding_its_members_again_can_be_read_at_once() {
-    use roundel_base::call::{Call, Consistency};
-    use roundel_base::item::{Key, Value};
+/// Returns five boards after a split. Board 0 has found all others again, except for `missed`.
+fn healing_split(missed: &[usize]) -> World {
     let mut world = World::new(5);
     world.start_all();
     world.converge(&[0, 1, 2, 3, 4], SECOND * 10);
     world.partition(&[&[0], &[1, 2, 3, 4]]);
     world.run_for(SECOND * 10);
     world.heal();
-    world.partition(&[&[0], &[2, 3, 4]]);
+    world.partition(&[&[0], missed]);
     world.announce(0);
     for _ in 0..10_000 {
-        if world
-            .overview(0)
-            .members
-            .iter()
-            .filter(|it| it.alive)
-            .count()
-            > 1
-        {
-            break;
+        let members = world.overview(0).members;
+        if members.iter().filter(|member| member.alive).count() + missed.len() >= 5 {
+            return world;
         }
         world.run_for(SECOND / 1_000);
     }
+    panic!("board 0 has not found its members");
+}
+
+/// Puts keys at board 0 while the split heals, and reads each at other boards as soon as it is
+/// acknowledged. Returns the number of those keys.
+fn read_puts_at_once(world: &mut World) -> usize {
     let puts = Vec::from_iter((0..40).map(|number| {
         let call = Call::Put {
             key: Key::new(&format!("k{number}")).unwrap(),
@@ -147,17 +146,36 @@ fn put_of_a_board_that_is_finding_its_members_again_can_be_read_at_once() {
         };
         (format!("k{number}"), world.call(0, call))
     }));
+    let mut acknowledged = 0;
     for _ in 0..500 {
         world.run_for(SECOND / 100);
+        world.heal();
         for (key, call) in &puts {
-            if world.reply(*call).is_some_and(|it| it.is_ok()) {
+            if let Some(Ok(Reply::Written { coverage, .. })) = world.reply(*call) {
+                assert!(coverage.acks >= 2, "{key}: {coverage:?}");
                 (2..5).for_each(|at| assert_eq!(world.get(at, key), Ok("1".into()), "{key}"));
+                acknowledged += 1;
             }
         }
-        world.heal();
     }
     world.converge(&[0, 1, 2, 3, 4], SECOND * 10);
     for (key, _) in &puts {
         world.put(0, key, "2").unwrap();
+    }
+    acknowledged
+}
+
+#[test]
+fn put_of_a_board_that_is_finding_its_members_again_can_be_read_at_once() {
+    read_puts_at_once(&mut healing_split(&[2, 3, 4]));
+}
+
+#[test]
+fn hint_for_a_member_not_yet_found_again_does_not_overtake_a_slow_replica() {
+    for pause in [SECOND / 100, SECOND] {
+        let mut world = healing_split(&[4]);
+        world.run_for(pause);
+        world.nodes[3].store_delay = SECOND / 20;
+        assert_eq!(read_puts_at_once(&mut world), 40);
     }
 }

@@ -321,14 +321,18 @@ impl Bucket {
         }
     }
 
-    /// Lets a write's hints count for the replicas that have been down long enough.
+    /// Lets a write's hints count for the replicas that all readers treat as down. Where that is in
+    /// doubt, the write waits for the online replicas.
     pub(super) fn count_hints(&mut self, cx: &mut Context, id: u64) {
-        let counters = &cx.counters;
         if let Some(operation) = self.operations.running.get_mut(&id)
             && let Step::Writing(writing) = &mut operation.step
         {
-            let is_down = |id: &Id| counters.is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME);
-            writing.write.count_hints(is_down);
+            let can_wait = cx.was_split || !writing.write.is_complete();
+            writing.write.count_hints(|replica| {
+                cx.counters
+                    .is_down_for(cx.now.time, replica, DOWN_EVERYWHERE_TIME)
+                    && !(can_wait && super::writing::may_be_found_soon(cx, replica))
+            });
         }
     }
 

@@ -79,15 +79,12 @@ impl Bucket {
         if found.is_none() {
             write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / DEFER_TURN_MS);
         }
-        write.count_hints(|id| {
-            cx.counters
-                .is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME)
-        });
         let item = Item { key, record };
 
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.begin_attempt(item.clone(), write, found);
         }
+        self.count_hints(cx, id);
         self.send_writes(cx, id, &item, targets);
         self.advance(cx, id);
     }
@@ -211,8 +208,14 @@ impl Bucket {
     }
 }
 
-/// Returns whether a write needs hints while this board is finding its members again. The replicas
-/// that it still misses may never have been offline for readers, who would not ask for hints.
+/// Returns whether this board is finding its members again, and has yet to find `offline`. That
+/// board may never have been offline for readers, who would then not ask for hints.
+pub(super) fn may_be_found_soon(cx: &Context, offline: &Id) -> bool {
+    cx.counters
+        .has_arrival_within(cx.now.time, RECONNECT_TIME, offline)
+}
+
+/// Returns whether a write needs hints that cannot count yet.
 fn may_count_wrong_hints(cx: &Context, sets: &CopySets, consistency: Consistency) -> bool {
     let lacks_quorum = |set: &Vec<Id>| {
         let online = set.iter().filter(|id| cx.is_online(id)).count();
@@ -220,10 +223,7 @@ fn may_count_wrong_hints(cx: &Context, sets: &CopySets, consistency: Consistency
     };
     cx.was_split
         && sets.sets.iter().any(lacks_quorum)
-        && (cx.offline_storage_peers().iter()).any(|id| {
-            cx.counters
-                .has_arrival_within(cx.now.time, RECONNECT_TIME, id)
-        })
+        && (cx.offline_storage_peers().iter()).any(|id| may_be_found_soon(cx, id))
 }
 
 /// Returns the replicas that are not sent this block because they have no room. If the others
