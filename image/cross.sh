@@ -143,11 +143,10 @@ else
         fi
         export HOT_FUNCTIONS="$profile/hot" RUSTFLAGS="$RUSTFLAGS -C profile-use=$profile/profile"
     fi
+    # Cold code inlines only what makes it smaller.
+    set -- -- -C llvm-args=-inline-cold-callsite-threshold=0 -C llvm-args=-inlinecold-threshold=0
     # zig links to a fixed address, so x86-64 can use its shorter instructions with absolute addresses.
-    # Its binary is the largest, so it also inlines less in cold code.
-    set --
-    [ "${triple%%-*}" != x86_64 ] || set -- -- -C relocation-model=static \
-        -C llvm-args=-inline-cold-callsite-threshold=0 -C llvm-args=-inlinecold-threshold=0
+    [ "${triple%%-*}" != x86_64 ] || set -- "$@" -C relocation-model=static
     cargo-zigbuild rustc --locked --bin roundel --target "$triple" --profile board "$@" >&2
     echo "${CARGO_TARGET_DIR#"$PWD/"}/$triple/board/roundel"
 fi
