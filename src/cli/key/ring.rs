@@ -2,6 +2,7 @@
 //! through a board.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -376,7 +377,10 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     }
     for asking in &state.asking {
         let (id, name) = (escaped(&asking.id), escaped(&asking.name));
-        let at = format!("{}:{}", escaped(&asking.addr), asking.port);
+        let at = match asking.addr.parse() {
+            Ok(address) => SocketAddr::new(address, asking.port).to_string(),
+            Err(_) => format!("{}:{}", escaped(&asking.addr), asking.port),
+        };
         writeln!(
             out,
             "waiting to join: {name} at {at}; to admit it: roundel key accept {id}"

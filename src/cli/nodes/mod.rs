@@ -102,9 +102,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             ));
             note(
                 "keep its disk until `roundel status` shows no problems and you have checked \
-                 your newest files. What it stored alone is only there, and for a while in an \
-                 off-site copy: run `roundel site restore SITE SHARE --to NEW_BUCKET`, and again \
-                 with --old",
+                 your newest files. What it stored alone is only there. If you have an off-site \
+                 copy, that keeps it for a while: run `roundel site restore SITE SHARE --to \
+                 NEW_BUCKET`, and again with --old",
             );
         }
         return Ok(());

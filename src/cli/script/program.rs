@@ -166,8 +166,11 @@ impl Row<'_> {
 
     /// Describes when a timer fires next.
     pub(super) fn next_firing(&self) -> String {
-        let next_ms = self.json["duty"]["next_ms"].as_u64();
-        next_ms.map_or("–".into(), |ms| format!("in {}", format_ms(ms)))
+        match self.json["duty"]["next_ms"].as_u64() {
+            None => "–".into(),
+            Some(0) => "now".into(),
+            Some(ms) => format!("in {}", format_ms(ms)),
+        }
     }
 
     /// Describes the outcome of the last run.
