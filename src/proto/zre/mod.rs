@@ -16,15 +16,12 @@
 //! HELLO from a peer means that it has restarted. An unknown message, such as Zyre's ELECT,
 //! consumes its sequence number and is skipped.
 //!
-//! The peer table is bounded in bytes, in total and per source address. When it is full, a HELLO
-//! evicts a peer of the address that uses the most. A beacon never evicts, because its source can
-//! be forged.
-//!
 //! Only the source address of a beacon or HELLO is dialled, so the content of a message cannot
 //! direct this board at a third party. Source: ZeroMQ RFC 36, and the implementations pyre and
 //! libzyre.
 
 pub mod once;
+mod quota;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use quota::table_bytes;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_base::table::Table;
@@ -416,49 +414,6 @@ impl Network {
         std::mem::take(&mut self.skipped)
     }
 
-    fn has_room_for_beacon(&self, from: IpAddr) -> bool {
-        let dialling = self.peers.values().filter(|peer| !peer.is_open);
-        let of_source = dialling.clone().filter(|peer| peer.source == from);
-        if dialling.count() >= limit::ZRE_DIALLED_MAX || of_source.count() >= DIALLED_PER_SOURCE_MAX
-        {
-            return false;
-        }
-        let used = self.bytes_by_source(None);
-        used.values().sum::<usize>() + PEER_BYTES_MIN <= TABLE_BYTES_MAX
-            && used.get(&from).unwrap_or(&0) + PEER_BYTES_MIN <= TABLE_BYTES_PER_SOURCE_MAX
-    }
-
-    fn bytes_by_source(&self, except: Option<&Uuid>) -> BTreeMap<IpAddr, usize> {
-        let mut used = BTreeMap::new();
-        for (_, peer) in self.peers.iter().filter(|(id, _)| Some(*id) != except) {
-            *used.entry(peer.source).or_default() += peer.bytes();
-        }
-        used
-    }
-
-    /// Makes room for peer `id` to use `bytes` bytes of the table, evicting peers of sources that
-    /// use more. Returns false if that is impossible.
-    fn make_room(&mut self, id: &Uuid, from: IpAddr, bytes: usize) -> bool {
-        loop {
-            let used = self.bytes_by_source(Some(id));
-            let wanted = used.get(&from).unwrap_or(&0) + bytes;
-            if bytes > HELLO_BYTES_MAX || wanted > TABLE_BYTES_PER_SOURCE_MAX {
-                return false;
-            }
-            if used.values().sum::<usize>() + bytes <= TABLE_BYTES_MAX {
-                return true;
-            }
-            let weight = |peer: &Peer| used.get(&peer.source).copied().unwrap_or_default();
-            let others = self.peers.iter().filter(|(other, _)| *other != id);
-            let heavier = others.filter(|(_, peer)| weight(peer) > wanted);
-            let heaviest = heavier.max_by_key(|(_, peer)| (weight(peer), peer.bytes()));
-            let Some(victim) = heaviest.map(|(id, _)| *id) else {
-                return false;
-            };
-            self.disconnect(&victim);
-        }
-    }
-
     /// Adds a group to a peer's list, if the list and the table have room.
     fn join(&mut self, id: &Uuid, from: IpAddr, group: String) {
         let Some(mut hello) = self.peers.get(id).map(|peer| peer.hello.clone()) else {
@@ -589,15 +544,6 @@ impl Network {
             self.events.push_back(Event::Exit(*id, peer.hello.name));
         }
     }
-}
-
-/// Returns the table bytes that a peer with this HELLO uses.
-fn table_bytes(hello: &Hello) -> usize {
-    let headers = hello.headers.iter().flat_map(|(name, value)| [name, value]);
-    let texts = headers.chain(&hello.groups);
-    let texts = texts.chain([&hello.endpoint, &hello.name]);
-    let bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
-    bytes.max(PEER_BYTES_MIN)
 }
 
 /// Returns whether `next` follows `last`. Some implementations wrap to 0 after 65,534, others after
