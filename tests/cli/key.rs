@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::{FakeBoard, cluster_state, code, error, result, roundel, text};
 
 fn ring() -> FakeBoard {
-    let asking = json!({"id": "c".repeat(64), "name": "roof", "addr": "10.0.0.3", "port": 38400});
+    let asking = json!({"id": "c".repeat(64), "name": "roof", "addr": "fd00::3", "port": 38400});
     FakeBoard::new(move |method, _| match method {
         "get_cluster_state" => result(cluster_state()),
         "get_key_state" | "revoke_node" | "accept_node" => result(json!({
@@ -14,6 +14,17 @@ fn ring() -> FakeBoard {
         })),
         _ => error(-32_601, Value::Null),
     })
+}
+
+#[test]
+fn waiting_board_is_shown_until_it_is_accepted() {
+    let waiting = "waiting to join: roof at [fd00::3]:38400";
+    assert!(text(&ring().run(&["key", "show"]).stdout).contains(waiting));
+    let accepted = text(&ring().run(&["key", "accept", "roof"]).stdout);
+    assert!(
+        accepted.contains("epoch 2") && !accepted.contains("waiting"),
+        "{accepted}"
+    );
 }
 
 #[test]

@@ -488,6 +488,8 @@ fn nodes_forget_accepts_board_name() {
     assert_eq!(code(&output), 0);
     assert!(fake.requests()[1].contains(&"1".repeat(64)));
     assert_eq!(code(&home().run(&["nodes", "--forget", "roof"])), 3);
+    let by_id = home().run(&["nodes", "--forget", "1111"]);
+    assert!(text(&by_id.stdout).starts_with("removed attic (11111111)"));
 }
 
 #[test]

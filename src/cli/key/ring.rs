@@ -2,7 +2,6 @@
 //! through a board.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -152,7 +151,7 @@ impl KeyRequest<'_> {
     async fn advice(&self, board: &mut rpc::Client) -> Vec<String> {
         let mut advice = Vec::new();
         if let KeyRequest::Accept(_) = self {
-            advice.push("accepted; a board is shown as waiting until it has joined".into());
+            advice.push("accepted; `roundel nodes` lists a board once it has joined".into());
         } else if let KeyRequest::Revoke(_) = self {
             let text = "if the revoked board is still on your network, switch it off. After a \
                         theft, also replace the S3 keys and the web page's password";
@@ -261,7 +260,16 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
         let boards = counted(previous_state.members, "board");
         writeln!(out, "confirmed: {digits}{boards}")?;
     }
-    show_result(&result, client.json, out)?;
+    match serde_json::from_str::<KeyState>(result.get()) {
+        Ok(mut state) if !client.json => {
+            // A board goes on asking for a moment after it was accepted.
+            calls.push(params);
+            let is_answered = |id: &str| calls.iter().any(|call| call["node"] == id);
+            state.asking.retain(|asking| !is_answered(&asking.id));
+            show(&state, out)?;
+        }
+        _ => writeln!(out, "{}", result.get())?,
+    }
     if method == KEY_STATE && !client.json {
         for former in exclusion::former_boards(&mut board).await {
             writeln!(out, "former board: {}", former.describe())?;
@@ -377,10 +385,8 @@ fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
     }
     for asking in &state.asking {
         let (id, name) = (escaped(&asking.id), escaped(&asking.name));
-        let at = match asking.addr.parse() {
-            Ok(address) => SocketAddr::new(address, asking.port).to_string(),
-            Err(_) => format!("{}:{}", escaped(&asking.addr), asking.port),
-        };
+        let at = crate::client::shape::address(Some(&asking.addr), Some(asking.port));
+        let at = escaped(at.as_deref().unwrap_or_default());
         writeln!(
             out,
             "waiting to join: {name} at {at}; to admit it: roundel key accept {id}"

@@ -89,10 +89,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         if args.client.json {
             writeln!(out, "{}", result.get())?;
         } else {
+            let removed = state.cluster.nodes.iter().find(|node| node.hash == id);
+            let name = removed.and_then(|node| node.name.as_ref()).unwrap_or(query);
             writeln!(
                 out,
                 "removed {} ({}) from the ring",
-                escaped(query),
+                escaped(name),
                 short(&id)
             )?;
             out.flush()?;
