@@ -375,3 +375,34 @@ fn revoke_while_a_board_is_off() {
         },
     );
 }
+
+/// The call ends its own credentials, and then waits for the silent board.
+#[test]
+fn slow_revocation_reports_its_success() {
+    let lab = Lab::in_memory(ROUNDEL, "slowrevoke", 4);
+    (0..4).for_each(|board| give_key(&lab, board, 1));
+    let nodes = ring::form(&lab, 0..3);
+    let (at, key) = (
+        nodes[0].endpoint().to_string(),
+        data(&lab, 3).join("cluster.key"),
+    );
+    let words = [
+        "key",
+        "revoke",
+        &nodes[2].id,
+        "--node",
+        &at,
+        "--key",
+        key.to_str().unwrap(),
+    ];
+    nodes[1..].iter().for_each(|node| node.set_paused(true));
+    let printed = lab.board(3).output(ROUNDEL, &words);
+    nodes[1..].iter().for_each(|node| node.set_paused(false));
+    assert!(
+        printed.contains(&format!("revoked: {}", nodes[2].id)),
+        "{printed}"
+    );
+    assert!(printed.contains("download the new key"), "{printed}");
+    let again = lab.board(3).output(ROUNDEL, &words);
+    assert!(again.contains("do not rely on this attempt"), "{again}");
+}

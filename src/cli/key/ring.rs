@@ -210,14 +210,24 @@ impl KeyRequest<'_> {
     }
 }
 
-const AFTER_NEW_KEY: &str = "this attempt changed nothing. Run `roundel login`, and repeat it \
-                             unless `roundel key show` shows that an earlier one succeeded";
+const AFTER_NEW_KEY: &str = "do not rely on this attempt. Run `roundel login`, and repeat it \
+                             unless `roundel key show` shows that the change has been made";
 
 /// Runs the subcommand and prints the board's key state afterwards.
 ///
 /// # Errors
 /// Fails if no board is found or the call fails.
 pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Failure> {
+    let result = call_and_show(&request, out).await;
+    result.map_err(|failure| match request {
+        KeyRequest::Rotate(_) | KeyRequest::Revoke(_) if failure.kind() == Kind::Unauthorised => {
+            failure.with_next(AFTER_NEW_KEY)
+        }
+        _ => failure,
+    })
+}
+
+async fn call_and_show(request: &KeyRequest<'_>, out: &mut Out) -> Result<(), Failure> {
     let (client, method) = request.client_and_method();
     let mut board = target::connect(client)
         .await?
@@ -243,13 +253,7 @@ pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Fa
     }
     // Asked first, because a revocation replaces the key that this client may be using.
     let advice = request.advice(&mut board).await;
-    let result = board.call(method, &params).await.map_err(Failure::from);
-    let result = result.map_err(|failure| match request {
-        KeyRequest::Rotate(_) | KeyRequest::Revoke(_) if failure.kind() == Kind::Unauthorised => {
-            failure.with_next(AFTER_NEW_KEY)
-        }
-        _ => failure,
-    })?;
+    let result = board.call(method, &params).await?;
     if let Some(previous_state) = previous_state
         .filter(|previous_state| previous_state.access == "provisional" && !client.json)
     {

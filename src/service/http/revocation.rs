@@ -7,6 +7,7 @@ use roundel_base::access::Caller;
 use roundel_base::time::WallTime;
 use roundel_security::token::Token;
 
+use super::path::{JSON_RPC, RPC};
 use super::privacy::FEED;
 use crate::Service;
 use crate::exchange::Request;
@@ -74,10 +75,25 @@ pub(super) async fn until_revoked(service: &Service, request: &Request, caller: 
             (None, Some(old), Some(new)) => new.find(&old.current.kid()).is_some(),
             _ => true,
         };
-        if !is_valid {
+        if !is_valid && !replaces_key(request) {
             return;
         }
     }
+}
+
+/// Returns whether a request is one call that replaces the cluster key. It ends its own credentials
+/// and then waits for the other boards, and its caller must still learn the result.
+fn replaces_key(request: &Request) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Named {
+        method: String,
+    }
+    request.method == "POST"
+        && [RPC, JSON_RPC].contains(&request.target.as_str())
+        && serde_json::from_slice::<Named>(&request.body).is_ok_and(|call| {
+            ["revoke_node", "rotate_key", "confirm_cluster"]
+                .contains(&call.method.replace('-', "_").as_str())
+        })
 }
 
 /// Returns the grant of a request for the page's event stream, if that needs credentials.

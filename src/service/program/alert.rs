@@ -54,9 +54,13 @@ impl ProgramAlerts<'_> {
                 ),
                 _ => continue,
             };
+            let remedy = match name.starts_with("login-") {
+                true => "Run `roundel login` again on its computer",
+                false => "Give its program one with a new name",
+            };
             let text = format!(
-                "The token {name} {fact}. Give its program one with a new name. Then revoke this \
-                 one under Access, or with `roundel key token --remove {name}`."
+                "The token {name} {fact}. {remedy}. Then revoke this one under Access, or with \
+                 `roundel key token --remove {name}`."
             );
             let key = format!("token {id} {state}");
             report
