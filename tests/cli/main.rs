@@ -15,6 +15,7 @@ mod merge;
 mod remove;
 mod shell;
 mod site;
+mod status;
 mod strong;
 mod supervisor;
 

@@ -63,8 +63,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     evidence.has_alerts = health["alerts"].is_array();
     evidence.alerts = Vec::deserialize(&health["alerts"]).unwrap_or_default();
     let mut alerts = health["alerts"].as_array().into_iter().flatten();
-    evidence.is_board_waiting = alerts.any(|it| it["kind"] == "board_waiting");
-    evidence.is_waiting = crate::client::shape::is_waiting_to_join(&results[0]);
+    let waiting = alerts.find(|alert| alert["kind"] == "board_waiting");
+    evidence.is_board_waiting = waiting.is_some();
+    // The alert has a subject if this board waits. The node state may not say so yet.
+    evidence.is_waiting = waiting.is_some_and(|alert| alert["subject"].is_string())
+        || crate::client::shape::is_waiting_to_join(&results[0]);
     evidence.is_excluded = crate::client::shape::is_excluded(&results[0]);
     evidence.kept = data.iter().flat_map(DataState::kept).collect();
     evidence.verified = data.as_ref().map(DataState::verified);
