@@ -2,7 +2,7 @@
 
 use roundel_base::call::CallError;
 
-use crate::driver::World;
+use crate::driver::{MemoryStore, World};
 use crate::{SECOND, all};
 
 const KEYS: usize = 60;
@@ -225,4 +225,32 @@ fn emptied_board_counts_in_no_quorum_until_synced_with_all_peers() {
     world.run_for(SECOND * 10);
     assert_eq!(world.get(2, "never written"), Err(CallError::NotFound));
     assert!(!world.has_damage_flag(2));
+}
+
+/// The others ask the board for its items just before it joins again, and a restart loses that.
+#[test]
+fn replicas_are_confirmed_although_a_board_with_a_new_disk_restarts_while_it_joins() {
+    for boards in [2, 3] {
+        for restart_ms in (20..200).step_by(20) {
+            let mut world = crate::formed(boards);
+            world.fill(1, "k", 300);
+            world.run_for(SECOND * 3);
+            world.kill(1);
+            world.run_for(SECOND * 15);
+            world.damage(1, MemoryStore::default());
+            world.nodes[1].store_delay = SECOND / 3;
+            for other in [0, 2] {
+                world.lag.insert((1, other), SECOND / 20);
+            }
+            world.start(1);
+            world.run_for(SECOND / 1_000 * restart_ms);
+            world.kill(1);
+            world.start(1);
+            world.run_for(SECOND * 60);
+            for at in all(boards) {
+                let risk = world.overview(at).health.risk;
+                assert_eq!(risk, None, "{boards} boards, restart after {restart_ms} ms");
+            }
+        }
+    }
 }

@@ -319,8 +319,11 @@ impl Member {
         if standing.is_some_and(Standing::belongs) {
             self.end_rejoin(cx);
         }
-        // A board that came back online while it was joining could not be asked then.
-        let is_unasked = |id: &Id| cx.is_online(id) && !self.membership.requested.contains_key(id);
+        // A board is not asked while it joins. An earlier request may have been lost, so it counts
+        // only while the timer repeats it.
+        let requested = &self.membership.requested;
+        let is_asked = |id: &Id| requested.contains_key(id) && cx.is_armed(Timer::RequestRanges);
+        let is_unasked = |id: &Id| cx.is_online(id) && !is_asked(id);
         match standing {
             Some(Standing::Member) if !cx.unsynced.iter().any(is_unasked) => {}
             Some(Standing::Joining | Standing::Member) => {
