@@ -42,6 +42,14 @@ pub fn endless_job(board: &Daemon, code: &str) -> Result<Value, Value> {
     board.call("post_job", json!({"code": code, "timeout": 300}))
 }
 
+/// Returns the pids of a board's script workers.
+pub fn workers(board: &Daemon) -> Vec<i32> {
+    let path = format!("/proc/{0}/task/{0}/children", board.pid());
+    let children = std::fs::read_to_string(path).expect("the kernel lists them");
+    let ids = children.split_whitespace().map(str::parse);
+    ids.map(|id| id.expect("a number")).collect()
+}
+
 /// What `roundel script` prints.
 pub fn script(board: &Daemon, words: &[&str]) -> String {
     let mut command = process::command(ROUNDEL);

@@ -15,7 +15,7 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::keyed::{code, endless_job, job, keyed, keyed_with, reason, rpc};
+use crate::keyed::{code, endless_job, job, keyed, keyed_with, reason, rpc, workers};
 use crate::process::{DEADLINE, id_of, start_board};
 
 #[test]
@@ -280,14 +280,6 @@ fn open_ring_rejects_definitions_and_jobs() {
         assert!(reason(&refused).contains("open"), "{refused}");
         assert_eq!(code(&job(&board, "1").unwrap_err()), -32002);
     });
-}
-
-/// Returns the pids of a board's script workers.
-fn workers(board: &Daemon) -> Vec<i32> {
-    let path = format!("/proc/{0}/task/{0}/children", board.pid());
-    let children = std::fs::read_to_string(path).expect("the kernel lists them");
-    let ids = children.split_whitespace().map(str::parse);
-    ids.map(|id| id.expect("a number")).collect()
 }
 
 /// Returns whether a worker has run a script for long enough to get `SCHED_IDLE`.

@@ -1,9 +1,13 @@
-//! The limits on writes and memory apply however a script or a built-in method is invoked.
+//! The limits on writes, memory and time apply however a script or a built-in method is invoked.
 
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::keyed::{keyed, reason};
+use crate::keyed::{code, job, keyed, reason, rpc, workers};
 use crate::process::DEADLINE;
 
 #[test]
@@ -50,5 +54,30 @@ fn nested_jobs_share_one_memory_limit() {
         }
         assert_eq!(nest(5, 2).unwrap(), 5);
         assert_eq!(nest(1, 14).unwrap(), 1);
+    });
+}
+
+#[test]
+fn condition_has_the_time_of_any_other_run() {
+    keyed(|board| {
+        let put_if = |cond: &str| {
+            let params = json!({"key": "k", "value": 1});
+            json!({"jsonrpc": "2.0", "id": 1, "method": "put", "params": params, "cond": cond})
+        };
+        // A busy board leaves its workers without the processor for a while.
+        job(board, "1").unwrap();
+        let worker = Pid::from_raw(workers(board)[0]);
+        kill(worker, Signal::SIGSTOP).unwrap();
+        let resumed = std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(250));
+            kill(worker, Signal::SIGCONT)
+        });
+        let answer = rpc(board.client(), &put_if("params.value == 1"));
+        assert!(answer.get("result").is_some(), "{answer}");
+        resumed.join().unwrap().expect("the worker is still there");
+
+        let answer = rpc(board.client(), &put_if("(() => { for (;;); })()"));
+        assert_eq!(code(&answer["error"]), -32010, "{answer}");
+        assert!(reason(&answer["error"]).contains("1000 ms"), "{answer}");
     });
 }

@@ -12,13 +12,15 @@ use roundel_script::Realm;
 use roundel_wire::jsonrpc::{Code, Json};
 
 use super::catalog::Route;
+use super::define::TIMEOUT_MS_DEFAULT;
 use super::run::{JOB, Work};
 use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::{Failure, Service};
 
-/// The time limit of an expression.
-const TIME_MAX: Duration = Duration::from_millis(50);
+/// The time limit of an expression, which is that of any other run. It includes the wait for the
+/// processor, which a worker gets last on a busy board.
+const TIME_MAX: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
 
 /// The result of evaluating a route: whether it continues, and with which parameters.
 pub(super) struct RouteEvaluation {

@@ -28,7 +28,7 @@ use crate::method::{Args, Table};
 /// The maximum length of a name, in characters.
 const NAME_CHARS_MAX: usize = 64;
 /// The default time limit of a run, in milliseconds.
-const TIMEOUT_MS_DEFAULT: usize = 1_000;
+pub(super) const TIMEOUT_MS_DEFAULT: usize = 1_000;
 
 /// The mask that is displayed in place of a device's header value or a part of its URL.
 pub(super) const HIDDEN: &str = "…";
