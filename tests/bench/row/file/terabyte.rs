@@ -45,8 +45,10 @@ const CONTENT: &[u8] = b"four";
 /// One in this many extents has no record.
 const GARBAGE_INTERVAL: u64 = 20;
 const BATCH_ITEMS: usize = 20_000;
-/// Timeout of each step.
+/// Timeout of each step but the cycle.
 const TIME_MAX: Duration = Duration::from_secs(600);
+/// Timeout of the cycle, which reads every record and takes ten minutes on a fast processor.
+const CYCLE_TIME_MAX: Duration = Duration::from_secs(1_800);
 /// A cycle has ended if nothing was freed for this long. The next one frees nothing for 30 s.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 
@@ -196,7 +198,7 @@ fn stored_bytes(ring: &Ring) -> Result<u64, Fault> {
 /// Waits until one cycle has freed blocks, and returns the bytes that are left.
 fn wait_for_cycle(ring: &Ring, full: u64) -> Result<u64, Fault> {
     let (start, mut last) = (Instant::now(), (full, Instant::now()));
-    while start.elapsed() < TIME_MAX {
+    while start.elapsed() < CYCLE_TIME_MAX {
         match stored_bytes(ring)? {
             bytes if bytes != last.0 => last = (bytes, Instant::now()),
             bytes if bytes < full && last.1.elapsed() >= QUIET_TIME => return Ok(bytes),
