@@ -47,14 +47,15 @@ for watch in at_follower, at_leader:
 lock = client.lock("py")
 equal(lock.acquire(), True)
 equal(len(list(client.members)), 3)
-old_leader = client.status().leader.id
+# An election may have moved the leadership since the test chose the board to kill.
+[killed] = (it.id for it in client.members if env.parse(it.client_urls[0]) == env.LEADER)
 
 env.wait_for_kill()
 
 client.put("py/a", "3")
 value, metadata = rival.get("py/a")
 equal((value, metadata.version), (b"3", 3))
-assert client.status().leader.id != old_leader
+assert client.status().leader.id != killed
 equal(lease.refresh()[0].TTL, 60)
 equal(list(lease.keys), [b"py/leased"])
 lease.revoke()
