@@ -20,7 +20,7 @@ print_slowest() {
     ' "$logs"/*.log | sort -rn | head -n 10
 }
 
-# Prints the message of each failed test of a step, and the command that repeats it.
+# Prints the message of each failed test of a step, up to 40 lines, and the command that repeats it.
 # Cargo names a test's target after its results.
 print_failures() {
     command="cargo test --locked --workspace --config .cargo/suite.toml"
@@ -29,7 +29,9 @@ print_failures() {
     ! grep -q neighbours.sh "$1.command" || command="tests/neighbours.sh env $command"
     awk -v command="${ROUNDEL_BINARY:+ROUNDEL_BINARY=$ROUNDEL_BINARY }$command" '
         /^test [^ ]* \.\.\. FAILED$/ { names[++count] = $2 }
-        /^thread .* panicked at / { where = $2 " " $NF; getline; panics[++seen] = where " " $0 }
+        /^(note: run with|stack backtrace:|---- |failures:$)/ { lines_left = 0 }
+        lines_left-- > 0 && NF { panics[++seen] = "  " $0 }
+        /^thread .* panicked at / { panics[++seen] = $2 " " $NF; lines_left = 40 }
         /^failures:$/ && !listed++ { seen = 0 }
         /^test result: / {
             for (i = 1; listed && i <= seen; i++) print "# " substr(panics[i], 1, 400)
