@@ -47,7 +47,7 @@ const GARBAGE_INTERVAL: u64 = 20;
 const BATCH_ITEMS: usize = 20_000;
 /// Timeout of each step but the cycle.
 const TIME_MAX: Duration = Duration::from_secs(600);
-/// Timeout of the cycle, which reads every record and takes ten minutes on a fast processor.
+/// Timeout of the cycle, which reads every record and can take ten minutes.
 const CYCLE_TIME_MAX: Duration = Duration::from_secs(1_800);
 /// A cycle has ended if nothing was freed for this long. The next one frees nothing for 30 s.
 const QUIET_TIME: Duration = Duration::from_secs(3);
