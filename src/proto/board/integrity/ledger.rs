@@ -68,6 +68,8 @@ pub(super) struct Ledger {
     pub(super) cause: Cause,
     /// The owner has carried on without the content of some files, which is still missing.
     pub(super) hides_files: bool,
+    /// A rollback is the only reason for `was_taken_for_new`.
+    pub(super) is_only_rolled_back: bool,
 }
 
 /// The reason why a store lacks records that it once had.
@@ -84,8 +86,8 @@ pub(super) enum Cause {
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last five fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 5]].concat()).ok()
+        // The last six fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 6]].concat()).ok()
     }
 }
 
@@ -128,7 +130,7 @@ impl Integrity {
     pub(super) fn note_origin(&mut self, cx: &Context) {
         let ledger = &mut self.ledger;
         if ledger.undecided.is_none() && ledger.unrepaired.is_none() {
-            ledger.was_taken_for_new = false;
+            (ledger.was_taken_for_new, ledger.is_only_rolled_back) = (false, false);
             // A member that is known only from a roster may have met only a clone of this store.
             let has_met = |id: &Id| cx.is_partial() || ledger.horizons.contains_key(id);
             let is_witness = |it: &&Entry| it.id != cx.me && has_met(&it.id);

@@ -93,7 +93,9 @@ impl Integrity {
             .storage_member_ids()
             .into_iter()
             .filter(|id| *id != cx.me);
-        let peers: Vec<(Id, Testimony)> = peers.map(|id| (id, self.testimony(cx, &id))).collect();
+        let peers: Vec<(Id, Testimony)> = peers
+            .map(|id| (id, self.testimony_on_missing(cx, &id)))
+            .collect();
         let report = |id: &Id| self.reports.current(cx, id);
         let saw_all = |(id, says): &(Id, Testimony)| {
             says.covers(newest) && report(id).is_some_and(|it| it.has_stayed_up)

@@ -169,6 +169,7 @@ impl Integrity {
             DataEvent::Entry(entry) => return self.on_entry_changed(cx, &entry),
             DataEvent::Damaged => self.on_damage(cx),
             DataEvent::RolledBack => {
+                self.ledger.is_only_rolled_back |= !self.ledger.was_taken_for_new;
                 self.ledger.was_taken_for_new |= self.ledger.origin.is_some();
                 self.save(cx);
             }
