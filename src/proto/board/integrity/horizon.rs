@@ -21,7 +21,6 @@
 //!
 //! Only a witness proves a removal. Any other replica that lacks a record may be blank or behind.
 
-use super::ledger::Cause;
 use super::{Integrity, has_reports};
 use crate::board::context::{AsideReason, Context, Phase, Rule};
 use roundel_base::id::Id;
@@ -209,7 +208,7 @@ impl Integrity {
     }
 
     /// Returns what a peer can say about the records that this board had in its origin.
-    fn testimony(&self, cx: &Context, id: &Id) -> Testimony {
+    pub(super) fn testimony(&self, cx: &Context, id: &Id) -> Testimony {
         let mut known = self.ledger.origin.iter().flat_map(|it| &it.members);
         match self.ledger.was_taken_for_new && !known.any(|it| it.id == *id) {
             true => Testimony::Nothing,
@@ -217,17 +216,8 @@ impl Integrity {
         }
     }
 
-    /// Returns what a peer can say about the records that this store lacks. After a mere rollback
-    /// they are those of the store that ran last, so the peer need not have met this one.
-    pub(super) fn testimony_on_missing(&self, cx: &Context, id: &Id) -> Testimony {
-        match self.ledger.is_only_rolled_back && self.ledger.cause != Cause::Damage {
-            true => self.testimony_on_last_store(cx, id),
-            false => self.testimony(cx, id),
-        }
-    }
-
     /// Returns what a peer can say about the last store that it met with this board's identity.
-    fn testimony_on_last_store(&self, cx: &Context, id: &Id) -> Testimony {
+    pub(super) fn testimony_on_last_store(&self, cx: &Context, id: &Id) -> Testimony {
         if self.is_new_here(cx) {
             return Testimony::Nothing;
         } else if !cx.is_online(id) {

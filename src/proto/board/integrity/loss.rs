@@ -119,6 +119,15 @@ impl Integrity {
         self.save(cx);
     }
 
+    /// Returns what a peer can say about the records that this store lacks. After a mere rollback
+    /// they are those of the store that ran last, so the peer need not have met this one.
+    fn testimony_on_missing(&self, cx: &Context, id: &Id) -> Testimony {
+        match self.ledger.is_only_rolled_back && self.ledger.cause != Cause::Damage {
+            true => self.testimony_on_last_store(cx, id),
+            false => self.testimony(cx, id),
+        }
+    }
+
     /// Returns whether a record may return, or be recovered by hand, that no filter of a freeing
     /// cycle would include.
     pub(super) fn holds_blocks(&self) -> bool {
