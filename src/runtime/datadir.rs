@@ -8,6 +8,7 @@
 //! lock             held by the running process
 //! identity.pk8     the board's key
 //! counters         number of starts so far
+//! lone-writes      present while the store has files that the other board of two lacks
 //! store/           the on-disk store
 //! certificate.der  the certificate presented to TLS clients
 //! ```

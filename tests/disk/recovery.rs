@@ -78,6 +78,59 @@ fn board_without_its_disk_is_named_and_then_filled() {
     });
 }
 
+/// Returns a ring of two whose board 1 has stored a file while board 0 is off.
+fn with_lone_write() -> Home {
+    let mut home = fill(Home::formed(2));
+    home.stop(0, SIGKILL);
+    until_true("board 1 carries on", DEADLINE, || {
+        home.cli(1, &["nodes", "--carry-on", "--yes"]).0 == Some(0)
+    });
+    home.upload(1, "late", BYTES);
+    home
+}
+
+/// Stops both boards, and starts them with a blank disk in board 1. Its SD card stays.
+fn replace_disk_while_off(home: &mut Home) {
+    home.kill_all();
+    fs::remove_dir_all(home.data[1].join("store")).unwrap();
+    home.start_all();
+    assert_has_all(home, 1);
+}
+
+#[test]
+fn blank_disk_reports_files_that_only_the_dead_one_had() {
+    isolated(|| {
+        let mut home = with_lone_write();
+        replace_disk_while_off(&mut home);
+        home.stop(1, SIGKILL);
+        home.start(1);
+        for at in [0, 1] {
+            home.wait_for_status(at, "may be lost");
+        }
+        assert_eq!(home.cli(0, &["check", "--dismiss", "records"]).0, Some(0));
+        home.wait_for_status(0, "Problems        none");
+
+        // The same files are not reported again for the next disk.
+        home.settle();
+        replace_disk_while_off(&mut home);
+        home.settle();
+        home.wait_for_status(0, "Problems        none");
+    });
+}
+
+#[test]
+fn blank_disk_reports_nothing_once_the_other_board_has_caught_up() {
+    isolated(|| {
+        let mut home = with_lone_write();
+        home.start(0);
+        home.settle();
+        replace_disk_while_off(&mut home);
+        home.settle();
+        assert!(home.has_file(1, "late", BYTES));
+        home.wait_for_status(0, "Problems        none");
+    });
+}
+
 #[test]
 fn boards_that_were_stopped_in_turn_keep_their_data() {
     isolated(|| {

@@ -12,6 +12,7 @@ use fjall::Slice;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::merge;
 use roundel_base::object::key::is_block;
+use roundel_base::pair::META_WRITTEN;
 use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
 use roundel_base::sync::lock;
 use roundel_base::tree::{Sum, item_digest};
@@ -147,6 +148,8 @@ pub(super) struct GroupChange {
     pub sums: Vec<(Sum, u128)>,
     /// Whether other boards hold replicas, if a batch set this.
     pub others: Option<bool>,
+    /// Whether the peer may lack writes of files, if a batch has said so.
+    pub has_lone_writes: Option<bool>,
     /// An unreadable record was replaced. Its share of the hash tree is unknown, so the tree must
     /// be rebuilt.
     pub tree_lost: bool,
@@ -181,6 +184,7 @@ impl<'a> Group<'a> {
                 records: Vec::new(),
                 sums: Vec::new(),
                 others: None,
+                has_lone_writes: None,
                 tree_lost: false,
             },
         }
@@ -218,6 +222,10 @@ impl<'a> Group<'a> {
                 Change::Meta { name, value } if name == META_OTHERS => {
                     self.change.others = Some(value.is_some());
                     Outcome::Stored
+                }
+                Change::Meta { name, value } if name == META_WRITTEN => {
+                    self.change.has_lone_writes = Some(value.is_some());
+                    self.set_meta(name, value)
                 }
                 Change::Meta { name, value } => self.set_meta(name, value),
                 Change::Row { name, value } => self.set_row(name, value),

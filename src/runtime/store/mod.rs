@@ -50,6 +50,7 @@ mod found;
 mod group;
 mod journal;
 mod large;
+mod lone_writes;
 mod manifest;
 mod memtable;
 mod names;

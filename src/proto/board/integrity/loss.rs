@@ -17,9 +17,10 @@ use super::aside::{Goal, is_member};
 use super::horizon::Testimony;
 use super::ledger::Cause;
 use super::{Backoff, Integrity, KEEP_HOURS};
-use crate::board::context::{Context, Notice, Rule};
+use crate::board::context::{Context, Notice, Rule, StorePurpose};
 use roundel_base::id::Id;
 use roundel_base::integrity::{DiskEvent, Dismissal, ScrubStep};
+use roundel_base::store::Batch;
 
 impl Integrity {
     /// Handles a store that was found damaged or rolled back.
@@ -62,6 +63,19 @@ impl Integrity {
         if self.ledger.cause != Cause::Clone {
             (self.ledger.has_lost, self.ledger.is_loss_dismissed) = (true, false);
         }
+    }
+
+    /// Handles a new store whose predecessor had files that no other board is known to have.
+    pub(super) fn on_lone_writes_lost(&mut self, cx: &mut Context) {
+        self.ledger.damage_kept_until = Some(self.ledger.hours + KEEP_HOURS);
+        self.note_loss();
+        self.save(cx);
+        // Once the ledger is stored, the store need not report this again.
+        let batch = Batch {
+            changes: vec![cx.written_meta()],
+            ..Batch::default()
+        };
+        cx.store(batch, StorePurpose::DamageFlag);
     }
 
     pub(in crate::board) fn handle_disk_event(&mut self, cx: &mut Context, event: DiskEvent) {

@@ -29,6 +29,7 @@ use super::block_writer::{INTERNAL, Job, MOVED};
 use super::db::{Db, OpenError, PREVIOUS};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
+use super::lone_writes::LoneWrites;
 use super::space::{Kind, Space};
 use super::{Opened, Options, Shared, State, StoreReply, committed, salvage, start};
 
@@ -40,6 +41,7 @@ pub(super) struct Committer {
     path: PathBuf,
     keep_format: bool,
     space: Space,
+    lone_writes: LoneWrites,
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
@@ -82,6 +84,7 @@ impl Committer {
             path: path.to_owned(),
             keep_format: options.keep_format,
             space: Space::new(path.to_owned(), options.free_space),
+            lone_writes: LoneWrites::beside(path),
             shared,
             queue,
             replies: replies.clone(),
@@ -104,7 +107,8 @@ impl Committer {
 
     pub fn run(mut self) {
         match self.open() {
-            Ok(opened) => {
+            Ok(mut opened) => {
+                self.lone_writes.on_opened(&mut opened.metas);
                 self.shared.prober.attach(&self.path);
                 self.next_watch = Some(Instant::now());
                 self.space.allocate_reserve();
@@ -326,6 +330,9 @@ impl Committer {
         drop(status);
         if let Some(has_replicas) = change.others {
             self.mark_others(has_replicas);
+        }
+        if let Some(has_writes) = change.has_lone_writes {
+            self.lone_writes.mark(has_writes);
         }
         for (id, answer) in answers {
             self.reply(StoreReply::Stored(id, answer));
