@@ -62,6 +62,7 @@ const UNREAD_BODY_BYTES_MIN: u64 = 16 * 1_024;
 /// The error for a web page whose feed is refused.
 const FEED_IS_FULL: &str =
     "this board has too many open pages, or is stopping; close a page or try again later";
+const PATH_HAS_FRAGMENT: &str = "the URL contains `#`, so nothing was changed; write it as %23";
 const HEAD_IS_LARGE: &str = "the URL and header fields exceed 16 KiB, or there are too many \
     fields; send long values in the body of a POST";
 
@@ -198,7 +199,11 @@ async fn serve_http(
             let authorization = request.headers().get(AUTHORIZATION);
             let authorization = authorization.and_then(|value| value.to_str().ok());
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
-            let response = if is_streamed(connections.service.front_ends(), authorization, target) {
+            let response = if mode.has_fragment.load(Ordering::Relaxed) {
+                mode.has_unread_body.store(true, Ordering::Relaxed);
+                let answer = connections.service.refuse_with(400, PATH_HAS_FRAGMENT);
+                response(answer, None, false)
+            } else if is_streamed(connections.service.front_ends(), authorization, target) {
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
             } else {

@@ -44,6 +44,8 @@ pub(super) struct Mode {
     pub(super) is_open_ended: AtomicBool,
     /// The service has answered since the last read, so hyper is not writing an error of its own.
     pub(super) is_answered: AtomicBool,
+    /// The next request changes a path that ends in a fragment, which hyper drops.
+    pub(super) has_fragment: AtomicBool,
     /// The head that is written next has DLNA's fields.
     pub(super) is_for_player: AtomicBool,
     /// The connection closes when the owner stops trusting proxies.
@@ -60,6 +62,8 @@ pub(super) struct Socket<'a> {
     may_pause: bool,
     /// The system probes the client while the connection is silent.
     is_probed: bool,
+    /// Nothing has been read yet.
+    is_new: bool,
     /// hyper's empty response to a head that is too large was withheld.
     pub(super) has_large_head: bool,
 }
@@ -71,6 +75,7 @@ impl<'a> Socket<'a> {
             mode,
             may_pause: false,
             is_probed: false,
+            is_new: true,
             has_large_head: false,
         }
     }
@@ -165,6 +170,14 @@ fn respell_head(bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// Returns whether a request has an unescaped `#` in the path that it changes. Without the rest,
+/// `DELETE /photos/#1.jpg` would remove the whole folder.
+fn changes_path_with_fragment(head: &[u8]) -> bool {
+    let methods = ["PUT ", "DELETE ", "MOVE "].map(str::as_bytes);
+    let rest = methods.iter().find_map(|it| head.strip_prefix(*it));
+    rest.and_then(|it| it.iter().find(|byte| b"# ".contains(byte))) == Some(&b'#')
+}
+
 impl AsyncRead for Socket<'_> {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -178,7 +191,11 @@ impl AsyncRead for Socket<'_> {
         };
         let read = Pin::new(&mut (&mut this.channel).take(bytes_max)).poll_read(context, buffer);
         if !buffer.filled().is_empty() {
-            this.mode.is_answered.store(false, Ordering::Relaxed);
+            let is_head = this.mode.is_answered.swap(false, Ordering::Relaxed)
+                | std::mem::take(&mut this.is_new);
+            if is_head && changes_path_with_fragment(buffer.filled()) {
+                this.mode.has_fragment.store(true, Ordering::Relaxed);
+            }
         }
         read
     }

@@ -41,6 +41,27 @@ fn files_of_every_size_class_are_read_back_on_one_connection() {
 }
 
 #[test]
+fn unescaped_number_sign_does_not_change_the_path_before_it() {
+    with_board(|board| {
+        let body = b"DELETE /files/box/a#b HTTP/1.1\r\n\r\n";
+        expect(board, 201, "PUT /files/box/a", &[], body);
+        for line in [
+            "PUT /files/box/a#b",
+            "DELETE /files/box/a#",
+            "MOVE /dav/box/#b",
+        ] {
+            expect(board, 400, line, &[], b"");
+            let mut reused = Connection::local(board);
+            assert_eq!(reused.request("GET /files/box/a#b", &[], b"").body, body);
+            let refusal = reused.request(line, &[], b"other");
+            assert_eq!(refusal.status, 400);
+            assert!(refusal.text().contains("%23"), "{}", refusal.text());
+        }
+        expect(board, 201, "PUT /files/box/a%23b", &[], b"");
+    });
+}
+
+#[test]
 fn names_are_decoded_once_and_never_normalised() {
     with_board(|board| {
         let names = [
