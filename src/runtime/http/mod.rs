@@ -188,11 +188,9 @@ async fn serve_http(
     posts: Option<mpsc::Sender<Post>>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let options = &connections.options;
-    let (mode, stop) = (Arc::new(Mode::default()), shutdown.clone());
+    let (mode, stop, posts) = (Arc::new(Mode::default()), shutdown.clone(), posts.as_ref());
     let exchange = service_fn(|request: hyper::Request<Incoming>| {
-        let (connections, slot, mode) = (&*connections, &slot, &mode);
-        let (posts, stop) = (posts.as_ref(), &stop);
+        let (connections, slot, mode, stop) = (&*connections, &slot, &mode, &stop);
         async move {
             let _busy = slot.busy();
             mode.may_pause.store(false, Ordering::Relaxed);
@@ -200,9 +198,7 @@ async fn serve_http(
             let authorization = authorization.and_then(|value| value.to_str().ok());
             let target = request.uri().path_and_query().map_or("", |it| it.as_str());
             let response = if mode.has_fragment.load(Ordering::Relaxed) {
-                mode.has_unread_body.store(true, Ordering::Relaxed);
-                let answer = connections.service.refuse_with(400, PATH_HAS_FRAGMENT);
-                response(answer, None, false)
+                refuse_fragment(connections, mode)
             } else if is_streamed(connections.service.front_ends(), authorization, target) {
                 let exchange = exchange_streamed(request, info, (slot, mode), connections, stop);
                 Box::pin(exchange).await
@@ -244,14 +240,21 @@ async fn serve_http(
             }
         }
     };
+    let time_max = connections.options.header_time_max;
     match ended {
         _ if socket.has_large_head => {
             let answer = connections.service.refuse_with(431, HEAD_IS_LARGE);
-            Box::pin(socket.refuse_head(&answer.body, options.header_time_max)).await;
+            Box::pin(socket.refuse_head(&answer.body, time_max)).await;
         }
-        Ok(()) => socket.linger(options.header_time_max).await,
+        Ok(()) => socket.linger(time_max).await,
         Err(error) => tracing::trace!(from = %info.from, %error, "connection closed early"),
     }
+}
+
+fn refuse_fragment(connections: &Connections, mode: &Mode) -> hyper::Response<Outbound> {
+    mode.has_unread_body.store(true, Ordering::Relaxed);
+    let answer = connections.service.refuse_with(400, PATH_HAS_FRAGMENT);
+    response(answer, None, false)
 }
 
 fn http1_server(channel: &Channel, connections: &Connections) -> http1::Builder {
