@@ -241,7 +241,10 @@ impl Pair {
             .filter(|it| is_enabled && peer == Some(it.peer))
             // Only the owner can choose to serve without some files.
             .filter(|it| it.cause == MandateCause::Owner || !cx.data.lacks_content);
-        let written = written.filter(|it| cx.files.is_raised && is_apart(it));
+        // Three members have a majority, and need no record of who has written.
+        let is_member = |id: &Id| cx.standing_of(id) == Some(Standing::Member);
+        let is_of_three = is_member(&cx.me) && cx.storage_members().filter(is_member).count() > 2;
+        let written = written.filter(|it| cx.files.is_raised && is_apart(it) && !is_of_three);
         cx.pair.tracked = peer.filter(|_| is_enabled);
         self.stored.save(cx, mandate, written);
     }

@@ -538,3 +538,21 @@ fn put_in_flight_survives_a_change_of_address() {
         home.world.reply(call).unwrap().unwrap();
     }
 }
+
+#[test]
+fn record_of_lone_writes_ends_when_two_new_boards_have_joined_at_once() {
+    let mut world = World::new(4);
+    (0..2).for_each(|at| world.start(at));
+    world.converge(&[0, 1], SECOND * 10);
+    let mut home = Home { world, tasks: 0 };
+    home.run(0, async |it| it.create_bucket(&bucket(), 0).await.unwrap());
+    home.world.kill(1);
+    home.wait(10);
+    forget(&mut home, 0, 1);
+    home.put(0, "alone", 1).unwrap();
+    assert!(home.has_meta(0, META_WRITTEN));
+    (2..4).for_each(|at| home.world.start(at));
+    home.world.converge(&[0, 2, 3], SECOND * 30);
+    home.wait(10);
+    assert!(!home.has_meta(0, META_WRITTEN));
+}
