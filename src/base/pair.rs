@@ -15,7 +15,9 @@ pub const META_LOCKED_OUT: &str = "pair_locked_out";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
 /// A meta that is never stored. A new store reports it if the one before had [`META_WRITTEN`].
-pub const META_LOST: &str = "pair_lost";
+pub const META_WRITTEN_LOST: &str = "pair_written_lost";
+/// The same for [`META_OTHERS`](crate::store::META_OTHERS).
+pub const META_OTHERS_LOST: &str = "others_lost";
 /// The name of the setting that forbids the mandate. It is stored like `program::CERTIFICATE`.
 pub const NO_FAILOVER: &str = "token//no-failover";
 /// The name of the setting with the id of the board that last took over the ring's name and

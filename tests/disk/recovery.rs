@@ -132,6 +132,36 @@ fn blank_disk_reports_nothing_once_the_other_board_has_caught_up() {
 }
 
 #[test]
+fn member_with_a_blank_disk_serves_no_empty_ring_unless_the_owner_asks() {
+    isolated(|| {
+        let mut home = fill(Home::formed(2));
+        let start_blank = |home: &mut Home, at: usize| {
+            fs::remove_dir_all(home.data[at].join("store")).unwrap();
+            home.start(at);
+            home.wait_for_status(at, "has an empty disk");
+        };
+        home.kill_all();
+        start_blank(&mut home, 1);
+        home.stop(1, SIGKILL);
+        home.start(1);
+        home.wait_for_status(1, "has an empty disk");
+        let file = home.board(1).client().get("/files/album/a").unwrap();
+        assert_eq!(file.status, 503, "{}", file.body);
+        assert_eq!(home.cli(1, &["ls"]).0, Some(4));
+        home.start(0);
+        home.settle();
+        assert_has_all(&home, 1);
+        home.wait_for_status(1, "Problems        none");
+
+        home.kill_all();
+        (0..2).for_each(|at| start_blank(&mut home, at));
+        assert_eq!(home.cli(0, &["check", "--resume"]).0, Some(0));
+        home.settle();
+        home.upload(1, "new", BYTES);
+    });
+}
+
+#[test]
 fn boards_that_were_stopped_in_turn_keep_their_data() {
     isolated(|| {
         let mut home = fill(Home::formed(3));

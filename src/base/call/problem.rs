@@ -157,11 +157,11 @@ pub enum HealthProblem {
         /// The problem.
         finding: Finding,
     },
-    /// The board has data of a ring that it left or was removed from, and has not found that ring.
+    /// The board has not found its ring. It has left that, was removed, or has a new disk.
     AwaitsRing {
         /// The names of the ring's storage members.
         names: Vec<String>,
-        /// The time until the board continues without them.
+        /// The time until the board continues without them; [`Duration::MAX`] with a new disk.
         wait: Duration,
     },
     /// Another board answers at the address of an offline member.

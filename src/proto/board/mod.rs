@@ -117,6 +117,7 @@ use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
 use roundel_base::owner::Credential;
+use roundel_base::pair::META_OTHERS_LOST;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
@@ -237,6 +238,7 @@ impl Board {
         let damage = metas.remove(META_DAMAGE);
         let had_others = metas.remove(META_OTHERS).is_some();
         self.member.membership.had_others = had_others;
+        self.member.membership.has_new_disk = metas.contains_key(META_OTHERS_LOST);
         if metas.contains_key(META_RAISED) {
             self.cx.files.has_history = metas.contains_key(META_HISTORY);
             self.files.restore(&mut self.cx, metas.get(META_AWAITED));

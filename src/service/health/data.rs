@@ -52,11 +52,11 @@ pub(crate) fn describe_finding(board: Option<&str>, finding: &Finding) -> String
             counted(*count, "record")
         ),
         Finding::RecordsLost => format!(
-            "Part of the store of {board} was damaged, and no other board is known to have had it \
-             all. Keys or files may be lost or outdated, and removed ones may have come back. If \
-             it runs from an old copy, put the original back. For 30 days no space is freed, so \
-             that `roundel extract` can save what is left. Dismiss this with `roundel check \
-             --dismiss records`."
+            "Part of the store of {board} was damaged or lost with its disk, and no other board is \
+             known to have had it all. Keys or files may be lost or outdated, and removed ones may \
+             have come back. If it runs from an old copy, put the original back. Otherwise run \
+             your backups again. For 30 days no space is freed, so that `roundel extract` can save \
+             what is left. Dismiss this with `roundel check --dismiss records`."
         ),
         Finding::FilesDamaged(count) => format!(
             "Parts of {} are damaged on every board. List them with `roundel check`. An earlier \
@@ -148,6 +148,12 @@ fn short_id(name: &str) -> &str {
 }
 
 pub(super) fn awaits_ring(names: &[String], wait: Duration) -> String {
+    if wait == Duration::MAX {
+        return "This board has an empty disk, and waits for the other boards of its ring, which \
+                have the data. Start them. Only if their data is lost too, start an empty ring \
+                with `roundel check --resume`."
+            .to_owned();
+    }
     let boards = match names.is_empty() {
         true => "its other boards".to_owned(),
         false => names.join(", "),

@@ -63,7 +63,7 @@ use roundel_base::integrity::{
 };
 use roundel_base::internal::{InternalCall, InternalReply};
 use roundel_base::member::IncarnationId;
-use roundel_base::pair::META_LOST;
+use roundel_base::pair::META_WRITTEN_LOST;
 use roundel_base::store::{Loaded, StoreError};
 use roundel_base::time::Time;
 
@@ -147,7 +147,7 @@ impl Integrity {
         self.ledger.horizons.remove(&cx.me);
         self.end_all_horizons(cx.clock.high_water());
         self.save(cx);
-        if metas.contains_key(META_LOST) {
+        if metas.contains_key(META_WRITTEN_LOST) {
             self.on_lone_writes_lost(cx);
         }
         self.audit.restore(cx, metas.get(META_LOST_FILES));

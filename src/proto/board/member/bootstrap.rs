@@ -221,6 +221,7 @@ impl Member {
     /// Founds a ring if an existing one has had its time to appear.
     fn found_when_due(&mut self, cx: &mut Context, is_opening: bool) {
         let mut due = match cx.roster {
+            _ if self.membership.has_new_disk && !self.membership.wants_own_ring => return,
             _ if cx.data.awaits_ring && !self.membership.wants_own_ring => {
                 self.membership.since + cx.settings.grace_time
             }
@@ -240,7 +241,7 @@ impl Member {
     pub(in crate::board) fn found_cluster(&mut self, cx: &mut Context) {
         self.membership.wants_own_ring = false;
         let mut id = ClusterId(cx.rng.random());
-        if std::mem::take(&mut self.membership.has_met_ring) || cx.data.awaits_ring {
+        if std::mem::take(&mut self.membership.has_met_ring) || self.awaited_ring(cx).is_some() {
             // The other ring must survive a merge, even if its own id has the yielding prefix.
             id.0[..YIELDING_ID_PREFIX.len() + 4].fill(0xff);
         }

@@ -6,6 +6,9 @@
 //! Only its ring knows which of them were removed since, so the board waits for it. After the grace
 //! time, or at the owner's command, it founds a ring and restores them all. If it meets its former
 //! ring after that, it sets those records aside again before it joins.
+//!
+//! A member with a new disk waits too, and only the owner can end that. An empty ring under the
+//! usual name would tell backup programs that their files do not exist.
 
 use super::*;
 use crate::board::context::Rule;
@@ -18,10 +21,15 @@ impl Member {
             .storage_member_ids()
             .into_iter()
             .filter(|id| *id != cx.me);
-        cx.data.awaits_ring.then(|| HealthProblem::AwaitsRing {
-            names: others.map(|id| cx.name_of(&id)).collect(),
-            wait: (self.membership.since + cx.settings.grace_time).since(cx.now.time),
-        })
+        let wait = if self.membership.has_new_disk {
+            Duration::MAX
+        } else if cx.data.awaits_ring {
+            (self.membership.since + cx.settings.grace_time).since(cx.now.time)
+        } else {
+            return None;
+        };
+        let names = others.map(|id| cx.name_of(&id)).collect();
+        Some(HealthProblem::AwaitsRing { names, wait })
     }
 
     /// Continues with the local data at once, if this board is waiting for its ring.
@@ -32,7 +40,7 @@ impl Member {
         }
         if self.has_outdated_store() {
             self.resume_with_items(cx);
-        } else if cx.data.awaits_ring && !self.membership.is_quarantined() {
+        } else if self.awaited_ring(cx).is_some() && !self.membership.is_quarantined() {
             self.found_cluster(cx);
         }
     }

@@ -390,6 +390,7 @@ impl Member {
         let Some(roster) = &cx.roster else {
             return;
         };
+        self.membership.has_new_disk = false;
         let mut bytes = roster.to_bytes();
         bytes.extend(cx.partition_bytes());
         let value = Some(Bytes::from(bytes));

@@ -100,6 +100,8 @@ pub(in crate::board) struct Membership {
     founding: bool,
     /// This board has met a ring before it had one. If it founds one, the other must survive.
     has_met_ring: bool,
+    /// The store is new and has had no roster, but the one before was in a ring with other boards.
+    pub(in crate::board) has_new_disk: bool,
     /// The owner has made this board a new ring, so it does not wait for its former one.
     pub(in crate::board) wants_own_ring: bool,
     reconnect: Backoff,
@@ -166,6 +168,7 @@ impl Default for Membership {
             join_address: None,
             founding: false,
             has_met_ring: false,
+            has_new_disk: false,
             wants_own_ring: false,
             reconnect: RECONNECT,
             requested: Table::new(),

@@ -29,7 +29,7 @@ use super::block_writer::{INTERNAL, Job, MOVED};
 use super::db::{Db, OpenError, PREVIOUS};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
-use super::lone_writes::LoneWrites;
+use super::marker::Marker;
 use super::space::{Kind, Space};
 use super::{Opened, Options, Shared, State, StoreReply, committed, salvage, start};
 
@@ -41,7 +41,8 @@ pub(super) struct Committer {
     path: PathBuf,
     keep_format: bool,
     space: Space,
-    lone_writes: LoneWrites,
+    lone_writes: Marker,
+    others: Marker,
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
@@ -84,7 +85,8 @@ impl Committer {
             path: path.to_owned(),
             keep_format: options.keep_format,
             space: Space::new(path.to_owned(), options.free_space),
-            lone_writes: LoneWrites::beside(path),
+            lone_writes: Marker::lone_writes(path),
+            others: Marker::others(path),
             shared,
             queue,
             replies: replies.clone(),
@@ -109,6 +111,7 @@ impl Committer {
         match self.open() {
             Ok(mut opened) => {
                 self.lone_writes.on_opened(&mut opened.metas);
+                self.others.on_opened(&mut opened.metas);
                 self.shared.prober.attach(&self.path);
                 self.next_watch = Some(Instant::now());
                 self.space.allocate_reserve();
@@ -330,9 +333,10 @@ impl Committer {
         drop(status);
         if let Some(has_replicas) = change.others {
             self.mark_others(has_replicas);
+            self.others.set(has_replicas);
         }
         if let Some(has_writes) = change.has_lone_writes {
-            self.lone_writes.mark(has_writes);
+            self.lone_writes.set(has_writes);
         }
         for (id, answer) in answers {
             self.reply(StoreReply::Stored(id, answer));

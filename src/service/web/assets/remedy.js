@@ -92,7 +92,7 @@ const REMEDIES = {
   board_revoked: () => revocation.RESETS,
   board_waiting: () => [],
   board_awaited: remove,
-  ring_awaited: () => [confirmed('Continue without the ring', 'This board serves its own data, which may be out of date.', () => call('_check_data', { action: 'resume' }))],
+  ring_awaited: () => [confirmed('Continue without the ring', 'This board serves only its own data, which may be out of date. With a new disk, it starts empty.', () => call('_check_data', { action: 'resume' }))],
   update_failed: () => [show('boards'), dismiss('update')],
   disk_failed: ({ node, subject }) => [...node ? [/** @type {Action} */ (['Fix the disk…', () => machine.replaceDisk({ hash: node, name: named(subject), alive: true })])] : [], show('boards')],
   system: ({ node, subject, text }) => [node && text.includes('the disk is wearing out')
