@@ -5,8 +5,9 @@
 use std::fs;
 
 use nix::sys::signal::Signal::SIGKILL;
+use roundel_test_support::wait::poll;
 
-use crate::house::{Defect, House, shell};
+use crate::house::{Defect, House, TIME_MAX, shell};
 
 /// Sentences that ask for nothing, or for nothing yet.
 const INFORMATION: [&str; 13] = [
@@ -79,7 +80,7 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
         }
         // restic's prune was meant.
         _ if says("The copy of the bucket backup") && says("to accept the change") => {
-            aunt.command("site keep home backup --accept-removals");
+            run(aunt, "site keep home backup --accept-removals");
         }
         _ if says("check --accept") => run_quoted(house, problem, "check --accept"),
         _ if says("roundel undo") => match std::mem::take(has_blundered) {
@@ -131,7 +132,21 @@ fn run_quoted(house: &House, problem: &str, verb: &str) {
     } else {
         ""
     };
-    let output = house.try_command(house.working(), &format!("{command}{consent}"));
-    // A message may arrive after its problem has ended. If it has not, the month never ends.
-    super::say(&format!("the owner runs `{command}`: {output:?}"));
+    run(house, &format!("{command}{consent}"));
+}
+
+/// Runs a command, and repeats it while its error says so.
+///
+/// It may fail otherwise, because a message may arrive twice, or after its problem has ended. If
+/// the problem has not ended, the month never does.
+fn run(house: &House, command: &str) {
+    let attempt = || {
+        let output = house.try_command(house.working(), command);
+        super::say(&format!("the owner runs `{command}`: {output:?}"));
+        match output {
+            Err(error) if error.contains("next: try again in a moment") => Err(error),
+            _ => Ok(()),
+        }
+    };
+    poll(TIME_MAX, super::POLL_INTERVAL, attempt).expect("trying again helps");
 }
