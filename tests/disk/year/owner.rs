@@ -135,10 +135,10 @@ fn run_quoted(house: &House, problem: &str, verb: &str) {
     run(house, &format!("{command}{consent}"));
 }
 
-/// Runs a command, and repeats it while its error says so.
+/// Runs a command, and repeats it while its error says to try again.
 ///
-/// It may fail otherwise, because a message may arrive twice, or after its problem has ended. If
-/// the problem has not ended, the month never does.
+/// Other errors are only recorded, because a notification may arrive twice or after its problem has
+/// ended. If the problem remains, `Year::recover` times out and fails the test.
 fn run(house: &House, command: &str) {
     let attempt = || {
         let output = house.try_command(house.working(), command);
