@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
 use std::process::{Child, Stdio};
+use std::time::Duration;
 
 use roundel::service::quota::{WAITS_MAX, WAITS_PER_SOURCE_MAX};
 use roundel_test_support::client::{Client, request};
@@ -38,10 +39,11 @@ fn assert_served(lab: &Lab, to: SocketAddr) {
 }
 
 /// Starts the command line on the laptop; its output goes to the file `name`.
-fn start(lab: &Lab, name: &str, arguments: &[&str]) -> Child {
+fn start(lab: &Lab, name: &str, niceness: u8, arguments: &[&str]) -> Child {
     let output = File::create(lab.directory().join(name)).expect("the lab's directory is there");
-    let mut command = process::command(binary(ROUNDEL));
-    command.args(arguments).stdin(Stdio::null());
+    let mut command = process::command("nice");
+    command.args(["-n", &niceness.to_string(), &binary(ROUNDEL)]);
+    command.args(arguments).stdin(Stdio::piped());
     command
         .stderr(output.try_clone().expect("a file"))
         .stdout(output);
@@ -148,6 +150,7 @@ fn waiting_locks_and_datagrams_hold_no_work_permit() {
 #[test]
 fn many_tls_watchers_do_not_cost_a_lock_on_the_same_host_its_lease() {
     const WATCHERS: usize = 80;
+    const TTL: Duration = Duration::from_secs(6);
     let lab = lab("watchers");
     give_key(&lab, 0, 1);
     let key = lab.directory().join("laptop.key");
@@ -157,21 +160,31 @@ fn many_tls_watchers_do_not_cost_a_lock_on_the_same_host_its_lease() {
     nodes[0].put("strong/lamp", "off").expect("a put");
     let (to, key) = (nodes[0].endpoint().to_string(), key.display().to_string());
     let signed = ["--node", &to, "--tls", &nodes[0].id, "--key", &key];
-    let command = ["--", "sh", "-c", "echo held; sleep 8"];
-    let arguments = [&["lock", "door", "--ttl", "6s"], &signed[..], &command].concat();
-    let mut lock = start(&lab, "lock", &arguments);
+    // The command ends when `Child::wait` closes its input.
+    let command = ["--", "sh", "-c", "echo held; cat"];
+    let ttl = format!("{}s", TTL.as_secs());
+    let arguments = [&["lock", "door", "--ttl", &ttl], &signed[..], &command].concat();
+    let mut lock = start(&lab, "lock", 0, &arguments);
     wait_for_output(&lab, "lock", "held");
     let names: Vec<_> = (0..WATCHERS).map(|it| format!("watch{it}")).collect();
     let watchers = names.iter().enumerate().map(|(index, name)| {
         let target = &signed[..if index % 2 == 0 { 4 } else { 6 }];
-        start(&lab, name, &[&["watch", "strong/lamp"], target].concat())
+        // Unlike a real laptop, this one shares its cores with the board, and must leave it some.
+        start(
+            &lab,
+            name,
+            19,
+            &[&["watch", "strong/lamp"], target].concat(),
+        )
     });
     let watchers: Vec<_> = watchers.collect();
     names.iter().for_each(|it| wait_for_output(&lab, it, "off"));
     assert_served(&lab, nodes[0].endpoint());
+    std::thread::sleep(TTL);
     assert!(
         lock.wait().expect("our child").success(),
-        "the lease was lost"
+        "the lease was lost: {:?}",
+        fs::read_to_string(lab.directory().join("lock"))
     );
     nodes[0].put("strong/lamp", "bright").expect("a put");
     names
