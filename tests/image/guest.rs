@@ -18,6 +18,8 @@ use serde_json::{Value, json};
 
 /// Deadline from power-on to `ready`: five times the goal of 15 s.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(75);
+/// The niceness of a guest that has booted: a third of the weight of one that boots.
+const READY_NICENESS: &str = "5";
 /// Held by a test that runs three guests or more. Two such tests together miss every deadline.
 pub static MANY_GUESTS: Mutex<()> = Mutex::new(());
 /// The size of the card that an image is written to.
@@ -367,10 +369,24 @@ impl<'a> Guest<'a> {
         });
         self.ready = Some(ready);
         let took = self.started.elapsed();
+        self.lower_priority();
         if self.endpoint().ip().is_loopback() {
             self.wait_address(|address| !address.is_loopback());
         }
         took
+    }
+
+    /// Lets guests that still boot have the processor first. Under emulation an idle card takes
+    /// about half a core, so two cards would double the boot time of a third.
+    fn lower_priority(&self) {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.process.id()));
+        let threads = threads.expect("QEMU is our child").flatten();
+        // Linux sets the priority of each thread. The exit status only tells that one has ended.
+        Command::new("renice")
+            .args(["--priority", READY_NICENESS, "--pid"])
+            .args(threads.map(|it| it.file_name()))
+            .output()
+            .expect("renice runs");
     }
 
     /// Waits for the link-local address that the guest takes without DHCP, and uses it for later
