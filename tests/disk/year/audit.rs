@@ -20,6 +20,8 @@ use crate::house::{TIME_MAX, shell};
 const REPLICA_DELAY: Duration = Duration::from_secs(10);
 /// Every board knows of a defect after this time.
 const DETECTION_TIME: Duration = Duration::from_secs(20);
+/// A board has returned the freed buffers of a transfer to the kernel after this time.
+const TRIM_TIME: Duration = Duration::from_secs(30);
 /// The store's caches and write buffers may fill up to this.
 const CACHE_BYTES: u64 = 8 << 20;
 /// The offset of a block's content in its file.
@@ -126,8 +128,12 @@ impl Year<'_> {
             diff -r papers restored/papers";
         family.restic(&self.house, restore);
         self.wait_until_garbage_is_freed();
+        let busy = self.footprint();
+        std::thread::sleep(TRIM_TIME);
         let after = self.footprint();
-        super::say(&format!("{before:?} at the start, {after:?} at the end"));
+        super::say(&format!(
+            "{before:?} at the start, {busy:?} after the last transfer, {after:?} at the end"
+        ));
         assert!(after.bytes <= before.bytes + CACHE_BYTES);
         // The search for a replaced board leaves spare links, which close when they are idle.
         let closed = poll(TIME_MAX, Duration::from_secs(2), || {
