@@ -10,7 +10,7 @@ use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::boot::{self, RING_TIME_MAX};
+use crate::boot::{self, Dhcp, RING_TIME_MAX};
 use crate::guest::Guest;
 use crate::usb_disk::{put, wait_diskless, wait_for_value};
 
@@ -61,7 +61,7 @@ fn problems(guest: &Guest<'_>) -> String {
 #[test]
 fn a_damaged_data_partition_is_repaired() {
     let lab = Lab::new(ROUNDEL, "damage", 1);
-    lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
+    let _dhcp = Dhcp::start(&lab);
     let card = boot::write_card(&lab, boot::image(), 0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();
@@ -88,7 +88,7 @@ fn a_damaged_data_partition_is_repaired() {
 #[ignore = "boots twice: ./tests/run --long"]
 fn a_lost_data_partition_leaves_the_board_diskless() {
     let lab = Lab::new(ROUNDEL, "lost", 1);
-    lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
+    let _dhcp = Dhcp::start(&lab);
     let card = boot::write_card(&lab, boot::image(), 0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();

@@ -10,8 +10,9 @@ use roundel_test_support::lab::Lab;
 use roundel_test_support::wait;
 use serde_json::json;
 
+use crate::ROUNDEL;
+use crate::boot::{self, Dhcp};
 use crate::guest::{self, Guest, Machine};
-use crate::{ROUNDEL, boot};
 
 /// Deadline to stop roundel, copy the store and start roundel again: five times what it takes here.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -181,7 +182,8 @@ fn check_start_detection(guest: &mut Guest<'_>) {
 #[test]
 fn store_moves_to_usb_disk_and_missing_disk_is_reported() {
     let lab = Lab::new(ROUNDEL, "medium", 1);
-    lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
+    // The last boot waits 20 s for its disk. The boot deadline leaves no time to wait for DHCP too.
+    let _dhcp = Dhcp::start(&lab);
     let card = guest::card(boot::image(), lab.directory());
     let rule = include_str!("../../udev/package/60-roundel-medium.rules");
     guest::write_boot_file(&card, "package.rules", rule);
@@ -224,7 +226,7 @@ fn store_moves_to_usb_disk_and_missing_disk_is_reported() {
     guest.cut_power();
 
     let mut guest = Guest::start(&lab, &machine);
-    guest.wait_ready();
+    println!("ready without its disk after {:.1?}", guest.wait_ready());
     wait_diskless(&guest, "is missing");
     plug(&machine, &disk);
     wait_on_disk(&mut guest);
