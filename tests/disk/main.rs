@@ -29,6 +29,7 @@ mod recovery;
 mod repair;
 mod ring;
 mod room;
+mod same_name;
 mod write_log;
 mod year;
 
