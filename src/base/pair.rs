@@ -14,7 +14,8 @@ pub const META_MANDATE: &str = "pair_mark";
 pub const META_LOCKED_OUT: &str = "pair_locked_out";
 /// Meta name of the id of the peer that may lack this board's writes of files.
 pub const META_WRITTEN: &str = "pair_written";
-/// A meta that is never stored. A new store reports it if the one before had [`META_WRITTEN`].
+/// A meta that is never stored. A new store reports it if the one before had [`META_WRITTEN`], or
+/// a report of lost records.
 pub const META_WRITTEN_LOST: &str = "pair_written_lost";
 /// The same for [`META_OTHERS`](crate::store::META_OTHERS).
 pub const META_OTHERS_LOST: &str = "others_lost";

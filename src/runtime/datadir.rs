@@ -9,6 +9,7 @@
 //! identity.pk8     the board's key
 //! counters         number of starts so far
 //! lone-writes      present while the store has files that the other board of two lacks
+//! loss             present while the store reports lost records
 //! others           present while other boards store replicas
 //! store/           the on-disk store
 //! certificate.der  the certificate presented to TLS clients

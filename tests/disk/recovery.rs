@@ -104,6 +104,11 @@ fn blank_disk_reports_files_that_only_the_dead_one_had() {
         replace_disk_while_off(&mut home);
         home.stop(1, SIGKILL);
         home.start(1);
+        home.wait_for_status(0, "may be lost");
+
+        // The report outlives the next disk too.
+        replace_disk_while_off(&mut home);
+        home.settle();
         for at in [0, 1] {
             home.wait_for_status(at, "may be lost");
         }

@@ -101,7 +101,7 @@ use bytes::Bytes;
 pub use self::context::Settings;
 use self::context::{BOOTSTRAP_PERIOD, CallPurpose, Context, DataEvent, Phase, Timer};
 #[doc(hidden)]
-pub use self::integrity::has_all_records;
+pub use self::integrity::{has_all_records, reports_loss};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
 pub use self::strong::DryRun;

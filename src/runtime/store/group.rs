@@ -12,7 +12,6 @@ use fjall::Slice;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::merge;
 use roundel_base::object::key::is_block;
-use roundel_base::pair::META_WRITTEN;
 use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
 use roundel_base::sync::lock;
 use roundel_base::tree::{Sum, item_digest};
@@ -20,6 +19,7 @@ use roundel_base::version::{Stamp, Version};
 
 use super::db::Db;
 use super::format::{Counts, FormatError};
+use super::marker::Markers;
 use super::space::Kind;
 use super::{Shared, format, large};
 
@@ -148,8 +148,8 @@ pub(super) struct GroupChange {
     pub sums: Vec<(Sum, u128)>,
     /// Whether other boards hold replicas, if a batch set this.
     pub others: Option<bool>,
-    /// Whether the peer may lack writes of files, if a batch has said so.
-    pub has_lone_writes: Option<bool>,
+    /// The changed metas that have a marker, in order.
+    pub marked: Vec<(&'static str, Option<Bytes>)>,
     /// An unreadable record was replaced. Its share of the hash tree is unknown, so the tree must
     /// be rebuilt.
     pub tree_lost: bool,
@@ -184,7 +184,7 @@ impl<'a> Group<'a> {
                 records: Vec::new(),
                 sums: Vec::new(),
                 others: None,
-                has_lone_writes: None,
+                marked: Vec::new(),
                 tree_lost: false,
             },
         }
@@ -210,6 +210,11 @@ impl<'a> Group<'a> {
         let dirty_before = std::mem::replace(&mut self.change.dirty, batch.changes.is_empty());
         let mut outcomes = Vec::with_capacity(batch.changes.len());
         for change in batch.changes {
+            if let Change::Meta { name, value } = &change
+                && Markers::is_marked(name)
+            {
+                self.change.marked.push((name, value.clone()));
+            }
             outcomes.push(match change {
                 Change::Merge(item) => self.merge(item),
                 Change::Drop { key, version } => self.drop_record(&key, version),
@@ -222,10 +227,6 @@ impl<'a> Group<'a> {
                 Change::Meta { name, value } if name == META_OTHERS => {
                     self.change.others = Some(value.is_some());
                     Outcome::Stored
-                }
-                Change::Meta { name, value } if name == META_WRITTEN => {
-                    self.change.has_lone_writes = Some(value.is_some());
-                    self.set_meta(name, value)
                 }
                 Change::Meta { name, value } => self.set_meta(name, value),
                 Change::Row { name, value } => self.set_row(name, value),

@@ -40,7 +40,7 @@ impl Integrity {
             is_repairing.then_some(Finding::Repairing),
             self.lacks_witness(cx).then_some(Finding::Undecided),
             (ledger.restored_count > 0).then_some(Finding::Restored(ledger.restored_count)),
-            (ledger.has_lost && !ledger.is_loss_dismissed).then_some(Finding::RecordsLost),
+            ledger.reports_loss().then_some(Finding::RecordsLost),
             (damaged > 0).then_some(Finding::FilesDamaged(damaged)),
             self.audit.offline_finding(cx),
             self.kept_finding(),

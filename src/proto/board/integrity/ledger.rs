@@ -89,12 +89,21 @@ impl Ledger {
         // The last six fields are zero if an older release has written it.
         postcard::from_bytes(&[bytes, &[0; 6]].concat()).ok()
     }
+
+    pub(super) fn reports_loss(&self) -> bool {
+        self.has_lost && !self.is_loss_dismissed
+    }
 }
 
 /// Returns whether a stored ledger knows of no records that its store has lost or may restore.
 pub fn has_all_records(ledger: &[u8]) -> bool {
     Ledger::decode(ledger)
         .is_some_and(|it| it.undecided.is_none() && it.unrepaired.is_none() && !it.has_lost)
+}
+
+/// Returns whether a stored ledger has a report of lost records that the owner has not dismissed.
+pub fn reports_loss(ledger: &[u8]) -> bool {
+    Ledger::decode(ledger).is_some_and(|it| it.reports_loss())
 }
 
 /// A ring at some earlier time.

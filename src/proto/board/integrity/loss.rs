@@ -65,8 +65,9 @@ impl Integrity {
         }
     }
 
-    /// Handles a new store whose predecessor had files that no other board is known to have.
-    pub(super) fn on_lone_writes_lost(&mut self, cx: &mut Context) {
+    /// Handles a new store whose predecessor had files that no other board is known to have, or
+    /// still reported a loss.
+    pub(super) fn on_writes_lost_with_disk(&mut self, cx: &mut Context) {
         self.ledger.damage_kept_until = Some(self.ledger.hours + KEEP_HOURS);
         self.note_loss();
         self.save(cx);

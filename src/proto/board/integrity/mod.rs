@@ -53,7 +53,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::ledger::Ledger;
-pub use self::ledger::has_all_records;
+pub use self::ledger::{has_all_records, reports_loss};
 use super::context::{Context, DataEvent, DataLoad, DataStore, LoadPurpose, Phase, Timer};
 use crate::session::VERSION_INTEGRITY;
 use roundel_base::call::{CallError, CallId, Reply};
@@ -146,10 +146,10 @@ impl Integrity {
         self.kept.request(cx, self.ledger.kept_until.is_some());
         self.ledger.horizons.remove(&cx.me);
         self.end_all_horizons(cx.clock.high_water());
-        self.save(cx);
         if metas.contains_key(META_WRITTEN_LOST) {
-            self.on_lone_writes_lost(cx);
+            self.on_writes_lost_with_disk(cx);
         }
+        self.save(cx);
         self.audit.restore(cx, metas.get(META_LOST_FILES));
         self.scrub.start(cx, &mut self.ledger.scrub);
         cx.load(aside::page_after(None), LoadPurpose::Data(DataLoad::Start));

@@ -29,7 +29,7 @@ use super::block_writer::{INTERNAL, Job, MOVED};
 use super::db::{Db, OpenError, PREVIOUS};
 use super::format::{self, Counts};
 use super::group::{self, Group, GroupChange};
-use super::marker::Marker;
+use super::marker::Markers;
 use super::space::{Kind, Space};
 use super::{Opened, Options, Shared, State, StoreReply, committed, salvage, start};
 
@@ -41,8 +41,7 @@ pub(super) struct Committer {
     path: PathBuf,
     keep_format: bool,
     space: Space,
-    lone_writes: Marker,
-    others: Marker,
+    markers: Markers,
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
@@ -85,8 +84,7 @@ impl Committer {
             path: path.to_owned(),
             keep_format: options.keep_format,
             space: Space::new(path.to_owned(), options.free_space),
-            lone_writes: Marker::lone_writes(path),
-            others: Marker::others(path),
+            markers: Markers::beside(path),
             shared,
             queue,
             replies: replies.clone(),
@@ -110,8 +108,7 @@ impl Committer {
     pub fn run(mut self) {
         match self.open() {
             Ok(mut opened) => {
-                self.lone_writes.on_opened(&mut opened.metas);
-                self.others.on_opened(&mut opened.metas);
+                self.markers.on_opened(&mut opened.metas);
                 self.shared.prober.attach(&self.path);
                 self.next_watch = Some(Instant::now());
                 self.space.allocate_reserve();
@@ -333,10 +330,9 @@ impl Committer {
         drop(status);
         if let Some(has_replicas) = change.others {
             self.mark_others(has_replicas);
-            self.others.set(has_replicas);
         }
-        if let Some(has_writes) = change.has_lone_writes {
-            self.lone_writes.set(has_writes);
+        for (name, value) in &change.marked {
+            self.markers.on_stored(name, value.as_deref());
         }
         for (id, answer) in answers {
             self.reply(StoreReply::Stored(id, answer));
