@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::{namespace, process, wait};
 use serde_json::json;
@@ -84,7 +84,9 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
         assert!(nodes[1..].iter().all(|it| status.contains(&it.id[..8])));
         let is_misleading = status.contains("revoked") || status.contains("key confirm");
         assert!(!is_misleading, "{status}");
+        assert!(status.contains("erase that board first"), "{status}");
     }
+    assert!(status.contains("erase that board first"), "{status}");
     shell(&lab, 0, command.unwrap()).unwrap();
     ring::wait_for_ring(&nodes, TIMEOUT);
     assert_has_all(&lab, &nodes, &["brought"]);
@@ -105,6 +107,21 @@ fn waiting_board_does_not_advise_accepting_another() {
     });
     let status = wait_status(&lab, 1, "A board is waiting: this one");
     assert!(!status.contains("waiting to join this ring"), "{status}");
+}
+
+#[test]
+fn board_with_a_blank_disk_does_not_advise_accepting_a_new_board() {
+    let lab = Lab::new(ROUNDEL, "blank-waiting", 3);
+    let nodes = ring::form(&lab, 0..2);
+    nodes[0].call("confirm_cluster", json!({})).unwrap();
+    store(&lab, &nodes[0], "old");
+    drop(nodes);
+    shell(&lab, 0, "rm -r data1/store").unwrap();
+    let _blank = Node::spawn(&lab, 0, StartOptions::on(0));
+    let _new = Node::start(&lab, 2);
+    let status = wait_status(&lab, 0, "waiting to join this ring");
+    assert!(status.contains("Accept no new board"), "{status}");
+    assert!(!status.contains("choose Accept"), "{status}");
 }
 
 /// Clones the first card of a ring. The board that starts first gets a newer file. No process may

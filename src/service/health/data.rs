@@ -150,8 +150,8 @@ fn short_id(name: &str) -> &str {
 pub(super) fn awaits_ring(names: &[String], wait: Duration) -> String {
     if wait == Duration::MAX {
         return "This board has an empty disk, and waits for the other boards of its ring, which \
-                have the data. Start them. Only if their data is lost too, start an empty ring \
-                with `roundel check --resume`."
+                have the data. Start them, and add no new board until then. Only if their data is \
+                lost too, start an empty ring with `roundel check --resume`."
             .to_owned();
     }
     let boards = match names.is_empty() {

@@ -12,6 +12,10 @@ use super::report::{Report, counter};
 
 /// The number of boards that the alert lists; the rest are only counted.
 const NAMED_MAX: usize = 4;
+/// A board brings its files and its removals along, and of two with one name the later wins.
+const TRIAL_BACKUP: &str = "If you have tried a backup on a new board, erase that board first: \
+    flash its SD card again, or empty its data directory. The trial could spoil a real backup with \
+    the same name, even if you delete it.";
 /// The alerts that follow from a member that seems offline, because another ring has accepted it.
 const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::BackupsStopped,
@@ -52,7 +56,8 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
         let missing = [AlertKind::BoardAwaited, AlertKind::BoardRemoved];
         let is_waiting = |text: &str| boards.iter().any(|it| text.contains(&it.id.short()));
         (report.alerts).retain(|it| !missing.contains(&it.kind) || !is_waiting(&it.text));
-        let (key, text) = ("waiting".to_owned(), describe(boards));
+        let awaits_ring = (report.alerts.iter()).any(|it| it.kind == AlertKind::RingAwaited);
+        let (key, text) = ("waiting".to_owned(), describe(boards, awaits_ring));
         let alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
         report.alerts.push(alert);
     }
@@ -70,13 +75,15 @@ fn describe_own(overview: &Overview) -> String {
     let ids = Vec::from_iter(ids.iter().map(|id| id.short())).join(" ");
     format!(
         "A board is waiting: this one, {}, has found a ring on this network. To add {what} on the \
-         web page of that ring, or run `roundel key accept {ids}` on one of its boards.",
+         web page of that ring, or run `roundel key accept {ids}` on one of its boards. \
+         {TRIAL_BACKUP}",
         own_name(overview)
     )
 }
 
-/// The command has ids, because a board chooses its own name.
-fn describe(boards: &[JoinRequestView]) -> String {
+/// The command has ids, because a board chooses its own name. A board that `awaits_ring` would form
+/// an empty ring with a new board, but a member that has missed a key change must be accepted too.
+fn describe(boards: &[JoinRequestView], awaits_ring: bool) -> String {
     let named = &boards[..boards.len().min(NAMED_MAX)];
     let ids = Vec::from_iter(named.iter().map(|it| it.id.short())).join(" ");
     let name =
@@ -89,8 +96,17 @@ fn describe(boards: &[JoinRequestView]) -> String {
         1 => ("A board is".to_owned(), "it is"),
         count => (format!("{count} boards are"), "they are"),
     };
-    format!(
-        "{headline} waiting to join this ring: {names}. If {they_are} yours, choose Accept on the \
-         web page, or run `roundel key accept {ids}`. Otherwise choose Refuse."
-    )
+    let advice = match awaits_ring {
+        true => {
+            "Accept no new board until the boards with your data are back: the ring could look \
+                 empty. Only a board that was in this ring before can be accepted safely, with \
+                 `roundel key accept ID`."
+                .to_owned()
+        }
+        false => format!(
+            "If {they_are} yours, choose Accept on the web page, or run `roundel key accept \
+             {ids}`. Otherwise choose Refuse. {TRIAL_BACKUP}"
+        ),
+    };
+    format!("{headline} waiting to join this ring: {names}. {advice}")
 }

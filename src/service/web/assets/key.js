@@ -126,10 +126,15 @@ export function confirm() {
   ], 'Confirm', () => call('confirm_cluster', fingerprint ? { fingerprint } : {}));
 }
 
+/** A board brings its files and its removals along, and of two with one name the later wins. */
+const TRIAL_BACKUP = 'If you have tried a backup on a new board, erase that board first: flash its SD card again, or empty its '
+  + 'data directory. The trial could spoil a real backup with the same name, even if you delete it.';
+
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its own page shows the same. It gets `
       + 'the same rights as the other boards.',
+    TRIAL_BACKUP,
   ], 'Accept', () => call('accept_node', { node: board.id }).then(() => { offerRemoval(); }),
   owner.current().private && ['Make a join code', makeCode]);
 }
@@ -148,6 +153,7 @@ function acceptAll(boards) {
   decide(`Let ${many(boards.length, 'board')} in?`, [
     ...boards.map((board) => `${called({ name: board.name, hash: board.id })}, whose id starts with ${grouped(board.id.slice(0, 8))}`),
     'Each gets the same rights as the other boards.',
+    TRIAL_BACKUP,
   ], 'Accept', () => Promise.all(boards.map((board) => call('accept_node', { node: board.id }))));
 }
 
