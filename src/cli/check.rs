@@ -189,6 +189,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     } else if action.is_some() && !args.now {
         if args.dismiss.is_some() && !args.client.json {
             note("dismissed; nothing was deleted");
+        } else if args.resume && !args.client.json {
+            note("the board no longer waits for its ring; see `roundel status`");
         }
         Ok(())
     } else if state.has("damaged") || state.has("failed") {

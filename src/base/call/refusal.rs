@@ -25,7 +25,8 @@ pub enum Unavailability {
     StoreFailed(String),
     /// The board is still looking for a ring.
     #[error(
-        "this board is not in a ring yet and is searching for other boards; try again in a second"
+        "this board is not in a ring yet and is searching for other boards; try again in a \
+         second, or see `roundel status`"
     )]
     Searching,
     /// The board has no roster yet.
