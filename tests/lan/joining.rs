@@ -110,7 +110,7 @@ fn waiting_board_does_not_advise_accepting_another() {
 }
 
 #[test]
-fn board_with_a_blank_disk_does_not_advise_accepting_a_new_board() {
+fn board_with_a_blank_disk_accepts_a_new_board_only_once_its_ring_is_back() {
     let lab = Lab::new(ROUNDEL, "blank-waiting", 3);
     let nodes = ring::form(&lab, 0..2);
     nodes[0].call("confirm_cluster", json!({})).unwrap();
@@ -118,10 +118,36 @@ fn board_with_a_blank_disk_does_not_advise_accepting_a_new_board() {
     drop(nodes);
     shell(&lab, 0, "rm -r data1/store").unwrap();
     let _blank = Node::spawn(&lab, 0, StartOptions::on(0));
-    let _new = Node::start(&lab, 2);
+    let new = Node::start(&lab, 2);
     let status = wait_status(&lab, 0, "waiting to join this ring");
-    assert!(status.contains("Accept no new board"), "{status}");
     assert!(!status.contains("choose Accept"), "{status}");
+    let refusal = shell(&lab, 0, "roundel key accept n3").unwrap_err();
+    assert!(refusal.contains("has an empty disk"), "{refusal}");
+
+    let _other = Node::start(&lab, 1);
+    wait_status(&lab, 0, "choose Accept");
+    shell(&lab, 0, "roundel key accept n3").unwrap();
+    assert_has_all(&lab, &[new], &["old"]);
+}
+
+#[test]
+fn board_with_a_blank_disk_gets_the_data_of_one_that_has_missed_a_new_key() {
+    let lab = Lab::new(ROUNDEL, "blank-behind", 2);
+    let mut nodes = ring::form(&lab, 0..2);
+    store(&lab, &nodes[0], "old");
+    nodes.truncate(1);
+    wait::until("the ring is confirmed", TIMEOUT, || {
+        shell(&lab, 0, "roundel key confirm")
+    });
+    drop(nodes);
+    shell(&lab, 0, "rm -r data1/store").unwrap();
+    let nodes = [
+        Node::spawn(&lab, 0, StartOptions::on(0)),
+        Node::start(&lab, 1),
+    ];
+    wait_status(&lab, 0, "has missed a new cluster key");
+    shell(&lab, 0, "roundel check --resume; roundel key accept n2").unwrap();
+    assert_has_all(&lab, &nodes, &["old"]);
 }
 
 /// Clones the first card of a ring. The board that starts first gets a newer file. No process may

@@ -116,6 +116,13 @@ impl Board {
         if self.is_known_member(&id) {
             return Err(Rejection::AlreadyMember.into());
         }
+        if self.member.membership.has_new_disk {
+            // This board would join the new one's ring, and serve that in place of its own.
+            return Err(CallError::unavailable(
+                "this board has an empty disk, and accepts no board while it waits for its ring; \
+                 start the boards with your data first, or see `roundel status`",
+            ));
+        }
         if let Some(endpoint) = self.keys.accept(id) {
             self.links.open_link(&mut self.cx, endpoint, Some(id));
         }

@@ -1,6 +1,8 @@
 //! Reports a board that waits to be accepted, on that board and in the ring that it asks.
 
-use roundel_base::call::{Call, Overview, Reply};
+use std::time::Duration;
+
+use roundel_base::call::{Call, HealthProblem, Overview, Reply};
 use roundel_base::keys::{
     COUNTER_AWAITS_ADMISSION, COUNTER_BOARDS_WAITING, COUNTER_LEFT_BEHIND, JoinRequestView,
 };
@@ -56,8 +58,10 @@ pub(super) fn add_alerts(report: &mut Report, boards: &[JoinRequestView]) {
         let missing = [AlertKind::BoardAwaited, AlertKind::BoardRemoved];
         let is_waiting = |text: &str| boards.iter().any(|it| text.contains(&it.id.short()));
         (report.alerts).retain(|it| !missing.contains(&it.kind) || !is_waiting(&it.text));
-        let awaits_ring = (report.alerts.iter()).any(|it| it.kind == AlertKind::RingAwaited);
-        let (key, text) = ("waiting".to_owned(), describe(boards, awaits_ring));
+        let has_new_disk = (report.overview.health.troubles.iter()).any(
+            |it| matches!(it, HealthProblem::AwaitsRing { wait, .. } if *wait == Duration::MAX),
+        );
+        let (key, text) = ("waiting".to_owned(), describe(boards, has_new_disk));
         let alert = Alert::new(AlertKind::BoardWaiting, Subject::Ring, key, text);
         report.alerts.push(alert);
     }
@@ -81,9 +85,8 @@ fn describe_own(overview: &Overview) -> String {
     )
 }
 
-/// The command has ids, because a board chooses its own name. A board that `awaits_ring` would form
-/// an empty ring with a new board, but a member that has missed a key change must be accepted too.
-fn describe(boards: &[JoinRequestView], awaits_ring: bool) -> String {
+/// The command has ids, because a board chooses its own name.
+fn describe(boards: &[JoinRequestView], has_new_disk: bool) -> String {
     let named = &boards[..boards.len().min(NAMED_MAX)];
     let ids = Vec::from_iter(named.iter().map(|it| it.id.short())).join(" ");
     let name =
@@ -96,13 +99,11 @@ fn describe(boards: &[JoinRequestView], awaits_ring: bool) -> String {
         1 => ("A board is".to_owned(), "it is"),
         count => (format!("{count} boards are"), "they are"),
     };
-    let advice = match awaits_ring {
-        true => {
-            "Accept no new board until the boards with your data are back: the ring could look \
-                 empty. Only a board that was in this ring before can be accepted safely, with \
-                 `roundel key accept ID`."
-                .to_owned()
-        }
+    let advice = match has_new_disk {
+        true => "A new board can be accepted once the boards with your data are back. If one of \
+                 those is waiting here, because it has missed a new cluster key, run `roundel \
+                 check --resume` and then accept it."
+            .to_owned(),
         false => format!(
             "If {they_are} yours, choose Accept on the web page, or run `roundel key accept \
              {ids}`. Otherwise choose Refuse. {TRIAL_BACKUP}"
