@@ -218,15 +218,17 @@ fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
     });
     // The batch is authorised before the board is accepted, and its second call runs afterwards.
     card.put("strong/other", "0").unwrap();
-    let mut watch = pending::watch(card, "strong/none");
-    watch["params"]["wait_s"] = json!(10);
+    let watch = pending::watch(card, "strong/none");
     let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
     let waiting = curl(format!("https://{at}/rpc"), json!([watch, invite]));
     std::thread::sleep(Duration::from_secs(1));
     ring.call("accept_node", json!({"node": id})).unwrap();
     ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
-    let waited = output(waiting);
-    assert!(waited.contains("-32002"), "{waited}");
+    wait::until("a change ends the watch", TIMEOUT, || {
+        ring.put("strong/none", "0").map_err(|it| it.message)
+    });
+    let waited: serde_json::Value = serde_json::from_str(&output(waiting)).unwrap();
+    assert_eq!(waited[1]["error"]["code"], -32_002, "{waited}");
     let rotated = output(curl(
         format!("https://{at}/rpc"),
         request("rotate_key", json!({})),
