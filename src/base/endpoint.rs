@@ -9,6 +9,13 @@ pub use std::net::{IpAddr, SocketAddr};
 
 use super::limit;
 
+/// Returns the same host with another port. An IPv6 address keeps its scope, without which a
+/// link-local one cannot be reached.
+pub fn with_port(mut address: SocketAddr, port: u16) -> SocketAddr {
+    address.set_port(port);
+    address
+}
+
 /// A board's or a cluster's name: 1 to 63 bytes, ASCII letters, digits, `-`, `_` and `.`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -65,5 +72,16 @@ impl TryFrom<String> for Name {
 impl From<Name> for String {
     fn from(name: Name) -> String {
         name.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_port_keeps_the_scope_of_a_link_local_address() {
+        let remote = "[fe80::1%2]:40328".parse().unwrap();
+        assert_eq!(with_port(remote, 38_400).to_string(), "[fe80::1%2]:38400");
     }
 }

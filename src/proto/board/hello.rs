@@ -14,7 +14,7 @@ use crate::session::link::LinkKeys;
 use crate::session::{
     self, AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
 };
-use roundel_base::endpoint::SocketAddr;
+use roundel_base::endpoint::{SocketAddr, with_port};
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::time::{Now, WallTime};
@@ -200,7 +200,7 @@ impl Board {
         let is_own_cluster = hello.cluster_name == self.cx.settings.cluster_name;
         match error {
             HandshakeError::Key if !self.is_out() => {
-                let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
+                let endpoint = with_port(remote, hello.contact.endpoint.port());
                 match self.is_returning(hello) {
                     true => self.keys.list_as_waiting(self.cx.now.time, hello, endpoint),
                     false => self
@@ -273,7 +273,7 @@ impl Board {
         let State::Hello(handshake) = &link.state else {
             return;
         };
-        let endpoint = SocketAddr::new(link.remote.ip(), hello.contact.endpoint.port());
+        let endpoint = with_port(link.remote, hello.contact.endpoint.port());
         let pairing_state = handshake.mine().door;
         let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
         // A clone needs the current key before it gives up the identity that entitles it to that.

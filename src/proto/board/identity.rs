@@ -27,7 +27,7 @@ use super::link::State;
 use super::outbox::LinkId;
 use crate::roster::Roster;
 use roundel_base::call::Event;
-use roundel_base::endpoint::SocketAddr;
+use roundel_base::endpoint::{SocketAddr, with_port};
 use roundel_base::id::Id;
 use roundel_base::integrity::META_LINEAGE;
 use roundel_base::pair::{META_MANDATE, META_WRITTEN};
@@ -140,7 +140,7 @@ impl Board {
             return;
         };
         let (mine, theirs) = (handshake.mine(), &hello.contact);
-        let endpoint = SocketAddr::new(link.remote.ip(), theirs.endpoint.port());
+        let endpoint = with_port(link.remote, theirs.endpoint.port());
         // Both ends compare the same two hellos, so exactly one of them yields.
         let yields = (mine.established_ms, mine.contact.life) < (hello.established_ms, theirs.life);
         // Ranks may change between two links. So only one board's links count, and it opens one at

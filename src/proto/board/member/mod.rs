@@ -45,7 +45,7 @@ use crate::detector::{Detector, Finding, Peer};
 use crate::roster::absence::{Absence, majority};
 use crate::roster::{Changes, Roster};
 use roundel_base::call::{CallError, CallId, Event, Reply};
-use roundel_base::endpoint::SocketAddr;
+use roundel_base::endpoint::{SocketAddr, with_port};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Cluster, ClusterId, Contact, Entry, Standing};
@@ -354,7 +354,7 @@ impl Member {
         self.note_hint(
             cx.now,
             peer,
-            SocketAddr::new(remote.ip(), hello.contact.endpoint.port()),
+            with_port(remote, hello.contact.endpoint.port()),
         );
         match (cx.phase.clone(), &hello.cluster) {
             (Phase::Alone, Some(_)) => self.request_join(cx, &peer),
