@@ -87,6 +87,7 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
         assert!(status.contains("erase that board first"), "{status}");
     }
     assert!(status.contains("erase that board first"), "{status}");
+    assert!(status.contains("copy any other files"), "{status}");
     shell(&lab, 0, command.unwrap()).unwrap();
     ring::wait_for_ring(&nodes, TIMEOUT);
     assert_has_all(&lab, &nodes, &["brought"]);

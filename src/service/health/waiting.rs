@@ -16,8 +16,8 @@ use super::report::{Report, counter};
 const NAMED_MAX: usize = 4;
 /// A board brings its files and its removals along, and of two with one name the later wins.
 const TRIAL_BACKUP: &str = "If you have tried a backup on a new board, erase that board first: \
-    flash its SD card again, or empty its data directory. The trial could spoil a real backup with \
-    the same name, even if you delete it.";
+    copy any other files that you need to your computer, then flash its SD card again or empty its \
+    data directory. The trial could spoil a real backup with the same name, even if you delete it.";
 /// The alerts that follow from a member that seems offline, because another ring has accepted it.
 const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::BackupsStopped,
