@@ -190,7 +190,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         if args.dismiss.is_some() && !args.client.json {
             note("dismissed; nothing was deleted");
         } else if args.resume && !args.client.json {
-            note("asked the board not to wait for its ring; see the result in `roundel status`");
+            note(
+                "asked the board not to wait for its ring; `roundel status` says if it still does",
+            );
         }
         Ok(())
     } else if state.has("damaged") || state.has("failed") {
