@@ -12,8 +12,16 @@ fn ring() -> FakeBoard {
             "access": "keyed", "kid": "ab", "epoch": 2, "previous": null, "window_s": 0,
             "members": 2, "asking": [asking], "code": null, "revoked": [],
         })),
+        "make_join_code" => result(json!({"code": "1234-5678", "left_s": 600, "attempts": 5})),
         _ => error(-32_601, Value::Null),
     })
+}
+
+#[test]
+fn join_code_comes_with_the_warning_about_a_trial_backup() {
+    let output = ring().run(&["key", "code"]);
+    assert_eq!(text(&output.stdout), "1234-5678\n");
+    assert!(text(&output.stderr).contains("erase that board first"));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use roundel_node::key_import;
 use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring::read_text;
 use roundel_security::key::ClusterKey;
+use roundel_service::health::TRIAL_BACKUP;
 
 /// Arguments of `roundel key new`.
 #[derive(Debug, clap::Args)]
@@ -140,11 +141,17 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
             path.display()
         ))
     })?;
-    if stored.is_some_and(|it| it.confirmed && it.keyring.current != key) && !args.json {
-        note(
-            "this changes only this board; to give a whole ring a new key, use `roundel key \
-             rotate`",
-        );
+    if let Some(replaced) = stored.filter(|it| it.keyring.current != key && !args.json) {
+        if replaced.confirmed {
+            note(
+                "this changes only this board; to give a whole ring a new key, use `roundel key \
+                 rotate`",
+            );
+        }
+        note(&format!(
+            "at its next start, this board brings its data into the ring that has this key. \
+             {TRIAL_BACKUP}"
+        ));
     }
     report(&path, &key, args.json, out)?;
     if !args.json {

@@ -58,6 +58,7 @@ pub use report::Report;
 pub(crate) use report::{VERDICTS, problems, room_mib, verdict};
 pub use text::describe_problem;
 pub(crate) use text::{unplug_caveat, unplug_reason};
+pub use waiting::TRIAL_BACKUP;
 
 use crate::{Service, race};
 

@@ -14,10 +14,12 @@ use super::report::{Report, counter};
 
 /// The number of boards that the alert lists; the rest are only counted.
 const NAMED_MAX: usize = 4;
-/// A board brings its files and its removals along, and of two with one name the later wins.
-const TRIAL_BACKUP: &str = "If you have tried a backup on a new board, erase that board first: \
-    copy any other files that you need to your computer, then flash its SD card again or empty its \
-    data directory. The trial could spoil a real backup with the same name, even if you delete it.";
+/// The warning of every step that admits a board. A board brings its files and its removals along,
+/// and of two with one name the later wins.
+pub const TRIAL_BACKUP: &str = "If you have tried a backup on a new board, erase that board first: \
+    copy any other files and keys that you need to your computer, then flash its SD card again, or \
+    stop it and empty its data directory. The trial could spoil a real backup with the same name, \
+    even if you delete it.";
 /// The alerts that follow from a member that seems offline, because another ring has accepted it.
 const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::BackupsStopped,

@@ -127,9 +127,9 @@ export function confirm() {
 }
 
 /** A board brings its files and its removals along, and of two with one name the later wins. */
-const TRIAL_BACKUP = 'If you have tried a backup on a new board, erase that board first: copy any other files that you '
-  + 'need to your computer, then flash its SD card again or empty its data directory. The trial could spoil a real '
-  + 'backup with the same name, even if you delete it.';
+const TRIAL_BACKUP = 'If you have tried a backup on a new board, erase that board first: copy any other files and '
+  + 'keys that you need to your computer, then flash its SD card again, or stop it and empty its data directory. The '
+  + 'trial could spoil a real backup with the same name, even if you delete it.';
 
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
