@@ -2,6 +2,7 @@
 //!
 //! The screenshots `start-set-up` and `start-backup` are copied into this folder for the manual.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -20,7 +21,7 @@ const FOLDER: &str = "-Zoë's \"$(touch hit)\" `touch hit` 50% \\n *!";
 /// the test leaves no job on this machine.
 pub const COMPUTER: &str = r#"
     mkdir bin other && chown 65534 other && cd bin
-    start='env -i HOME=$HOME ~/.config/roundel/backups/computer/run >/dev/null 2>&1 &'
+    start='env -i HOME=$HOME ~/.config/roundel/backups/computer-*/run >/dev/null 2>&1 &'
     echo 'echo "$@" >>~/calls; case $* in *start*)' "$start ;; esac" >launchctl
     echo '[ ! -e ~/no-systemd ] && launchctl "$@"' >systemctl
     echo '[ $1 = -l ] && exec cat ~/jobs; cat >~/jobs; grep "^[*]" ~/jobs &&' "$start" >crontab
@@ -32,7 +33,7 @@ pub const COMPUTER: &str = r#"
 pub fn run(root: &Path, script: &str) -> String {
     let (is_done, printed) = shell(&format!(
         "cd {root:?}; unset XDG_CONFIG_HOME; export HOME=$PWD/home PATH=$PWD/bin:$PATH
-         backup=$HOME/.config/roundel/backups/computer; (set -e; {script})"
+         backup=$(echo $HOME/.config/roundel/backups/computer-*); (set -e; {script})"
     ));
     assert!(is_done, "{script}: {printed}");
     printed
@@ -122,8 +123,24 @@ fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
         root,
         "python3 -c 'import plistlib, sys; \
         print(plistlib.load(sys.stdin.buffer)[\"ProgramArguments\"][2])' \
-        <home/Library/LaunchAgents/roundel-backup-computer.plist",
+        <home/Library/LaunchAgents/roundel-backup-${backup##*/}.plist",
     );
+}
+
+/// The ring cannot know the names on a board that joins later, so even a free name gets a number.
+fn assert_new_backups_get_different_names(browser: &Browser) {
+    browser.go("backups");
+    let mut names = BTreeSet::new();
+    for _ in 0..3 {
+        browser.click("#file-computer");
+        browser.wait_for_text("#form[open]", "This computer is");
+        browser.click("#field-computer [value='+']");
+        browser.fill("#field-bucket", "Zoë’s laptop");
+        browser.wait_for_text("#form .spelling", "It will be called zoes-laptop-");
+        names.insert(browser.text("#form .spelling"));
+        browser.run("document.querySelector('#form').close()");
+    }
+    assert!(names.len() > 1, "{names:?}");
 }
 
 #[test]
@@ -161,7 +178,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.capture_viewport("start-backup");
         run(
             root,
-            "grep 'enable --now roundel-backup-computer.timer' home/calls; touch home/no-systemd",
+            "grep 'enable --now roundel-backup-computer-.*timer' home/calls; touch home/no-systemd",
         );
         assert_backs_up_once_a_day(
             root,
@@ -183,6 +200,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         let count = "document.querySelectorAll('#s3-rows li').length === 2";
         browser.wait("the keys of the job and the sheet", count);
         assert_no_snapshot_lacks_the_folder(root);
+        assert_new_backups_get_different_names(&browser);
         browser.assert_console_clean();
     });
 }

@@ -32,7 +32,7 @@ const BOARDS: &str = r#"
 const CORRUPT_AND_REPAIR: &str = r#"
     cd $backup
     for id in $(./restic --quiet list packs); do
-        url=https://$(cat host)/computer/data/$(printf %.2s $id)/$id
+        url=https://$(cat host)/${backup##*/}/data/$(printf %.2s $id)/$id
         curl -fksK login $url -o changed; echo junk | dd of=changed conv=notrunc
         curl -fksK login $url -T changed
     done
@@ -101,8 +101,9 @@ fn assert_restores(browser: &Browser, root: &Path) {
 }
 
 /// The damage and its repair are large changes, whose warning comes at no fixed time.
-fn open_bucket_without_warnings(browser: &Browser) {
-    browser.run("location.hash = '#/files/computer/'");
+fn open_bucket_without_warnings(browser: &Browser, root: &Path) {
+    let bucket = run(root, "basename $backup");
+    browser.run(&format!("location.hash = '#/files/{}/'", bucket.trim()));
     click(browser, "History");
     click(browser, "How long to keep…");
     browser.wait_for_text("#form[open]", "Warn me");
@@ -200,7 +201,7 @@ fn backup_that_lacks_a_folder_or_its_data_is_reported_and_repaired() {
         assert_alarm(&browser, root, "shrunk");
         paste(&browser, root, "y");
 
-        open_bucket_without_warnings(&browser);
+        open_bucket_without_warnings(&browser, root);
         press(&browser, "Remove data/");
         answer(&browser, "belongs to a backup", "#sure-other");
         answer(&browser, "This removes", "#sure-go");

@@ -26,8 +26,12 @@ const STEPS = {
 /** @param {string} text */
 const paragraph = (text) => make('p', {}, ...quoted(text));
 
-/** @type {() => Promise<string[]>} */
-const bucketNames = () => call('_list_objects', {}).then(({ buckets }) => buckets.map((/** @type {any} */ it) => it.name), () => []);
+/**
+ * Returns a random ending for the name of a new backup. A name that is free in this ring may be in use on a board that joins
+ * later, and two restic repositories in one bucket destroy each other. Digits are easy to type from the recovery sheet.
+ * @returns {string}
+ */
+const randomSuffix = () => `-${10000 + Math.floor(Math.random() * 90000)}`;
 
 /** @param {string} bucket */
 const hasSnapshot = async (bucket) => (await listFirst({ bucket, key: 'snapshots/' }, 1)).objects.length > 0;
@@ -90,7 +94,7 @@ async function addresses() {
 
 /** @param {string} [proposed] The bucket of an earlier attempt. */
 export async function backUp(proposed) {
-  const [names, backups] = await Promise.all([bucketNames(), repository.all().catch(() => []), retention.load(), notify.load()]);
+  const [backups] = await Promise.all([repository.all().catch(() => []), retention.load(), notify.load()]);
   const states = await Promise.all(notify.expectedBuckets().map((it) => stateOf(it).catch(() => 'other')));
   const known = [...new Set([...proposed ? [proposed] : [], ...backups.map((it) => it.bucket), ...notify.expectedBuckets().filter((_, at) => states[at] !== 'other')])];
   /** @type {(values: import('./dialog.js').Values) => boolean} */
@@ -100,7 +104,7 @@ export async function backUp(proposed) {
     title: 'Back up this computer',
     word: 'Continue',
     fields: [{ name: 'computer', label: 'This computer is', options: [...known.map((it) => [it, it]), [ANOTHER, 'Another one']], when: () => known.length > 0 },
-      { name: 'bucket', label: 'Its name', spelling: 'bucket', value: unusedName('computer', names), when: isNew },
+      { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', suffix: randomSuffix(), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
       { name: 'system', label: 'It runs', options: SYSTEMS, value: /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
       { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
       { ...notify.daysField(3), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],

@@ -14,6 +14,7 @@ import { byId, quoted, report } from './dom.js';
  * @property {any} [value]
  * @property {string} [hint]
  * @property {'name' | 'bucket'} [spelling] The rule to which the typed text is adapted.
+ * @property {string} [suffix] Appended to the adapted text, unless that is empty.
  * @property {boolean} [isOptional]
  * @property {boolean} [isFixed]
  * @property {(values: Values) => boolean} [when] Whether the field applies.
@@ -199,10 +200,13 @@ function rowOf({ name, label, type = 'text', options, value, hint, isFixed, spel
  * @param {Field} field
  * @param {HTMLElement} row
  */
-function valueOf({ type, spelling, isFixed }, row) {
+function valueOf({ type, spelling, suffix = '', isFixed }, row) {
   const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
   if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
-  if (spelling && !isFixed) return spelt(controls[0].value.trim(), spelling);
+  if (spelling && !isFixed) {
+    const typed = controls[0].value.trim();
+    return typed && spelt(typed, spelling) + suffix;
+  }
   if (type === 'file') return controls[0].files?.[0] ?? '';
   return type === 'checkbox' ? controls[0].checked : controls[0].value;
 }
