@@ -127,6 +127,21 @@ fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
     );
 }
 
+/// A job loses its key when the owner revokes it, or when its board joins another ring.
+fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
+    browser.click("#s3-rows button:not([aria-label$=sheet])");
+    crate::file::answer(browser, "It stops working", "#sure-go");
+    browser.go("backups");
+    browser.wait_for_text("#computer-rows .state", "Stopped");
+    assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));
+    browser.click("#computer-rows button.strong");
+    save_block(browser, root, FOLDER);
+    run(root, "$backup/run now && exit 1; sh <block");
+    browser.wait_for_text("#backup-state", "The first backup has arrived");
+    browser.click("#notice-close");
+    browser.wait_for_text("#computer-rows .state", "Good");
+}
+
 /// The ring cannot know the names on a board that joins later, so even a free name gets a number.
 fn assert_new_backups_get_different_names(browser: &Browser) {
     browser.go("backups");
@@ -199,6 +214,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.go("access");
         let count = "document.querySelectorAll('#s3-rows li').length === 2";
         browser.wait("the keys of the job and the sheet", count);
+        resume_after_the_loss_of_the_key(&browser, root);
         assert_no_snapshot_lacks_the_folder(root);
         assert_new_backups_get_different_names(&browser);
         browser.assert_console_clean();

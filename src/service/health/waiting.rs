@@ -15,11 +15,12 @@ use super::report::{Report, counter};
 /// The number of boards that the alert lists; the rest are only counted.
 const NAMED_MAX: usize = 4;
 /// The warning of every step that admits a board. A board brings its files and its removals along,
-/// and of two with one name the later wins.
-pub const TRIAL_BACKUP: &str = "If you have tried a backup on a new board, erase that board first: \
-    copy any other files and keys that you need to your computer, then flash its SD card again, or \
-    stop it and empty its data directory. The trial could spoil a real backup with the same name, \
-    even if you delete it.";
+/// and of two with one name the later wins. It may have to discard its S3 keys.
+pub const TRIAL_BACKUP: &str = "If you have tried a backup on a new board under the exact name of \
+    a real one, erase that board first: copy any other files and keys that you need to your \
+    computer, then flash its SD card again, or stop it and empty its data directory. The trial \
+    could spoil the real backup, even if you delete it. Backups with other names are kept: set \
+    them up again once the board has joined.";
 /// The alerts that follow from a member that seems offline, because another ring has accepted it.
 const OUTAGE_KINDS: [AlertKind; 6] = [
     AlertKind::BackupsStopped,

@@ -1,6 +1,6 @@
 // The Backups view: one row for each computer, with its last good backup and what that lacks.
 
-import { Failure } from './wire.js';
+import { Failure, call } from './wire.js';
 import { ago, bytes, icon, make, many } from './word.js';
 import { button, byId, copyable, render, report as tell } from './dom.js';
 import { reveal } from './dialog.js';
@@ -33,7 +33,12 @@ export async function load() {
   if (!owner.rules()) return;
   try {
     const [backups] = await Promise.all([repository.all(), notify.load()]);
-    const rows = backups.map((backup) => ({ backup, state: stateOf(backup), facts: factsOf(backup) }));
+    // The keys are listed after the reports, so they include every valid key that a report names.
+    const keys = isKeyed ? (await call('_list_s3_keys', {})).keys.map((/** @type {any} */ it) => it.access_key) : null;
+    const rows = backups.map((backup) => {
+      const isStopped = Boolean(keys && backup.report?.key && !keys.includes(backup.report.key));
+      return { backup, isStopped, state: isStopped ? ['bad', 'Stopped'] : stateOf(backup), facts: factsOf(backup) };
+    });
     render(byId('computer-rows'), rows, () => rows.map(rowOf));
     byId('file-computer').classList.toggle('strong', rows.length === 0);
     byId('computer-empty').hidden = rows.length > 0;
@@ -63,15 +68,18 @@ function factsOf({ report, snapshotMs }) {
   };
 }
 
-/** @param {{backup: Backup, state: string[], facts: object}} row */
-function rowOf({ backup: { bucket, report }, state: [tone, word], facts }) {
+/** @param {{backup: Backup, isStopped: boolean, state: string[], facts: object}} row A stopped job has no valid key, so it cannot restore or repair. */
+function rowOf({ backup: { bucket, report }, isStopped, state: [tone, word], facts }) {
   /** @type {(label: string, action: (bucket: string) => Promise<unknown>, isMain?: boolean) => HTMLElement} */
   const act = (label, action, isMain) => button(label, () => action(bucket).catch((error) => reveal(label, [error.message])), isMain ? 'strong' : null, `${label}: ${bucket}`);
+  const sheet = act('Recovery sheet', computer.openSheet);
+  const actions = isStopped ? [sheet, act('Set it up again', computer.backUp, true)]
+    : [act('Restore', restore), sheet, report && act('Repair', repair, tone === 'bad'), act(report ? 'Add a folder' : 'Renew', computer.backUp, !report)];
   return make('li', { class: 'card', 'data-tone': tone },
     make('div', { class: 'head' }, make('h3', {}, bucket), make('span', { class: 'state' }, icon(SHAPES[tone], tone), word)),
     make('dl', { class: 'facts' }, ...Object.entries(facts).map(([title, text]) => make('div', {}, make('dt', {}, title), make('dd', {}, text)))),
-    make('div', { class: 'pager' }, act('Restore', restore), act('Recovery sheet', computer.openSheet),
-      report && act('Repair', repair, tone === 'bad'), act(report ? 'Add a folder' : 'Renew', computer.backUp, !report)));
+    isStopped ? make('p', {}, 'The ring no longer has this computer’s S3 key. Set the backup up again on that computer. Its earlier days are kept; to restore one now, follow the recovery sheet.') : null,
+    make('div', { class: 'pager' }, ...actions));
 }
 
 /** @type {(report: Record<string, string>, bucket: string, mode: string) => (string | HTMLElement)[]} */

@@ -127,9 +127,10 @@ export function confirm() {
 }
 
 /** A board brings its files and its removals along, and of two with one name the later wins. */
-const TRIAL_BACKUP = 'If you have tried a backup on a new board, erase that board first: copy any other files and '
-  + 'keys that you need to your computer, then flash its SD card again, or stop it and empty its data directory. The '
-  + 'trial could spoil a real backup with the same name, even if you delete it.';
+const TRIAL_BACKUP = 'If you have tried a backup on a new board under the exact name of a real one, erase that board first: '
+  + 'copy any other files and keys that you need to your computer, then flash its SD card again, or stop it and empty its '
+  + 'data directory. The trial could spoil the real backup, even if you delete it. Backups with other names are kept: '
+  + 'set them up again once the board has joined.';
 
 function accept(board) {
   decide(`Let ${called({ name: board.name, hash: board.id })} in?`, [
@@ -163,6 +164,7 @@ function join() {
     'This board drops its cluster key and asks to join. Accept it on the page of the other ring, which '
       + 'keeps its password and its cluster key.',
     'Data stored here is kept. Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
+    'Backups to this board stop, because it drops its S3 keys and notifications. Once it has joined, set them up again under Backups.',
   ], 'Ask', () => call('ask_to_join', {}));
 }
 
