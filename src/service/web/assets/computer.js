@@ -71,17 +71,16 @@ async function makeKey(bucket, scope) {
 }
 
 /**
- * Revokes the keys of earlier blocks. The job has reported the one that it uses, and no other is in use now.
+ * Revokes the keys of earlier blocks. The job has reported the key of the newest, which proves that it has replaced them.
  * @param {string} bucket
- * @param {string} [used]
+ * @param {string} used
  */
 async function revokeEarlierKeys(bucket, used) {
   const { keys } = await call('_list_s3_keys', {});
   const usedMs = keys.find((/** @type {any} */ it) => it.access_key === used)?.time_ms ?? 0;
   for (const it of keys) {
     const isOurs = it.bucket === bucket && it.scope === 'write' && new RegExp(`^${keyName(bucket)}(-\\d+)?$`).test(it.name);
-    // A newer key belongs to a block that was never pasted, unless its first backup still runs.
-    if (isOurs && it.access_key !== used && (it.time_ms < usedMs || it.last_used_ago_s === null)) await call('_remove_s3_key', { access_key: it.access_key });
+    if (isOurs && it.access_key !== used && it.time_ms < usedMs) await call('_remove_s3_key', { access_key: it.access_key });
   }
 }
 
@@ -112,11 +111,10 @@ export async function backUp(proposed) {
       const [{ system, folder, days }, bucket] = [values, isNew(values) ? values.bucket : values.computer];
       if (/\p{Cc}/u.test(folder)) throw new Failure('A tab or another control character cannot be pasted into a terminal. Choose the folder above this one.');
       await call('_set_bucket', { bucket });
-      const [exists, report] = await Promise.all([access.isRestic(bucket), repository.reportOf(bucket)]);
+      const exists = await access.isRestic(bucket);
       if (!exists && await hasFiles(bucket)) throw new Failure(`${bucket} holds other files. Choose another name.`);
       if (isNew(values)) await retention.apply(values);
       if (days && !notify.expectationOf(bucket)) await notify.expect(bucket, days);
-      if (report || !exists) await revokeEarlierKeys(bucket, report?.key);
       showBlock({ system, bucket, folder: folder.trim(), exists: exists ? 'yes' : '', ...await makeKey(bucket, 'write'), addresses: await addresses() });
     },
   });
