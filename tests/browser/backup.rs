@@ -110,12 +110,17 @@ fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Pat
 fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
     browser.go("backups");
     browser.click("#file-computer");
+    browser.wait_for_text("#form[open]", "This computer is");
+    browser.click("#form-go");
+    browser.wait_for_text("#form-fault", "This computer is");
+    browser.click("#field-computer [value^=computer]");
     browser.click("#field-system [value=mac]");
     save_block(browser, root, FOLDER);
     run(
         root,
         &format!(
             "rm -r $backup; echo wrong | script -qec 'sh block' /dev/null && exit 1
+         test ! -e $backup/folders
          echo {password} | script -qec 'sh block' /dev/null"
         ),
     );
@@ -142,20 +147,37 @@ fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
     browser.wait_for_text("#computer-rows .state", "Good");
 }
 
+/// Fills in the form for a new computer, and returns the sentence with the bucket's name.
+fn name_another_computer(browser: &Browser) -> String {
+    browser.click("#file-computer");
+    browser.wait_for_text("#form[open]", "This computer is");
+    browser.click("#field-computer [value='+']");
+    browser.fill("#field-bucket", "Zoë’s laptop");
+    browser.wait_for_text("#form .spelling", "It will be called zoes-laptop-");
+    browser.text("#form .spelling")
+}
+
 /// The ring cannot know the names on a board that joins later, so even a free name gets a number.
 fn assert_new_backups_get_different_names(browser: &Browser) {
-    browser.go("backups");
     let mut names = BTreeSet::new();
     for _ in 0..3 {
-        browser.click("#file-computer");
-        browser.wait_for_text("#form[open]", "This computer is");
-        browser.click("#field-computer [value='+']");
-        browser.fill("#field-bucket", "Zoë’s laptop");
-        browser.wait_for_text("#form .spelling", "It will be called zoes-laptop-");
-        names.insert(browser.text("#form .spelling"));
+        names.insert(name_another_computer(browser));
         browser.run("document.querySelector('#form').close()");
     }
     assert!(names.len() > 1, "{names:?}");
+}
+
+fn assert_second_attempt_keeps_the_bucket_and_its_key(browser: &Browser, root: &Path) {
+    let [first, second] = [(); 2].map(|()| {
+        let name = name_another_computer(browser);
+        save_block(browser, root, FOLDER);
+        browser.click("#notice-close");
+        name
+    });
+    assert_eq!(first, second);
+    browser.go("access");
+    let count = "document.querySelectorAll('#s3-rows [aria-label*=zoes]').length === 2";
+    browser.wait("the keys of both blocks", count);
 }
 
 #[test]
@@ -217,6 +239,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         resume_after_the_loss_of_the_key(&browser, root);
         assert_no_snapshot_lacks_the_folder(root);
         assert_new_backups_get_different_names(&browser);
+        assert_second_attempt_keeps_the_bucket_and_its_key(&browser, root);
         browser.assert_console_clean();
     });
 }

@@ -27,11 +27,15 @@ const STEPS = {
 const paragraph = (text) => make('p', {}, ...quoted(text));
 
 /**
- * Returns a random ending for the name of a new backup. A name that is free in this ring may be in use on a board that joins
- * later, and two restic repositories in one bucket destroy each other. Digits are easy to type from the recovery sheet.
- * @returns {string}
+ * Returns a function that adds a random number to the name of a new backup. A name that is free in this ring may be in use on
+ * a board that joins later, and two restic repositories in one bucket destroy each other.
+ * @param {string[]} unstarted The empty buckets of earlier attempts. Another attempt with the same name continues there.
+ * @returns {(name: string) => string}
  */
-const randomSuffix = () => `-${10000 + Math.floor(Math.random() * 90000)}`;
+function numbering(unstarted) {
+  const number = 10000 + Math.floor(Math.random() * 90000);
+  return (name) => unstarted.find((it) => it.match(/^(.*)-\d{5}$/)?.[1] === name) ?? `${name}-${number}`;
+}
 
 /** @param {string} bucket */
 const hasSnapshot = async (bucket) => (await listFirst({ bucket, key: 'snapshots/' }, 1)).objects.length > 0;
@@ -96,14 +100,18 @@ export async function backUp(proposed) {
   const [backups] = await Promise.all([repository.all().catch(() => []), retention.load(), notify.load()]);
   const states = await Promise.all(notify.expectedBuckets().map((it) => stateOf(it).catch(() => 'other')));
   const known = [...new Set([...proposed ? [proposed] : [], ...backups.map((it) => it.bucket), ...notify.expectedBuckets().filter((_, at) => states[at] !== 'other')])];
+  const unstarted = notify.expectedBuckets().filter((name, at) => states[at] === 'awaited' && !backups.some((it) => it.bucket === name));
+  const options = [...known.map((it) => [it, unstarted.includes(it) ? `${it} (not started)` : it]), [ANOTHER, 'Another one']];
+  // With a default, a second computer would take over the backup of the first.
+  if (known.length > 0 && !proposed) options.unshift(['', 'Choose…']);
   /** @type {(values: import('./dialog.js').Values) => boolean} */
   const isNew = ({ computer }) => computer === ANOTHER;
   const keep = retention.keepField(true);
   edit({
     title: 'Back up this computer',
     word: 'Continue',
-    fields: [{ name: 'computer', label: 'This computer is', options: [...known.map((it) => [it, it]), [ANOTHER, 'Another one']], when: () => known.length > 0 },
-      { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', suffix: randomSuffix(), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
+    fields: [{ name: 'computer', label: 'This computer is', options, hint: 'Each computer needs a backup of its own. Choose that of another computer only if this one replaces it.', when: () => known.length > 0 },
+      { name: 'bucket', label: 'Its name', spelling: 'bucket', value: 'computer', complete: numbering(unstarted), hint: 'A number is added, so that no other backup has the same name.', when: isNew },
       { name: 'system', label: 'It runs', options: SYSTEMS, value: /Windows|Mac/.exec(navigator.userAgent)?.[0].toLowerCase() ?? 'linux' },
       { name: 'folder', label: 'Folder', isOptional: true, hint: 'For example `Documents`, or a full path. Leave this empty for your home folder, or to keep the folders of an existing backup. Links to other places are not followed.' },
       { ...notify.daysField(3), label: 'Warn me after this many days without a backup', when: isNew }, { ...keep, when: (values) => isNew(values) && keep.when?.(values) === true }],

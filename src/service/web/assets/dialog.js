@@ -14,7 +14,7 @@ import { byId, quoted, report } from './dom.js';
  * @property {any} [value]
  * @property {string} [hint]
  * @property {'name' | 'bucket'} [spelling] The rule to which the typed text is adapted.
- * @property {string} [suffix] Appended to the adapted text, unless that is empty.
+ * @property {(name: string) => string} [complete] Turns the adapted text into the value, unless it is empty.
  * @property {boolean} [isOptional]
  * @property {boolean} [isFixed]
  * @property {(values: Values) => boolean} [when] Whether the field applies.
@@ -200,12 +200,12 @@ function rowOf({ name, label, type = 'text', options, value, hint, isFixed, spel
  * @param {Field} field
  * @param {HTMLElement} row
  */
-function valueOf({ type, spelling, suffix = '', isFixed }, row) {
+function valueOf({ type, spelling, complete = (name) => name, isFixed }, row) {
   const controls = /** @type {HTMLInputElement[]} */ ([...row.querySelectorAll('input, select, textarea')]);
   if (type === 'set') return controls.filter((it) => it.checked).map((it) => it.value);
   if (spelling && !isFixed) {
     const typed = controls[0].value.trim();
-    return typed && spelt(typed, spelling) + suffix;
+    return typed && complete(spelt(typed, spelling));
   }
   if (type === 'file') return controls[0].files?.[0] ?? '';
   return type === 'checkbox' ? controls[0].checked : controls[0].value;

@@ -12,7 +12,7 @@ function OpenRepository([string]$restic) {
     & $restic --no-lock cat config *>$null
     if (-not $LASTEXITCODE) { return }
     if ($exists) {
-        Save typed (Read-Host 'This backup exists already. Restore its files first, or press Ctrl-C and choose another name. To continue it, type its password')
+        Save typed (Read-Host 'This backup exists already. Restore its files first, or press Ctrl-C and choose Another one on the page. To continue it, type its password')
         & $restic --password-file "$dir/typed" --no-lock cat config >$null
         if (-not $LASTEXITCODE) { Save earlier-passwords "$(Load earlier-passwords) $(Load password)"; Save password (Load typed) }
         Remove typed
@@ -46,7 +46,6 @@ try {
     }
     $dir = [IO.Directory]::CreateDirectory("$env:LOCALAPPDATA/roundel/backups/$bucket").FullName
     try { [IO.File]::Open("$dir/lock", 'OpenOrCreate', 'ReadWrite', 'None').Close() } catch { throw 'A backup is running. Paste this again when it has ended.' }
-    if ($folder -or -not (Load folders)) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
     Save addresses $addresses.Split(' '); Save host $addresses.Split(' ')[0]; Save program (Get-Command restic).Source
     Save restic.new.ps1 @(
         "`$env:AWS_ACCESS_KEY_ID, `$env:AWS_SECRET_ACCESS_KEY, `$bucket = '$access_key', '$secret_key', '$bucket'"
@@ -58,6 +57,7 @@ try {
         'exit $LASTEXITCODE')
     Set-ExecutionPolicy Bypass -Scope Process -Force
     OpenRepository "$dir/restic.new.ps1"
+    if ($folder -or -not (Load folders)) { Save folders (@(Load folders) + $chosen | Select-Object -Unique) }
     Save restic.ps1 (Load restic.new.ps1); Save run.ps1 $job
     Save login "user = ${access_key}:$secret_key", 'aws-sigv4 = aws:amz:roundel:s3', 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD'
     Remove restic.new.ps1, last, result

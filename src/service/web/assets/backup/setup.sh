@@ -25,7 +25,7 @@ open_repository() {
         return
     fi
     if [ -s password ]; then grep 'wrong password' opened || fail "$(cat opened)"; fi
-    printf 'This backup exists already. Restore its files first, or press Ctrl-C and choose another name. To continue it, type its password: '
+    printf 'This backup exists already. Restore its files first, or press Ctrl-C and choose Another one on the page. To continue it, type its password: '
     head -n 1 </dev/tty >typed
     ./restic.new --password-file typed --no-lock cat config >/dev/null
     cat password >>earlier-passwords 2>/dev/null || :
@@ -78,7 +78,6 @@ mkdir -p "$directory"
 cd "./$directory"
 (flock -n 9 || perl -e 'open L, ">&=9"; exit !flock L, 6') 9>lock 2>/dev/null || fail 'A backup is running. Paste this again when it has ended.'
 printf '%s\n' "${program%/*}" >path
-if [ -n "$folder" ] || [ ! -s folders ]; then grep -qsxF "$chosen" folders || printf '%s\n' "$chosen" >>folders; fi
 echo "$addresses" | tr ' ' '\n' >addresses
 head -n 1 addresses >host
 {
@@ -93,6 +92,7 @@ END
 job >run.new
 chmod +x restic.new run.new
 open_repository
+if [ -n "$folder" ] || [ ! -s folders ]; then grep -qsxF "$chosen" folders || printf '%s\n' "$chosen" >>folders; fi
 printf '%s\n' "user = $access_key:$secret_key" 'aws-sigv4 = aws:amz:roundel:s3' 'header = x-amz-content-sha256:UNSIGNED-PAYLOAD' >login
 mv restic.new restic
 mv run.new run
