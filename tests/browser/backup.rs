@@ -75,6 +75,17 @@ fn assert_no_snapshot_lacks_the_folder(root: &Path) {
     );
 }
 
+/// A backup from an earlier release has no report, and a new computer has no counts of its own.
+fn assert_loss_is_noticed_without_a_report(root: &Path) {
+    run(
+        root,
+        r#"rm sub/photo moved/sub; cd $backup; rm files bytes snapshot good_s
+        curl -fksK login -X DELETE https://$(cat host)/${backup##*/}/roundel-report.txt
+        ./run now | grep 'SHRUNK from 2 files and 4 bytes to 1 and 4'
+        ./run restore; find ~/restored-* | grep /photo"#,
+    );
+}
+
 fn restore_from_sheet(browser: &Browser, root: &Path, password: &str, disk: &Path) {
     browser.click("[aria-label='Recovery sheet']");
     browser.wait_for_text("#sheet[open]", "Password of the backup");
@@ -238,6 +249,7 @@ fn set_up_ends_in_a_daily_backup_that_another_user_restores_from_the_sheet() {
         browser.wait("the keys of the job and the sheet", count);
         resume_after_the_loss_of_the_key(&browser, root);
         assert_no_snapshot_lacks_the_folder(root);
+        assert_loss_is_noticed_without_a_report(root);
         assert_new_backups_get_different_names(&browser);
         assert_second_attempt_keeps_the_bucket_and_its_key(&browser, root);
         browser.assert_console_clean();

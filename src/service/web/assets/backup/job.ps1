@@ -141,11 +141,22 @@ function Judge([object]$summary) {
     Save files $files; Save bytes $bytes; Save snapshot $summary.snapshot_id; Save good_s $now
 }
 
+# Returns the newest snapshot's id and size, as the lines of a report.
+function DescribeLatest {
+    [long]$files, [long]$bytes = 0, 0
+    & $restic --no-lock ls --json latest 2>$null | ForEach-Object {
+        if ($_ -match '"type":"file"') { $files++; $bytes += '0' + [regex]::Match($_, '(?<="size":)\d+').Value }
+        elseif ($_ -match '"id":"') { $_ -replace '.*"id":"([0-9a-f]+).*', 'snapshot=$1' }
+    }
+    "files=$files", "bytes=$bytes"
+}
+
 function BackUp {
     FindRing
-    # A new computer compares its first backup with the last good one of the old computer.
+    # A job compares its first backup with the last good one of the job before it, which may have left no report.
     if (-not (Load files)) {
         $earlier = @(Request (Load host) "$bucket/roundel-report.txt" '-K', 'login')
+        if (-not $earlier) { $earlier = @(DescribeLatest) }
         'good_s', 'snapshot', 'bytes', 'files' | ForEach-Object { Save $_ ($earlier -match "^$_=" -replace '.*=') }
     }
     ListFolders

@@ -183,6 +183,20 @@ verify() {
     date +%s >verified_s
 }
 
+# Prints the newest snapshot's id and size, as the lines of a report.
+describe_latest() {
+    ./restic --no-lock ls --json latest 2>/dev/null | awk '
+        NR == 1 && match($0, /"id":"[0-9a-f]*/) { print "snapshot=" substr($0, RSTART + 6, RLENGTH - 6) }
+        /"type":"file"/ { files++; if (match($0, /"size":[0-9]*/)) bytes += substr($0, RSTART + 7, RLENGTH - 7) }
+        END { printf "files=%.0f\nbytes=%.0f\n", files, bytes }'
+}
+
+# A job compares its first backup with the last good one of the job before it, which may have left no report.
+load_baseline() {
+    request "$bucket/roundel-report.txt" -K login -o earlier || describe_latest >earlier
+    for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
+}
+
 # Ends the run if the new snapshot lacks more than the owner has accepted.
 judge() {
     touch denied.accepted
@@ -234,10 +248,7 @@ if [ "$mode" = scheduled ]; then
     trap 'echo $? >result' EXIT
 fi
 find_ring
-# A new computer compares its first backup with the last good one of the old computer.
-if [ ! -e files ] && request "$bucket/roundel-report.txt" -K login -o earlier; then
-    for name in good_s snapshot bytes files; do sed -n "s/^$name=//p" earlier >$name; done
-fi
+[ -e files ] || load_baseline
 : >missing
 list_folders
 if [ -s missing ]; then
