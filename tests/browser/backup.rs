@@ -147,6 +147,8 @@ fn continue_on_a_mac(browser: &Browser, root: &Path, password: &str) {
 fn resume_after_the_loss_of_the_key(browser: &Browser, root: &Path) {
     browser.click("#s3-rows button:not([aria-label$=sheet])");
     crate::file::answer(browser, "It stops working", "#sure-go");
+    browser.go("overview");
+    browser.wait_for_text("#summary-buckets .fault", "This backup has stopped");
     browser.go("backups");
     browser.wait_for_text("#computer-rows .state", "Stopped");
     assert_eq!(browser.run_async(AXE_VIOLATIONS), json!([]));

@@ -1,6 +1,6 @@
 // The Backups view: one row for each computer, with its last good backup and what that lacks.
 
-import { Failure, call } from './wire.js';
+import { Failure } from './wire.js';
 import { ago, bytes, icon, make, many } from './word.js';
 import { button, byId, copyable, render, report as tell } from './dom.js';
 import { reveal } from './dialog.js';
@@ -33,10 +33,9 @@ export async function load() {
   if (!owner.rules()) return;
   try {
     const [backups] = await Promise.all([repository.all(), notify.load()]);
-    // The keys are listed after the reports, so they include every valid key that a report names.
-    const keys = isKeyed ? (await call('_list_s3_keys', {})).keys.map((/** @type {any} */ it) => it.access_key) : null;
+    const stopped = await repository.stopped(backups);
     const rows = backups.map((backup) => {
-      const isStopped = Boolean(keys && backup.report?.key && !keys.includes(backup.report.key));
+      const isStopped = stopped.includes(backup.bucket);
       return { backup, isStopped, state: isStopped ? ['bad', 'Stopped'] : stateOf(backup), facts: factsOf(backup) };
     });
     render(byId('computer-rows'), rows, () => rows.map(rowOf));

@@ -4,6 +4,7 @@ import { Failure, call } from './wire.js';
 import { choose } from './dialog.js';
 import { LIST_ENTRIES_MAX, listFirst, urlOf } from './object.js';
 import * as access from './access.js';
+import * as owner from './owner.js';
 
 /**
  * @typedef {object} Backup
@@ -39,6 +40,17 @@ export async function all() {
     backups.push({ bucket, report, snapshotMs: Math.max(0, ...objects.map((it) => it.time_ms)) });
   }
   return backups;
+}
+
+/**
+ * Returns the buckets whose job has no valid key. Keys are listed after the reports were read, so none is too new to be listed.
+ * @param {Pick<Backup, 'bucket' | 'report'>[]} backups
+ */
+export async function stopped(backups) {
+  const reported = backups.filter((it) => it.report?.key);
+  if (reported.length === 0 || owner.current().access !== 'keyed') return [];
+  const keys = (await call('_list_s3_keys', {})).keys.map((/** @type {any} */ it) => it.access_key);
+  return reported.filter((it) => !keys.includes(it.report?.key)).map((it) => it.bucket);
 }
 
 /**

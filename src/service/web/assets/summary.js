@@ -7,6 +7,7 @@ import { routeOf } from './object.js';
 import { totalOf } from './total.js';
 import * as notify from './notify.js';
 import * as owner from './owner.js';
+import * as repository from './repository.js';
 import * as router from './router.js';
 import * as space from './space.js';
 
@@ -20,6 +21,8 @@ const COPY_AGE_MS_MAX = 86400000;
 const SHAPES = { good: 'circle', warn: 'diamond', bad: 'cross' };
 /** @type {any[]} The results of the calls in `load`. Each is null while it is unknown. */
 let [listing, data, sites] = [null, null, null];
+/** @type {string[]} The shown buckets whose backup has stopped. */
+let stopped = [];
 
 export function start() {
   setInterval(() => router.isShown('overview') && load(), REFRESH_MS);
@@ -28,6 +31,16 @@ export function start() {
 export async function load() {
   [listing, data, sites] = await Promise.all([poll('_list_objects'), poll('_get_data_state'), poll('_get_sites')]);
   show();
+  stopped = owner.rules() ? await findStopped().catch(() => stopped) : [];
+  show();
+}
+
+/** @type {() => string[]} */
+const bucketNames = () => [...new Set([...notify.expectedBuckets(), ...listing?.buckets.map((/** @type {any} */ it) => it.name) ?? []])];
+
+async function findStopped() {
+  const read = async (/** @type {string} */ bucket) => ({ bucket, report: await repository.reportOf(bucket).catch(() => null) });
+  return repository.stopped(await Promise.all(bucketNames().slice(0, BUCKETS_MAX).map(read)));
 }
 
 /** @returns {Fact[]} */
@@ -78,12 +91,13 @@ export function show() {
   const facts = Object.entries({ Room: room(), Verified: verified(), 'Off-site copy': copies(), Notifications: alerts() });
   render(byId('summary-facts'), facts, () => facts.map(([title, lines]) => lines.length > 0
     && make('div', {}, make('dt', {}, title), make('dd', {}, ...lines.map(factOf)))));
-  const names = [...new Set([...notify.expectedBuckets(), ...listing?.buckets.map((/** @type {any} */ it) => it.name) ?? []])];
+  const names = bucketNames();
   const rows = names.slice(0, BUCKETS_MAX).map((bucket) => {
     const [total, expected] = [totalOf(bucket, show), notify.expectationOf(bucket)];
-    const parts = [total?.writtenMs && `Written ${ago(total.writtenMs)}`, expected && `expected every ${duration(expected.every_s * 1000)}`,
+    const isStopped = stopped.includes(bucket);
+    const parts = [isStopped && 'This backup has stopped: see Backups', total?.writtenMs && `Written ${ago(total.writtenMs)}`, expected && `expected every ${duration(expected.every_s * 1000)}`,
       total && `${many(total.files, 'file')}, ${bytes(total.bytes)}`];
-    return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: expected?.stale, mayWatch: notify.targets() !== undefined };
+    return { bucket, text: parts.filter(Boolean).join(' · ') || '–', isStale: isStopped || expected?.stale, mayWatch: notify.targets() !== undefined };
   });
   const empty = !listing ? 'The buckets cannot be listed now.' : owner.writes() ? 'None yet. Choose Back up this computer under Backups.' : 'Log in to see them.';
   render(byId('summary-buckets'), [rows, names.length, empty], () => [...rows.map(({ bucket, text, isStale, mayWatch }) => make('li', {},
