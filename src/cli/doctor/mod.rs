@@ -175,8 +175,9 @@ async fn board_findings(client: &mut Client) -> Vec<Finding> {
                  board, run `roundel key code` here"
             }
             true => {
-                "they may have a different cluster key: run `roundel key code` on one of them, \
-                 then `roundel key enter CODE` on this board"
+                "they may have a different cluster key: run `roundel key code` on a board of your \
+                 ring, then `roundel key enter CODE` on the new board. If you have confirmed the \
+                 new board, choose Join them on its web page instead"
             }
             false => "see the problems listed below for the cause",
         });

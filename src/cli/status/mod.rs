@@ -434,7 +434,7 @@ fn ring(node: &NodeState, state: &ClusterState, evidence: &Evidence, paint: Pain
             format!(
                 "{all}; {}",
                 paint.warn(&format!(
-                    "no other board found, run `roundel doctor` to see why{key}"
+                    "no other has joined, run `roundel doctor` to see why{key}"
                 ))
             )
         }

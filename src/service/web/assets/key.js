@@ -161,6 +161,7 @@ function acceptAll(boards) {
 
 function join() {
   decide('Join the other ring?', [
+    'Do this only on the board that you are adding.',
     'This board drops its cluster key and asks to join. Accept it on the page of the other ring, which '
       + 'keeps its password and its cluster key.',
     'Data stored here is kept. Until the board is accepted, anyone on this LAN can read, change and delete all its keys and files.',
