@@ -99,6 +99,9 @@ impl Year<'_> {
                 self.house.command("rm -r --yes ring:photos/");
                 self.has_blundered = true;
                 self.house.command("history ring:photos --now");
+                if is_worse {
+                    self.aunt.command("site keep home photos --now");
+                }
             }
         }
     }

@@ -22,7 +22,7 @@ const INFORMATION: [&str; 13] = [
     "Switch the offline ones on",
     // The relative's board is on, and another board takes the link over.
     "has no link",
-    // It ends at the first pass after the owner's `undo`.
+    // A hold has to wait for the owner's `undo`: see `release_photos`.
     "The copy of the bucket photos",
     "is being resynchronised",
     "Replicas are missing for",
@@ -97,6 +97,14 @@ pub fn follow(house: &mut House, aunt: &House, problem: &str, has_blundered: &mu
                 || hardware.into_iter().any(advises);
             assert!(is_known, "the owner does not know what to do: {problem}");
         }
+    }
+}
+
+/// Asks the relative to end the hold of which a notification has told, once the photos are back.
+pub fn release_photos(aunt: &House, status: &str, read: &[String]) {
+    let is_held = |text: &str| text.contains("The copy of the bucket photos at site aunt is held");
+    if is_held(status) && read.iter().any(|it| is_held(it)) {
+        run(aunt, "site keep home photos --accept-removals");
     }
 }
 
