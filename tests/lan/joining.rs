@@ -97,6 +97,24 @@ fn waiting_boards_are_a_problem_on_both_sides_until_the_printed_command_is_run()
 }
 
 #[test]
+fn confirmed_board_beside_another_ring_is_told_how_to_join_it() {
+    let lab = Lab::new(ROUNDEL, "confirmed-alone", 2);
+    let first = Node::start(&lab, 0);
+    first.call("confirm_cluster", json!({})).unwrap();
+    drop(first);
+    let second = Node::start(&lab, 1);
+    second.call("confirm_cluster", json!({})).unwrap();
+    let _first = Node::start(&lab, 0);
+    // A confirmed board refuses a join code, so that must not be the only advice.
+    wait::until("doctor names the step", TIMEOUT, || {
+        let report = shell(&lab, 1, "roundel doctor").unwrap_or_else(|report| report);
+        let advises = report.contains("has not joined their ring") && report.contains("Join them");
+        advises.then_some(()).ok_or(report)
+    });
+    wait_status(&lab, 1, "no other has joined, run `roundel doctor`");
+}
+
+#[test]
 fn waiting_board_does_not_advise_accepting_another() {
     let lab = Lab::new(ROUNDEL, "two-waiting", 3);
     let member = Node::start(&lab, 0);
