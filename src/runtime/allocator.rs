@@ -18,10 +18,10 @@ use crate::thread_cache::Cached;
 /// Larger allocations bypass zig's free lists: each is a mapping of its own.
 const SMALL_BYTES_MAX: usize = 32 * 1_024;
 
-/// Blocks of at least this size are always returned to the kernel. This covers the largest body and
-/// the memory of a password hash.
+/// Blocks of at least this size, which is glibc's initial threshold, are returned to the kernel.
+/// With a higher one, a flood of large messages leaves up to 20 MB of free space in the heap.
 #[cfg(target_env = "gnu")]
-const LARGE_BYTES: i32 = 1_024 * 1_024;
+const LARGE_BYTES: i32 = 128 * 1_024;
 
 /// Returns free pages to the kernel, including those between live blocks. It takes a system
 /// call for each free range, so it is too slow for every request.
