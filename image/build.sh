@@ -146,6 +146,13 @@ case $country in
 *) fail "--country takes two capital letters, like DE; not '$country'" 2 ;;
 esac
 [ -z "$country" ] || [ -n "$wifi" ] || fail "--country requires --wifi" 2
+[ -z "$binary" ] || [ -r "$binary" ] || fail "cannot read the binary $binary"
+# A missing openssl is reported below.
+if [ -n "$publisher" ] && command -v openssl >/dev/null; then
+    openssl pkey -pubin -in "$publisher" -noout -text 2>/dev/null | grep -q 'OID: prime256v1' &&
+        [ "$(openssl pkey -pubin -in "$publisher" -outform DER | wc -c)" = 91 ] ||
+        fail "--publisher takes a public P-256 key in PEM format, which $publisher is not" 2
+fi
 
 # Each missing program with the package that has it.
 missing=
@@ -175,12 +182,6 @@ LIST
 [ -z "$missing" ] || fail "required programs are missing; install their packages:$missing"
 export PATH="$PATH:/usr/sbin:/sbin"
 
-if [ -n "$publisher" ]; then
-    openssl pkey -pubin -in "$publisher" -noout -text 2>/dev/null | grep -q 'OID: prime256v1' &&
-        [ "$(openssl pkey -pubin -in "$publisher" -outform DER | wc -c)" = 91 ] ||
-        fail "--publisher takes a public P-256 key in PEM format, which $publisher is not" 2
-fi
-
 # What depends on nothing but the commit.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
@@ -189,7 +190,6 @@ umask 022
 
 # shellcheck source=/dev/null
 . "$directory/meta"
-[ -z "$binary" ] || [ -r "$binary" ] || fail "cannot read the binary $binary"
 
 work=target/image/work/$board
 rm -rf "$work"

@@ -97,22 +97,45 @@ fn wireless_networks_are_checked_before_anything_is_built() {
     }
 }
 
-#[test]
-fn missing_program_error_names_its_package() {
+/// Runs `image/build.sh` with only these programs, and the one that it needs to locate itself.
+fn build_with(programs: &[&str], arguments: &[&str]) -> (Option<i32>, String) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    // A PATH with only the program that the script needs to locate itself.
     let path = tempfile::tempdir().expect("a directory");
-    std::os::unix::fs::symlink("/usr/bin/dirname", path.path().join("dirname")).expect("a link");
+    for program in programs.iter().chain(&["dirname"]) {
+        std::os::unix::fs::symlink(format!("/usr/bin/{program}"), path.path().join(program))
+            .expect("a link");
+    }
     let output = Command::new("/bin/sh")
         .arg(root.join("image/build.sh"))
-        .arg("rpi4")
+        .args(arguments)
         .env("PATH", path.path())
         .output()
         .expect("a shell runs");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{text}");
-    for line in ["mksquashfs: package squashfs-tools", "zstd: package zstd"] {
+    (output.status.code(), text)
+}
+
+#[test]
+fn missing_program_error_names_its_package() {
+    let (code, text) = build_with(&[], &["rpi4", "--publisher", "Cargo.toml"]);
+    assert_eq!(code, Some(1), "{text}");
+    for line in [
+        "mksquashfs: package squashfs-tools",
+        "zstd: package zstd",
+        "openssl: package openssl",
+    ] {
         assert!(text.contains(line), "{line}: {text}");
+    }
+}
+
+#[test]
+fn wrong_files_are_reported_before_missing_programs() {
+    for (option, file, part) in [
+        ("--publisher", "Cargo.toml", "a public P-256 key"),
+        ("--binary", "/nowhere", "cannot read the binary"),
+    ] {
+        let (code, text) = build_with(&["grep", "openssl"], &["rpi4", option, file]);
+        assert!(code != Some(0) && text.contains(part), "{option}: {text}");
     }
 }
 
