@@ -53,6 +53,9 @@ pub(crate) const VERSION_FLOORS: u8 = 8;
 /// The board sends no guessed time, and leaves the ring's address with its holder. Only contacts
 /// list it, and it adds no message.
 pub(crate) const VERSION_HOLDER: u8 = 9;
+/// The board only adds to a ring that it joins, and rings are compared by their data. Only contacts
+/// list it.
+pub(crate) const VERSION_IMPORT: u8 = 10;
 /// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
 /// a hello with another field, and ignore a number that they do not know.
 pub const FEATURE_AES: u8 = 128;

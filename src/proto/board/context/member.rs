@@ -10,8 +10,8 @@ use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
 use crate::session::{
-    VERSION_ENCRYPTED, VERSION_FLOORS, VERSION_HEADS, VERSION_HISTORY, VERSION_INTEGRITY,
-    VERSION_RAISED,
+    VERSION_ENCRYPTED, VERSION_FLOORS, VERSION_HEADS, VERSION_HISTORY, VERSION_HOLDER,
+    VERSION_IMPORT, VERSION_INTEGRITY, VERSION_RAISED,
 };
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
@@ -209,7 +209,7 @@ impl Context {
             version += &format!("{mark}{VERSION_RAISED}.{VERSION_ENCRYPTED}");
             if self.protocols.contains(&VERSION_INTEGRITY) {
                 version += &format!(".{VERSION_INTEGRITY}.{VERSION_HISTORY}.{VERSION_FLOORS}");
-                version += &format!(".{}", crate::session::VERSION_HOLDER);
+                version += &format!(".{VERSION_HOLDER}.{VERSION_IMPORT}");
             }
         }
         Contact {
