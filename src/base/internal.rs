@@ -30,6 +30,8 @@ pub enum InternalCall {
     Incomplete,
     /// Gives the waiting board of two the mandate.
     CarryOn,
+    /// Removes all [`Remark`](crate::remark::Remark)s.
+    DismissRemarks,
     /// Answered by `Reply::Keys` or [`InternalReply::Excluded`].
     Key(KeyCall),
     /// A call on claims or locks of files, which a mandated board may execute by itself. Answered

@@ -29,6 +29,7 @@ pub mod problem;
 pub mod program;
 pub mod range;
 pub mod rate;
+pub mod remark;
 mod renamed;
 pub mod rng;
 pub mod site;

@@ -55,8 +55,9 @@ pub(crate) struct Args {
     /// Do not ask before --accept deletes.
     #[arg(long, requires = "accept")]
     yes: bool,
-    /// End the report of a lost board, lost records, damaged files or a failed update.
-    #[arg(long, value_name = "REPORT", value_parser = ["board", "records", "files", "update"])]
+    /// End the report of a lost board, lost records, damaged or renamed files, or a failed update.
+    #[arg(long, value_name = "REPORT")]
+    #[arg(value_parser = ["board", "records", "files", "renamed", "update"])]
     dismiss: Option<String>,
     /// Make a board that waits for its ring continue with its own data.
     #[arg(long)]

@@ -57,6 +57,9 @@ impl Board {
             Call::Check(InternalCall::CarryOn) => {
                 self.pair.carry_on(&mut self.cx).map(|()| Some(Reply::Done))
             }
+            Call::Check(InternalCall::DismissRemarks) => {
+                self.program.dismiss_remarks(&mut self.cx, id)
+            }
             Call::Check(InternalCall::Claims { call, is_strict }) => {
                 self.call_claims(id, *call, is_strict)
             }

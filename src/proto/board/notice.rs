@@ -189,6 +189,7 @@ impl Board {
             Notice::StrongPage { scan, page } => {
                 self.bucket.on_strong_page(&mut self.cx, scan, page);
             }
+            Notice::Tell(remark) => self.program.tell(&mut self.cx, &remark),
             Notice::TimerFinished { name, version } => {
                 self.program.expire(&mut self.cx, name, version);
             }

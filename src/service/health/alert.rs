@@ -42,6 +42,8 @@ pub enum AlertKind {
     Repairing,
     RecordsLost,
     FilesDamaged,
+    /// A bucket or some files were kept under another name.
+    FilesRenamed,
     Unverified,
     BucketChanged,
     BackupOverdue,
@@ -146,6 +148,7 @@ impl Alert {
     pub(super) fn hide(&mut self) {
         let fact = match self.kind {
             AlertKind::BucketChanged => "Many files of a bucket were replaced or removed",
+            AlertKind::FilesRenamed => "Some files are kept under another name",
             AlertKind::BackupOverdue => "A backup is overdue",
             AlertKind::BackupFailed => "A backup has a problem",
             AlertKind::Site => "The copy of a bucket at another site has a problem",

@@ -8,6 +8,7 @@
 //! | `outage` | whether backups go on while boards are offline |
 //! | `waiting` | boards that wait to be accepted |
 //! | `exclusion` | revoked boards, and those with another cluster key |
+//! | `remark` | files that a board has kept under another name |
 //! | `summary` | the headline and the one sentence of an alert |
 //! | `cause` | problems that another one causes or blocks |
 //! | `network` | a board that keeps dropping out, and a silent router |
@@ -25,6 +26,7 @@ mod data;
 mod exclusion;
 mod network;
 mod outage;
+mod remark;
 mod report;
 mod room;
 mod summary;
@@ -199,6 +201,7 @@ impl<'a> Health<'a> {
         }
         service.notifier().add_alerts(&mut report);
         service.histories().add_alerts(&mut report);
+        remark::add_alerts(&mut report, &service.env().program.borrow());
         service
             .imported_certificate()
             .add_alerts(service, &mut report);

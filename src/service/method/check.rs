@@ -52,7 +52,10 @@ pub(super) const METHODS: &[Method] = &[
             ),
             Param::optional("after", "for aside: the next of the previous page"),
             Param::optional("replicas", "for file_replicas: 2 or 3"),
-            Param::optional("report", "for dismiss: board, records, files or update"),
+            Param::optional(
+                "report",
+                "for dismiss: board, records, files, renamed or update",
+            ),
         ]),
         result: "as get_data_state, with files?: [{name, lost}], offline_files?: [{name}]; for \
                  aside {records, next}",
@@ -83,10 +86,13 @@ fn call(args: &Args<'_>) -> Result<Call, Failure> {
                     .transpose()?,
             )
         }
+        "dismiss" if args.text_of("report")?.as_deref() == Some("renamed") => {
+            InternalCall::DismissRemarks
+        }
         "dismiss" => match serde_json::from_value(json!(args.text_of("report")?)) {
             Ok(event) => InternalCall::Survey(Action::Dismiss(event)),
             Err(_) => {
-                let reason = "dismiss needs a 'report': board, records, files or update";
+                let reason = "dismiss needs a 'report': board, records, files, renamed or update";
                 return Err(Failure::params(reason));
             }
         },

@@ -1,9 +1,11 @@
 //! How each kind of problem is caused and ended.
 
 use bytes::Bytes;
-use roundel_base::call::HealthProblem;
+use roundel_base::call::{Call, HealthProblem};
+use roundel_base::id::Id;
 use roundel_base::integrity::Finding;
 use roundel_base::object::key::is_block;
+use roundel_base::remark::Remark;
 use serde_json::{Value, json};
 
 use super::{FAULTS, FIRST, PRIVATE, Row, SECOND_BOARD, read, set_router, settle};
@@ -78,6 +80,8 @@ pub(super) const ROWS: &[Row] = &[
         set_disk(false, true).await, set_disk(false, false).await),
     row!(files_damaged, needs_you, ["damaged on every board", "Resolved"],
         lose_blocks().await, dismiss("files").await),
+    row!(files_renamed, needs_you, ["is now called private", "Resolved"],
+        rename_bucket().await, dismiss("renamed").await),
     row!(bucket_changed, needs_you, ["bucket private were replaced", "Resolved"],
         remove_all().await, call("set_history", json!({"bucket": PRIVATE, "dismiss": true})).await),
     row!(backup_overdue, needs_you, ["No backup has finished", "Resolved"],
@@ -126,6 +130,18 @@ pub(super) const ROWS: &[Row] = &[
     injected!(records_lost, needs_you, "--dismiss records", data(Finding::RecordsLost)),
     injected!(unverified, needs_you, "45 days", data(Finding::Unverified)),
 ];
+
+async fn rename_bucket() {
+    let (from, to) = ("photos".to_owned(), PRIVATE.to_owned());
+    let remark = Remark::BucketRenamed {
+        from,
+        to,
+        origin: 1,
+    };
+    let (slot, definition) = remark.to_setting(Id::ZERO);
+    let define = Call::Define(vec![(slot, Some(definition))]);
+    FIRST.execute(define).await.unwrap();
+}
 
 fn inject(problem: Option<HealthProblem>) {
     FAULTS.with_borrow_mut(|it| it.injected = problem);

@@ -13,6 +13,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact};
+use roundel_base::remark::Remark;
 use roundel_base::store::StoreId;
 use roundel_base::strong::request::LeaseInfo;
 use roundel_base::version::{Stamp, Version};
@@ -175,6 +176,8 @@ pub(in crate::board) enum Notice {
     UploadsExpired(Vec<(Key, Version)>),
     /// This board left a ring with these other storage members, in order to merge into another.
     RingAbandoned(Vec<Id>),
+    /// Store this remark for the owner, unless the ring has it or the owner has dismissed it.
+    Tell(Remark),
     /// A timer of this version has fired for the last time.
     TimerFinished { name: String, version: Version },
     /// This board, as the leader, has removed strong keys whose leases expired.

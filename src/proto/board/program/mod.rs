@@ -15,6 +15,7 @@
 //! its program, so that an admitted board cannot inject code.
 
 mod gossip;
+mod remark;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -45,6 +46,8 @@ enum PendingChange {
     Define(CallId, Vec<(Slot, Option<Definition>)>),
     /// Removal of a timer that has fired for the last time, if it still has this version.
     Expire(Slot, Version),
+    /// A remark for the owner, if its slot has never been used.
+    Remark(Slot, Definition),
 }
 
 /// Changes that are being stored.
@@ -266,7 +269,10 @@ impl ProgramReplica {
                 PendingChange::Expire(slot, fired) if next.version(&slot) == Some(fired) => {
                     (None, next.define(&[(slot, None)], version))
                 }
-                PendingChange::Expire(..) => continue,
+                PendingChange::Remark(slot, text) if remark::is_wanted(next, &slot) => {
+                    (None, next.define(&[(slot, Some(text))], version))
+                }
+                PendingChange::Expire(..) | PendingChange::Remark(..) => continue,
             };
             match (call, defined) {
                 (Some(call), Ok(entries)) if entries.is_empty() => {

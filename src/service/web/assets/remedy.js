@@ -36,7 +36,7 @@ const confirmed = (label, effect, work) => [`${label}…`, () => ask(`${label}?`
 
 /** @type {(report: string, label?: string, effect?: string) => Action} */
 const dismiss = (report, label = 'Dismiss', effect = 'The report ends.') => confirmed(label, `${effect} Nothing is deleted.`, async () => {
-  const { boards } = await call('_check_data', { action: 'dismiss', report });
+  const { boards = [] } = await call('_check_data', { action: 'dismiss', report });
   const silent = report !== 'update' && boards.find((/** @type {any} */ it) => it.reason);
   if (silent) throw new Failure(`${named(silent.name)} may still report it, because ${silent.reason}.`);
 });
@@ -102,6 +102,7 @@ const REMEDIES = {
   ring_full: makeRoom,
   records_lost: () => [show('files'), dismiss('records')],
   files_damaged: () => [['Show them', () => router.go('boards')], dismiss('files')],
+  files_renamed: ({ subject }) => [['Show the files', () => router.go(`files/${subject}/`)], dismiss('renamed', 'Dismiss', 'All reports of renamed buckets and files end.')],
   unverified: () => [confirmed('Check now', 'Every board reads all its data. The ring is slower meanwhile.', () => call('_check_data', { action: 'scrub' }))],
   bucket_changed: ({ subject }) => [['Review and undo', () => router.go(`files/${subject}/`)]],
   backup_overdue: repairBackup,
