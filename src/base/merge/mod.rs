@@ -29,7 +29,7 @@ pub use actor::{Actor, BoardTag};
 pub use error::MergeError;
 pub use kind::Kind;
 pub use mutation::Mutation;
-pub use record::{apply_to_stored, join, restamped, shown};
+pub use record::{apply_to_stored, imported, join, restamped, shown};
 pub use state::{Entry, Field, Lane, Merged, Part};
 pub use summary::{Summary, includes, is_written_by, kind_of};
 pub use writer::{Applied, Writer};

@@ -115,3 +115,18 @@ pub fn restamped(record: Record, fresh: Stamp, is_future: &dyn Fn(Stamp) -> bool
     }
     state.to_record().unwrap_or(record)
 }
+
+/// Prepares a merged record for another ring, whose put or remove of the key has the timestamp
+/// `ended`, or 0. Neither that nor a removal in the record's own ring then ends any change.
+#[doc(hidden)]
+pub fn imported(record: Record, ended: Stamp) -> Record {
+    let Some(mut state) = Merged::of(&record) else {
+        return record;
+    };
+    state.since = ended;
+    for lane in state.parts.iter_mut().flat_map(|part| &mut part.lanes) {
+        lane.born = lane.born.max(ended.next());
+        lane.last = lane.last.max(lane.born);
+    }
+    state.to_record().unwrap_or(record)
+}

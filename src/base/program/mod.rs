@@ -43,6 +43,10 @@ pub const CERTIFICATE: &str = "token//certificate";
 /// The name of the setting that ends all earlier share links. It is stored in the same way.
 pub const SHARE_SALT: &str = "token//shares";
 
+/// The prefix of the settings that mark a bucket as public.
+#[doc(hidden)]
+pub const PUBLIC_BUCKETS: &str = "public/";
+
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {

@@ -330,7 +330,7 @@ impl Board {
     /// Raises this board because a peer is raised. Returns whether it could.
     ///
     /// A single board that was not raised has no sites and no council. The peer's ring may have
-    /// both, and they depend on its id, so it must survive the merge.
+    /// both, and they depend on its id, so it must survive a merge that is decided by ids.
     fn follow_raised(&mut self, hello: &Hello) -> bool {
         let (mine, theirs) = (self.cx.ring_id(), hello.cluster.as_ref().map(|it| it.id));
         let format = match session::has_history(&hello.versions) {
@@ -338,9 +338,12 @@ impl Board {
             false => Format::Files,
         };
         let yields = !self.cx.files.is_raised && self.cx.is_alone() && mine < theirs;
+        let yields = yields && !hello.contact.lists_protocol(session::VERSION_IMPORT);
         let is_new = self.cx.phase == Phase::Alone && !format.is_reached(&self.cx);
         let is_same_ring = theirs.is_some() && mine == theirs;
-        let has_followed = self.files.follow(&mut self.cx, format, is_same_ring);
+        // A member that has merged into a raised ring could never answer this ring's probe.
+        let is_member = is_same_ring || self.cx.is_member(&hello.contact.id);
+        let has_followed = self.files.follow(&mut self.cx, format, is_member);
         if (yields || is_new && theirs.is_some()) && has_followed {
             self.member.expect_reconnect(&mut self.cx);
         }

@@ -14,7 +14,8 @@
 //!
 //! A card that is only moved meets no second board, and keeps its identity. Whichever board yields,
 //! it keeps its cluster key, its blocks and its definitions, and `integrity` judges its records as
-//! those of a previous store. An outdated original is resynchronised like a restored card.
+//! those of a previous store. What it has written apart only adds to the ring. An outdated original
+//! is resynchronised like a restored card.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Board;
-use super::context::{AsideReason, DataEvent, Notice, StorePurpose};
+use super::context::{AsideReason, DataEvent, FormerStore, Notice, StorePurpose};
 use super::link::State;
 use super::outbox::LinkId;
 use crate::roster::Roster;
@@ -110,10 +111,17 @@ impl Board {
     pub(super) fn take_over_own_store(&mut self, former: Id) {
         let confirmed = self.integrity.confirmed_until(&self.cx, former);
         // A peer that has confirmed later records may have been a clone too.
-        let confirmed = confirmed.min(self.identity.record.moved_at.unwrap_or(confirmed));
+        let moved_at = self.identity.record.moved_at;
+        let confirmed = confirmed.min(moved_at.unwrap_or(confirmed));
+        // The clone of a board that was alone has no confirmed records, but shares the old ones.
+        let apart_since = moved_at.filter(|_| confirmed == Stamp(0));
         self.member.prepare_takeover();
         self.cx.discard(AsideReason::Damaged);
-        let event = DataEvent::TakenFrom(former, confirmed);
+        let event = DataEvent::TakenFrom(FormerStore {
+            board: former,
+            confirmed,
+            apart_since: apart_since.unwrap_or(confirmed),
+        });
         self.cx.notify(Notice::Data(event));
     }
 

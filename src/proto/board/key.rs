@@ -292,6 +292,14 @@ impl Board {
         {
             return;
         }
+        let pairs = (self.links.session(id)).is_some_and(|it| it.admission == Admission::Window);
+        let weight = match pairs && self.cx.imports_data() {
+            true => match self.weight_for_offer(id) {
+                None => return,
+                weight => weight,
+            },
+            false => self.adopted_weight(),
+        };
         let is_in_use = !self.cx.is_alone() || self.owner.is_some() || self.cx.files.is_raised;
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
@@ -321,7 +329,7 @@ impl Board {
         session.was_in_ring = settled;
         session.last_key_sent = state;
         session.revoked = revoked;
-        let offer = self.keys.offer(settled, next);
+        let offer = self.keys.weighed_offer(settled, next, weight);
         let secret = self.keys.secret();
         let Some((number, sealed)) = session.seal(secret, &offer) else {
             return self.cx.counters.count("shares_refused");
@@ -341,8 +349,11 @@ impl Board {
 
     /// Handles a sealed key from another board.
     pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
+        if self.defer_offer(id, number, sealed) {
+            return;
+        }
         self.upgrade_link(id);
-        let revoked_by = self.revoked_by();
+        let (revoked_by, own_weight) = (self.revoked_by(), self.sent_weight(id));
         let link = self.links.links.get_mut(&id);
         let Some(session) = link.and_then(|link| link.session.as_mut()) else {
             return;
@@ -374,10 +385,16 @@ impl Board {
             settled,
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
-        let Some(outcome) = self.keys.handle_offer(self.cx.now.time, &offer, &sender) else {
+        let now = self.cx.now.time;
+        let Some(outcome) = (self.keys).handle_weighed_offer(now, &offer, &sender, own_weight)
+        else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
+        if let Some(weight) = Offer::weight(&offer).filter(|_| outcome.is_news && !outcome.is_next)
+        {
+            self.adopt_weight(weight);
+        }
         self.apply_offer(id, &outcome, admission, before);
     }
 

@@ -120,6 +120,7 @@ impl Board {
             IntegrityMessage::CarryOn if cx.is_member(&from) => _ = self.pair.carry_on(cx),
             IntegrityMessage::Reached(it) => self.member.lineage.on_reached(cx, from, it),
             IntegrityMessage::Seen(it) => self.member.check_lineage(cx, from, it),
+            IntegrityMessage::Weight(it) => self.compare_weights(from, it.ring, Some(*it)),
             message => self.integrity.handle(cx, from, message),
         }
     }
@@ -131,6 +132,7 @@ impl Board {
                 self.pair.on_damage(&mut self.cx);
                 self.member.lineage.on_loss(&mut self.cx);
             }
+            DataEvent::TakenFrom(_) => self.program.prepare_for_ring(&mut self.cx),
             DataEvent::RolledBack => self.strong.handle_rollback(&mut self.cx),
             _ => {}
         }
@@ -282,10 +284,11 @@ impl Board {
             RingCall::Roster { state, digest } => {
                 self.member
                     .handle_roster(&mut self.cx, &from, &state, digest, false);
-                match self
-                    .member
-                    .roster_if_different(&self.cx, digest, Some(&state.cluster))
-                {
+                match self.member.roster_if_different(
+                    &self.cx,
+                    digest,
+                    Some((&from, &state.cluster)),
+                ) {
                     // The sender expects this board to join it, and must learn why it does not.
                     RingReply::Same if !self.cx.is_member(&from) => {
                         let refusal = self.links.refuse_unreached(&self.cx, &from);
@@ -294,7 +297,13 @@ impl Board {
                     reply => reply,
                 }
             }
-            RingCall::Digest(digest) => self.member.roster_if_different(&self.cx, digest, None),
+            RingCall::Digest(digest) => {
+                // The sender may wait for the weight of this ring, and must learn why none comes.
+                let refusal = self.links.refuse_unreached(&self.cx, &from);
+                let is_waiting = !self.cx.is_member(&from) && self.cx.compares_weights(&from);
+                (refusal.filter(|_| is_waiting))
+                    .unwrap_or_else(|| self.member.roster_if_different(&self.cx, digest, None))
+            }
             RingCall::GiveUp { board, generation } => {
                 self.member
                     .handle_removal_vote(&mut self.cx, from, board, generation)

@@ -29,8 +29,8 @@
 //! `hello` runs the link handshake, and `identity` handles a cloned SD card. `key`, `code`,
 //! `rotation`, `owner`, `privacy`, `fingerprint` and `waiting` manage the cluster keys, pairing and
 //! access. `exclusion` handles former boards, and `activity` says what this board does now.
-//! `routing`, `pointers`
-//! and `walk` maintain the ring pointers. `overview` builds the status report, and `outbox` holds
+//! `weight` decides which of two rings stays. `routing`, `pointers` and `walk` maintain the ring
+//! pointers. `overview` builds the status report, and `outbox` holds
 //! the output queues, which `output` drains.
 //!
 //! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
@@ -84,6 +84,7 @@ mod survivor;
 mod tag;
 mod waiting;
 mod walk;
+mod weight;
 
 #[cfg(test)]
 mod tests;
@@ -143,6 +144,7 @@ pub struct Board {
     key_store: key::KeyStore,
     identity: identity::Identity,
     waiting: waiting::Waiting,
+    weights: weight::Weights,
     exclusions: exclusion::Exclusions,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
@@ -188,6 +190,7 @@ impl Board {
             key_store: key::KeyStore::default(),
             identity: identity::Identity::default(),
             waiting: waiting::Waiting::default(),
+            weights: weight::Weights::default(),
             exclusions: exclusion::Exclusions::default(),
             rotation: None,
             join_code: code::CodeJoin::default(),
@@ -540,6 +543,7 @@ impl Board {
                 self.changed_program = Some(program);
             }
             self.scheduler.process_outputs(&mut self.cx);
+            self.integrity.poll_calls(&mut self.cx);
             if self.cx.notices.is_empty() {
                 break;
             }

@@ -84,13 +84,16 @@ impl Board {
             Notice::Discard(reason) => {
                 self.integrity
                     .handle_event(&mut self.cx, DataEvent::SettingAside(reason));
+                if reason == AsideReason::Removed {
+                    self.program.prepare_for_ring(&mut self.cx);
+                }
                 let has_left = matches!(reason, AsideReason::Left | AsideReason::Removed);
                 if has_left && self.strong.is_founded() {
                     // Strong keys are outdated like records, so the board waits for its ring.
                     let event = DataEvent::SetAside(self.cx.clock.high_water());
                     self.integrity.handle_event(&mut self.cx, event);
                 }
-                self.repair.discard_items(&mut self.cx, reason);
+                self.repair.discard_items(&mut self.cx);
             }
             Notice::Data(event) => self.handle_data_event(event),
             Notice::Compare(id) => self.repair.compare_soon(&mut self.cx, id),
@@ -133,6 +136,8 @@ impl Board {
                 self.gossip_credential(&id);
                 self.program.gossip_with(&mut self.cx, &id);
             }
+            Notice::OtherRing(id, ring) => self.compare_weights(id, ring, None),
+            Notice::RingChanged => self.program.prepare_for_ring(&mut self.cx),
             Notice::ContactLearnt(contact) => self.routing.learn(*contact),
             Notice::PeerOnline(id) => {
                 self.pair.on_reachable(&mut self.cx, &id);

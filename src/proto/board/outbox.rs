@@ -10,6 +10,9 @@ use roundel_base::id::Id;
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_wire::peer::Message;
 
+/// Set in the id of a call that no client has made.
+const INTERNAL_CALL_BIT: u64 = 1 << 63;
+
 /// Identifies a stream to another board. The board allocates the ids of outgoing streams. The
 /// driver allocates those of incoming streams, with the top bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,6 +90,21 @@ impl Outbox {
     pub(super) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    /// Returns the id for a call that no client has made.
+    pub(super) fn internal_call(&mut self) -> CallId {
+        CallId(INTERNAL_CALL_BIT | self.next_id())
+    }
+
+    pub(super) fn is_internal(call: CallId) -> bool {
+        call.0 & INTERNAL_CALL_BIT != 0
+    }
+
+    /// Removes the result of such a call, if it has arrived.
+    pub(super) fn take_answer(&mut self, call: CallId) -> Option<Result<Reply, CallError>> {
+        let position = self.answers.iter().position(|answer| answer.call == call)?;
+        self.answers.remove(position).map(|answer| answer.result)
     }
 
     /// Queues a message on a link.

@@ -85,6 +85,7 @@ impl Board {
                 self.integrity.handle_loaded(&mut self.cx, purpose, result)
             }
             LoadPurpose::Rescue(number) => self.pair.rescue.on_loaded(&mut self.cx, number, result),
+            LoadPurpose::Weight => self.on_weight_loaded(result),
             LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
         }
         self.settle();

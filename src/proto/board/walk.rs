@@ -3,6 +3,7 @@
 //! boards than mode `full` allows is too large to scan.
 
 use super::bucket::Form;
+use super::outbox::Outbox;
 use super::{Board, CallPurpose};
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::id::Id;
@@ -54,6 +55,8 @@ impl Board {
             }
             let has_strong = !is_own && form == Form::Shown && self.strong.covers_page(call, &page);
             let spare = match is_own {
+                // The board's own scan is part of deciding about the records that are in doubt.
+                true if self.cx.data.is_in_doubt && !Outbox::is_internal(call) => None,
                 true => self.spare_boards(),
                 false => (!degraded).then_some(0),
             };
@@ -85,7 +88,7 @@ impl Board {
             None if self.cx.pair.has_complete_replica && is_pair_online => Some(0),
             None => self.cx.missing_boards_max().checked_sub(missing),
         };
-        spare.filter(|_| !self.cx.is_rejoining() && !self.cx.data.is_in_doubt)
+        spare.filter(|_| !self.cx.is_rejoining())
     }
 
     /// Requests the successors of the last board found.

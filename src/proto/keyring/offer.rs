@@ -60,6 +60,12 @@ impl Offer {
     pub(crate) fn revokes(offer: &[u8], id: &Id) -> bool {
         postcard::from_bytes::<Offer>(offer).is_ok_and(|offer| offer.revoked.contains(id))
     }
+
+    /// Returns the weight of the key's ring, if an encoded offer has one.
+    pub(crate) fn weight(offer: &[u8]) -> Option<u64> {
+        let (_, rest) = postcard::take_from_bytes::<(Offer, Lineage)>(offer).ok()?;
+        postcard::from_bytes(rest).ok()?
+    }
 }
 
 impl Drop for Offer {
@@ -71,6 +77,16 @@ impl Drop for Offer {
 impl Keys {
     /// Encodes an offer for another board. With `next`, it offers the next key if there is one.
     pub fn offer(&self, settled: bool, next: bool) -> Zeroizing<Vec<u8>> {
+        self.weighed_offer(settled, next, None)
+    }
+
+    /// Like [`Keys::offer`], with the weight of the key's ring (`board/weight.rs`).
+    pub(crate) fn weighed_offer(
+        &self,
+        settled: bool,
+        next: bool,
+        weight: Option<u64>,
+    ) -> Zeroizing<Vec<u8>> {
         let upcoming = self.keyring.next.as_ref().filter(|_| next);
         let key = upcoming.unwrap_or(&self.keyring.current);
         let offer = Offer {
@@ -81,8 +97,8 @@ impl Keys {
             settled,
             revoked: self.revoked.iter().copied().collect(),
         };
-        // Releases without lineages ignore the bytes after the offer.
-        let mut theirs = (&offer, self.lineage.for_offer(key));
+        // Earlier releases ignore the bytes after the parts that they know.
+        let mut theirs = (&offer, self.lineage.for_offer(key), weight);
         theirs.1.known.take_if(|_| self.awaits_members());
         Zeroizing::new(postcard::to_allocvec(&theirs).expect("postcard can encode every offer"))
     }
@@ -94,17 +110,44 @@ impl Keys {
         offer: &[u8],
         sender: &OfferSender<'_>,
     ) -> Option<OfferResult> {
+        self.handle_weighed_offer(now, offer, sender, None)
+    }
+
+    /// Like [`Keys::handle_offer`], with the weight that this board has sent to a board that pairs.
+    pub(crate) fn handle_weighed_offer(
+        &mut self,
+        now: Time,
+        offer: &[u8],
+        sender: &OfferSender<'_>,
+        own_weight: Option<u64>,
+    ) -> Option<OfferResult> {
+        let weights = Offer::weight(offer).zip(own_weight);
         let (offer, rest) = postcard::take_from_bytes::<Offer>(offer).ok()?;
         let lineage = postcard::from_bytes::<Lineage>(rest).unwrap_or_default();
         let key = ClusterKey::new(offer.epoch, offer.secret);
         let kid = key.kid();
         let before = self.revoked.len();
+        let evidence = match weights {
+            _ if self.confirmed => Ordering::Equal,
+            Some((theirs, own)) if sender.how == Admission::Window => theirs.cmp(&own),
+            // A member that has adopted the key of a heavier ring passes it on, whatever its epoch.
+            _ if sender.how == Admission::Member => {
+                let is_successor = lineage.replaced(&self.keyring.current);
+                is_successor.cmp(&self.lineage.replaced(&key))
+            }
+            _ => Ordering::Equal,
+        };
         Some(OfferResult {
             kid,
-            is_news: self.evaluate(now, key, &offer, &lineage, sender),
+            is_news: self.evaluate(now, key, (&offer, &lineage), sender, evidence),
             is_next: offer.next,
             revokes: self.revoked.len() > before,
         })
+    }
+
+    /// Returns the board that has generated the current key, if that is known.
+    pub(crate) fn creator(&self) -> Option<Id> {
+        self.lineage.creator(&self.keyring.current)
     }
 
     /// Returns whether an offer shows that its ring was confirmed without this board. The board may
@@ -131,14 +174,14 @@ impl Keys {
     }
 
     /// Evaluates an offered key, and adopts it if it takes precedence. Returns whether anything
-    /// changed.
+    /// changed. `evidence` compares the key's ring with this board's.
     fn evaluate(
         &mut self,
         now: Time,
         key: ClusterKey,
-        offer: &Offer,
-        lineage: &Lineage,
+        (offer, lineage): (&Offer, &Lineage),
         sender: &OfferSender<'_>,
+        evidence: Ordering,
     ) -> bool {
         if self.open || key.epoch() > EPOCH_MAX || offer.revoked.len() > limit::REVOKED_MAX {
             return false;
@@ -183,10 +226,9 @@ impl Keys {
         }
         let precedes = !knows_less && {
             // A revocation counts even if its sender is in no ring, as during a quarantine.
-            let more = (offer.confirmed, knows_more, offer.settled);
-            let mine = &self.keyring.current;
-            match more.cmp(&(self.confirmed, false, sender.settled)) {
-                Ordering::Equal => supersedes(&key, mine),
+            let more = (offer.confirmed, knows_more, evidence, offer.settled);
+            match more.cmp(&(self.confirmed, false, Ordering::Equal, sender.settled)) {
+                Ordering::Equal => supersedes(&key, &self.keyring.current),
                 order => order.is_gt(),
             }
         };

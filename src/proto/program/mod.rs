@@ -240,6 +240,13 @@ impl Definitions {
         });
     }
 
+    /// Keeps only the definitions whose slots are wanted, and no tombstone or floor.
+    pub(crate) fn retain(&mut self, is_wanted: &dyn Fn(&Slot) -> bool) {
+        self.entries.retain(|wire_slot, it| {
+            it.body.is_some() && decode_slot(wire_slot).is_some_and(|slot| is_wanted(&slot))
+        });
+    }
+
     /// Returns the version of a slot's definition, or `None` if it has none.
     pub fn version(&self, slot: &Slot) -> Option<Version> {
         let stored = self.entries.get(&encode_slot(slot))?;

@@ -33,7 +33,7 @@ impl Table {
     pub(crate) const EXPECTATIONS: Table = Table(Kind::Hook, "expect/");
     pub(crate) const LABELS: Table = Table(Kind::Label, "label/");
     pub(crate) const S3_KEYS: Table = Table(Kind::S3Key, "s3/");
-    pub(crate) const PUBLIC_BUCKETS: Table = Table(Kind::PublicBucket, "public/");
+    pub(crate) const PUBLIC_BUCKETS: Table = Table(Kind::PublicBucket, program::PUBLIC_BUCKETS);
 
     fn slot(&self, name: &str) -> Option<Slot> {
         let shelf = Namespace::Setting;

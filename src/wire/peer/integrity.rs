@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Checkpoint, DamagedFile, DataState};
-use roundel_base::member::IncarnationId;
+use roundel_base::member::{ClusterId, IncarnationId};
 use roundel_base::pair::PairStatus;
 use roundel_base::version::Stamp;
 
@@ -29,6 +29,23 @@ pub enum IntegrityMessage {
     Reached(Checkpoint),
     /// The last checkpoint that the sender has of the receiver. Needs protocol 8.
     Seen(Checkpoint),
+    /// The weight of the sender's ring, for a board of another ring. Needs protocol 10.
+    Weight(Box<Weight>),
+}
+
+/// The evidence by which two rings decide which of them stays in a merge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Weight {
+    /// The sender's ring.
+    pub ring: ClusterId,
+    /// False if the sender has left the receiver's ring before, or has no storage.
+    pub may_stay: bool,
+    /// The board that has generated the sender's confirmed key, and whether it was in that ring.
+    pub creator: Option<(Id, bool)>,
+    /// The size of the ring's keys, files and scripts.
+    pub bytes: u64,
+    /// The message answers that of the receiver.
+    pub is_reply: bool,
 }
 
 /// One board's report to another.

@@ -17,9 +17,18 @@ pub(in crate::board) enum AsideReason {
     Left,
     /// Like `Left`, and the owner has told it which ring to join.
     Moved,
-    /// The board meets the ring that it once left, and has run without it since. Only records up
-    /// to this timestamp are set aside.
-    Returned(Stamp),
+    /// The board yields to another ring. Earlier releases store a timestamp here.
+    Yielded(Stamp),
+}
+
+/// The store that a board had under a former identity.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::board) struct FormerStore {
+    pub(in crate::board) board: Id,
+    /// Its ring had confirmed its records up to this timestamp.
+    pub(in crate::board) confirmed: Stamp,
+    /// Later records may have been written apart from that ring.
+    pub(in crate::board) apart_since: Stamp,
 }
 
 /// An event that concerns the integrity of the data.
@@ -45,9 +54,13 @@ pub(in crate::board) enum DataEvent {
     DamageKept,
     /// The local records are about to be set aside.
     SettingAside(AsideReason),
-    /// The records that are set aside belong to a former identity of this board. Its ring had
-    /// confirmed them up to the timestamp.
-    TakenFrom(Id, Stamp),
+    /// The board leaves its ring for this one, and must set its records aside first.
+    Yielding(ClusterId),
+    /// Another ring has accepted this board. Until it joins, it is alone in a ring with this id.
+    /// The label is that of the ring which it had before.
+    Accepted(ClusterId, String),
+    /// The records that are set aside belong to a former identity of this board.
+    TakenFrom(FormerStore),
     /// Records up to this timestamp are being set aside.
     SetAside(Stamp),
     /// After its removal, the local board has given this one a record with this timestamp.
@@ -81,6 +94,8 @@ pub(in crate::board) enum DataLoad {
     Takeover,
     /// A page of the blocks that a full board may give up.
     Shed,
+    /// A page of the records that are set aside before a merge.
+    Stage,
 }
 
 /// The purpose of a store of the `integrity` part.
@@ -92,11 +107,14 @@ pub(in crate::board) enum DataStore {
     LostFiles,
     FileReplicas,
     Shed,
+    Stage,
 }
 
 /// What the other parts need to know about the state of the data.
 #[derive(Debug, Default)]
 pub(in crate::board) struct DataFlags {
+    /// The store may have records in effect, other than blocks.
+    pub(in crate::board) has_records: bool,
     /// A key that no replica has may still be restored, so "not found" would be a guess.
     pub(in crate::board) is_in_doubt: bool,
     /// No block may be freed, because a record that refers to it may return.

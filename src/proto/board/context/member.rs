@@ -64,6 +64,24 @@ impl Context {
         contact.is_some_and(|contact| contact.lists_protocol(version))
     }
 
+    /// Returns whether this board follows the rules of protocol 10 when it joins a ring. It does
+    /// not if a test limits it to the protocols of an earlier release.
+    pub(in crate::board) fn imports_data(&self) -> bool {
+        self.protocols.contains(&VERSION_INTEGRITY)
+    }
+
+    /// Returns whether this board and another one decide a merge by the weights of their rings.
+    pub(in crate::board) fn compares_weights(&self, peer: &Id) -> bool {
+        self.imports_data() && self.lists_protocol(peer, VERSION_IMPORT) && !self.is_partial()
+    }
+
+    /// Returns a name for the stored ring on which its boards agree: that of the lowest id.
+    pub(in crate::board) fn ring_label(&self) -> String {
+        let first = self.storage_members().min().unwrap_or(self.me);
+        let name = self.node_ref(&first).name;
+        name.map_or_else(|| first.short(), |name| name.to_string())
+    }
+
     /// Returns the link that carries frames to a board.
     pub(in crate::board) fn link_to(&self, id: &Id) -> Option<LinkId> {
         self.linked.get(id).map(|linked| linked.link)
@@ -121,6 +139,7 @@ impl Context {
     /// Builds the batch that stores an item, for both local and remote coordinators.
     pub(in crate::board) fn item_batch(&mut self, item: Item, defer_sync: bool) -> Batch {
         self.files.note_item(&item.key, item.record.value.as_ref());
+        self.data.has_records = true;
         let value = item.record.value.as_ref().filter(|_| item.key.is_own());
         if value
             .and_then(|it| extents_of(&item.key, it))

@@ -17,7 +17,7 @@ pub(in crate::board) mod rule;
 mod sync_state;
 
 pub(in crate::board) use counter::Counters;
-pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore};
+pub(in crate::board) use data::{AsideReason, DataEvent, DataLoad, DataStore, FormerStore};
 pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
 pub(in crate::board) use pair::{ALONE_TIME, Lone, lone_digest};
 pub(in crate::board) use rule::Rule;
@@ -228,6 +228,8 @@ pub(in crate::board) enum LoadPurpose {
     Rescue(u64),
     /// A page of keys for triggers.
     Sweep,
+    /// A step of adding up the data for a merge.
+    Weight,
 }
 
 /// A write that this board accepted, as a replica or as a hint for an offline board.

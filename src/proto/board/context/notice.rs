@@ -136,6 +136,10 @@ pub(in crate::board) enum Notice {
     YieldCredential,
     /// Send the owner's credential to this member, and compare programs with it.
     GossipWith(Id),
+    /// This board is in another ring, with which the weights must be compared.
+    OtherRing(Id, ClusterId),
+    /// This board enters a ring with what it has stored elsewhere.
+    RingChanged,
     /// A contact was received, from the board itself or from another one.
     ContactLearnt(Box<Contact>),
     /// The board is online.

@@ -11,12 +11,14 @@
 //! ```
 //!
 //! Nearly all records are back in the local store by then, and need no other board. A review in
-//! which some record has to wait is repeated. The owner's commands use the same walk.
+//! which some record has to wait is repeated. The owner's commands use the same walk, and so
+//! does the plan that `import` makes first, if some records were written outside the ring.
 
 use std::time::Duration;
 
 use super::horizon::Testimony;
-use super::lookup::{KEYS_MAX, Lookup};
+use super::import::{self, Addition, Naming, Plan, RingTag};
+use super::lookup::{Answer, KEYS_MAX, Lookup};
 use super::survey::Purpose;
 use super::verdict::{Verdict, judge};
 use super::{Backoff, Integrity, KEEP_HOURS, has_reports, replica_count};
@@ -27,7 +29,7 @@ use crate::placement::View;
 use crate::roster::Roster;
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, shown_name};
-use roundel_base::item::{Item, Key};
+use roundel_base::item::{Item, Key, Record};
 use roundel_base::member::Standing;
 use roundel_base::merge;
 use roundel_base::store::{Batch, Change, Load, Loaded, StoreError};
@@ -41,6 +43,8 @@ const WAIT_TIME: Duration = Duration::from_secs(10);
 /// The purpose of a review.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Goal {
+    /// Compare the buckets with those of the ring.
+    Plan,
     /// Find a verdict for each record.
     Decide,
     /// Restore the records whose names have this prefix.
@@ -73,6 +77,7 @@ struct Pass {
     /// Records that stay aside.
     left: u64,
     has_waiting: bool,
+    plan: Plan,
 }
 
 /// The state of the reviews.
@@ -87,6 +92,9 @@ pub(super) struct Review {
     has_restored: bool,
     /// Some record has had to wait for about twice [`WAIT_TIME`].
     pub(super) has_waited: bool,
+    pub(super) naming: Option<Naming>,
+    /// The ring in which all buckets that are set aside have their names.
+    pub(super) named_in: Option<RingTag>,
 }
 
 impl Review {
@@ -103,7 +111,7 @@ pub(super) fn page_after(after: Option<Key>) -> Load {
 impl Integrity {
     /// Records, before any record is moved, that they will need a verdict.
     pub(super) fn begin_aside(&mut self, cx: &mut Context, reason: AsideReason) {
-        if !matches!(reason, AsideReason::Returned(_)) {
+        if !matches!(reason, AsideReason::Yielded(_)) {
             self.note_origin(cx);
         }
         if let Some((_, confirmed)) = &mut self.ledger.taken_from {
@@ -143,27 +151,46 @@ impl Integrity {
             && self.review.lookup.is_done(cx.now.time)
         {
             let lookup = std::mem::take(&mut self.review.lookup);
-            if pass.roster != cx.placement_digest() || !is_member(cx) {
+            if pass.roster != cx.placement_digest() || !self.may_review(cx) {
                 return self.review.retry.schedule(cx.now.time);
             }
             match pass.step {
                 Step::Local => self.ask_replicas(cx, &mut pass, &lookup),
+                _ if pass.goal == Goal::Plan => self.plan_page(cx, &mut pass, &lookup),
                 _ => self.judge_page(cx, &mut pass, &lookup),
             }
         }
         self.review.pass = Some(pass);
     }
 
+    /// Returns whether the records need no witness, because all are from elsewhere.
+    fn is_foreign(&self, cx: &Context) -> bool {
+        self.outside_since(cx).is_some() && self.ledger.import.home_until(cx.ring_id()).is_none()
+    }
+
+    /// Records from elsewhere do not wait for the end of the join, which may take hours.
+    fn may_review(&self, cx: &Context) -> bool {
+        let is_joining = cx.phase == Phase::Joined && cx.is_storage_member(&cx.me);
+        is_member(cx) || (is_joining && !cx.is_discarding && self.is_foreign(cx))
+    }
+
     fn begin_review(&mut self, cx: &mut Context) {
-        let undecided = self.ledger.undecided.map(|_| Goal::Decide);
-        let Some(goal) = self.review.requested.clone().or(undecided) else {
+        let is_named = self.review.named_in == cx.ring_id().map(RingTag::of);
+        let goal = match self.outside_since(cx) {
+            Some(_) if cx.files.is_raised && !is_named => Some(Goal::Plan),
+            Some(_) => Some(Goal::Decide),
+            None => (self.review.requested.clone()).or(self.ledger.undecided.map(|_| Goal::Decide)),
+        };
+        let Some(goal) = goal.filter(|_| self.review.naming.is_none()) else {
             return;
         };
-        if !is_member(cx) || self.is_taking_records() || self.review.retry.is_waiting(cx.now.time) {
+        let is_waiting = self.is_taking_records() || self.review.retry.is_waiting(cx.now.time);
+        if !self.may_review(cx) || is_waiting {
             return;
         }
         let is_sending = |id: &Id| cx.is_online(id) && cx.standing_of(id) == Some(Standing::Member);
-        if goal == Goal::Decide && cx.unsynced.iter().any(is_sending) {
+        let needs_sync = matches!(goal, Goal::Plan | Goal::Decide) && !self.is_foreign(cx);
+        if needs_sync && cx.unsynced.iter().any(is_sending) {
             return;
         }
         let number = cx.out.next_id();
@@ -178,8 +205,12 @@ impl Integrity {
             doubtful: 0,
             left: 0,
             has_waiting: false,
+            plan: Plan::default(),
         });
-        self.begin_survey(cx, Purpose::Review(number), Action::Report);
+        match self.is_foreign(cx) {
+            true => self.load_aside(cx, number),
+            false => self.begin_survey(cx, Purpose::Review(number), Action::Report),
+        }
     }
 
     /// Loads the next page of the pass with this number, if it is still running.
@@ -206,15 +237,19 @@ impl Integrity {
         (pass.next, pass.step) = (next, Step::Local);
         for item in items {
             match &pass.goal {
-                Goal::Decide => {
-                    self.review.lookup.add(cx, &item.key, &[cx.me]);
+                Goal::Plan if !import::is_compared(&item) => {
+                    self.note_in_plan(cx, &mut pass.plan, &item, &[]);
+                }
+                Goal::Plan | Goal::Decide => {
+                    let key = self.ledger.import.key_of(&item.key);
+                    self.review.lookup.add(cx, &key, &[cx.me]);
                     pass.page.push(item);
                 }
                 // A witness proved the removal, and 30 days have passed or the owner has agreed.
                 Goal::ReleaseKept => pass.release(item),
                 Goal::Restore(prefix) => match shown_name(&item.key) {
                     Some(name) if name.starts_with(prefix) && item.record.value.is_some() => {
-                        self.restore(cx, &mut pass, item);
+                        self.restore(cx, &mut pass, item.record.clone(), item);
                     }
                     _ => pass.left += 1,
                 },
@@ -229,19 +264,66 @@ impl Integrity {
             .into_iter()
             .zip(&local.answers)
         {
+            let key = self.ledger.import.key_of(&item.key);
             let mut stored = answers.iter().filter_map(|(_, answer)| answer.version());
-            if stored.any(|it| merge::includes(&it, &item.record.version)) {
+            let is_own = pass.goal == Goal::Decide && !self.is_imported(cx, &item);
+            if is_own && stored.any(|it| merge::includes(&it, &item.record.version)) {
                 // The same disk durably holds this version or a newer one.
                 pass.release(item);
-            } else if let Some(view) = cx.view().filter(|_| cx.knows_replicas(&item.key)) {
-                let replicas = view.copy_sets(&item.key.point()).all();
-                self.review.lookup.add(cx, &item.key, &replicas);
+            } else if let Some(view) = cx.view().filter(|_| cx.knows_replicas(&key)) {
+                let replicas = view.copy_sets(&key.point()).all();
+                self.review.lookup.add(cx, &key, &replicas);
                 pass.page.push(item);
             } else {
+                pass.has_waiting |= !is_own;
                 pass.left += 1;
             }
         }
         pass.step = Step::Remote;
+    }
+
+    /// Returns whether a record may only add to the ring.
+    fn is_imported(&self, cx: &Context, item: &Item) -> bool {
+        self.outside_since(cx).is_some_and(|since| {
+            item.record.version.stamp > since || self.ledger.import.is_in_new_bucket(&item.key)
+        })
+    }
+
+    fn plan_page(&mut self, cx: &mut Context, pass: &mut Pass, remote: &Lookup) {
+        for (item, answers) in std::mem::take(&mut pass.page).iter().zip(&remote.answers) {
+            pass.has_waiting |= !has_enough_answers(cx, answers);
+            self.note_in_plan(cx, &mut pass.plan, item, answers);
+        }
+        pass.step = Step::Storing;
+        let purpose = StorePurpose::Data(DataStore::Verdicts(pass.number));
+        cx.store(Batch::default(), purpose);
+    }
+
+    /// Adds a record from outside to the ring.
+    fn import(&mut self, cx: &mut Context, pass: &mut Pass, item: Item, answers: &[(Id, Answer)]) {
+        if !has_enough_answers(cx, answers) {
+            return (pass.left, pass.has_waiting) = (pass.left + 1, true);
+        }
+        let (key, newest) = (
+            self.ledger.import.key_of(&item.key),
+            Answer::newest(answers),
+        );
+        if let (Answer::Has(other), Some(_)) = (newest, &item.record.value)
+            && other != item.record.version
+        {
+            let (key, one) = (key.clone(), item.record.version);
+            cx.notify(Notice::VersionsDiffer { key, one, other });
+        }
+        match import::addition(&key, item.record.clone(), newest, cx.me) {
+            Addition::Nothing => pass.release(item),
+            Addition::Write(record) => {
+                // Such a store has been in a ring that may have removed the key since.
+                let is_old = !matches!(self.ledger.undecided, Some(AsideReason::Yielded(_)));
+                let is_shown = shown_name(&key).is_some() && !matches!(newest, Answer::Has(_));
+                pass.doubtful += u64::from(is_old && is_shown);
+                self.restore(cx, pass, record, item);
+            }
+        }
     }
 
     fn judge_page(&mut self, cx: &mut Context, pass: &mut Pass, remote: &Lookup) {
@@ -253,11 +335,16 @@ impl Integrity {
             && !cx.is_partial()
             // An older release does not say whether it has lost anything.
             && cx.storage_member_ids().iter().all(|id| has_reports(cx, id));
+        let is_outsider = reason == Some(AsideReason::Removed) && cx.imports_data();
         let earlier = self.view_before_removals(cx);
         for (item, answers) in std::mem::take(&mut pass.page)
             .into_iter()
             .zip(&remote.answers)
         {
+            if self.is_imported(cx, &item) {
+                self.import(cx, pass, item, answers);
+                continue;
+            }
             let is_gone = |id: &Id| *id == cx.me || !cx.is_member(id);
             let has_lost_all = (earlier.as_ref())
                 .is_some_and(|view| view.target(&item.key.point()).iter().all(is_gone));
@@ -272,6 +359,8 @@ impl Integrity {
             match judge(&item.record, &Vec::from_iter(replicas), is_future) {
                 // A replica durably holds this version or a newer one.
                 Verdict::Release => pass.release(item),
+                // A removal that the ring lacks may have been made after that of this board.
+                _ if item.record.value.is_none() && is_outsider => pass.release(item),
                 // The owner has not asked for one ring's data to be copied into the other.
                 _ if is_moved => pass.left += 1,
                 // The witness confirmed this record in the handoff, and has lost nothing since.
@@ -281,7 +370,7 @@ impl Integrity {
                 verdict @ (Verdict::Restore | Verdict::RestoreInDoubt) => {
                     let is_shown = shown_name(&item.key).is_some();
                     pass.doubtful += u64::from(verdict == Verdict::RestoreInDoubt && is_shown);
-                    self.restore(cx, pass, item);
+                    self.restore(cx, pass, item.record.clone(), item);
                 }
             }
         }
@@ -317,12 +406,13 @@ impl Integrity {
         View::of(&Roster::from_state(state))
     }
 
-    /// Moves a record back with its original version, in one batch.
-    fn restore(&mut self, cx: &mut Context, pass: &mut Pass, item: Item) {
-        cx.files.note_item(&item.key, item.record.value.as_ref());
+    /// Stores `record` in the place of one that is set aside, in one batch.
+    fn restore(&mut self, cx: &mut Context, pass: &mut Pass, record: Record, item: Item) {
+        let key = self.ledger.import.key_of(&item.key);
+        cx.files.note_item(&key, record.value.as_ref());
         cx.counters.count("records_restored");
-        self.review.has_restored = true;
-        pass.changes.push(Change::Merge(item.clone()));
+        (self.review.has_restored, cx.data.has_records) = (true, true);
+        pass.changes.push(Change::Merge(Item { key, record }));
         pass.release(item);
     }
 
@@ -337,8 +427,14 @@ impl Integrity {
         } else if pass.next.is_some() {
             self.review.pass = Some(pass);
             self.load_aside(cx, number);
-        } else {
+        } else if pass.goal != Goal::Plan {
             self.end_review(cx, &pass);
+        } else if pass.has_waiting {
+            self.review.retry.schedule(cx.now.time);
+        } else if pass.plan.is_empty() {
+            self.review.named_in = cx.ring_id().map(RingTag::of);
+        } else {
+            self.review.naming = Some(Naming::start(cx, pass.plan));
         }
     }
 
@@ -356,9 +452,15 @@ impl Integrity {
             self.review.retry.schedule(cx.now.time);
         } else if pass.goal == Goal::Decide {
             let origin = ledger.origin.as_ref().map(|it| it.ring);
-            let former = origin.zip(ledger.newest_aside.take());
-            let is_moved = ledger.undecided.take() == Some(AsideReason::Moved);
-            let is_elsewhere = !is_at_origin && (!is_moved || cx.is_alone());
+            let home_until = std::mem::take(&mut ledger.import).home_until(origin);
+            let newest = ledger.newest_aside.take();
+            let former = origin.zip(newest.map(|it| it.min(home_until.unwrap_or(it))));
+            let is_elsewhere = match ledger.undecided.take() {
+                // The ring that has yielded exists no more.
+                Some(AsideReason::Yielded(_)) => false,
+                Some(AsideReason::Moved) => !is_at_origin && cx.is_alone(),
+                _ => !is_at_origin,
+            };
             let former = former.filter(|_| is_elsewhere).or(ledger.former_ring);
             ledger.former_ring = former.filter(|(ring, _)| !cx.is_own_ring(ring));
             if pass.left > kept_before || ledger.kept_until.is_none() {
@@ -381,6 +483,12 @@ impl Pass {
         let (key, version) = (item.key, item.record.version);
         self.changes.push(Change::Release { key, version });
     }
+}
+
+/// Returns whether at least half of the full members among a key's replicas have answered.
+fn has_enough_answers(cx: &Context, answers: &[(Id, Answer)]) -> bool {
+    let full = (answers.iter()).filter(|it| cx.standing_of(&it.0) != Some(Standing::Joining));
+    full.clone().filter(|it| it.1 == Answer::Unknown).count() * 2 <= full.count()
 }
 
 /// Returns whether this board is a full member whose store serves requests.

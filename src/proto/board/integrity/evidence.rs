@@ -8,7 +8,7 @@
 
 use super::horizon::{IN_SYNC, VOID};
 use super::{Backoff, Integrity, has_reports};
-use crate::board::context::{Context, Notice, Phase};
+use crate::board::context::{AsideReason, Context, Notice, Phase};
 use roundel_base::call::{HealthProblem, Risk};
 use roundel_base::id::Id;
 use roundel_base::integrity::{Action, Finding};
@@ -129,7 +129,8 @@ impl Integrity {
         cx.data.holds_blocks = self.holds_blocks();
         cx.data.is_taking_blocks = self.is_taking_blocks(cx);
         self.publish_kept(cx);
-        cx.data.awaits_ring = self.ledger.newest_aside.is_some();
+        let has_yielded = matches!(self.ledger.undecided, Some(AsideReason::Yielded(_)));
+        cx.data.awaits_ring = self.ledger.newest_aside.is_some() && !has_yielded;
         cx.data.former_ring = self.ledger.former_ring;
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::horizon::IN_SYNC;
+use super::import::Import;
 use super::scrub::Position;
 use super::{Backoff, Integrity};
 use crate::board::context::{AsideReason, Context, DataStore, PartitionRecord, StorePurpose};
@@ -70,6 +71,8 @@ pub(super) struct Ledger {
     pub(super) hides_files: bool,
     /// A rollback is the only reason for `was_taken_for_new`.
     pub(super) is_only_rolled_back: bool,
+    /// What is known about the undecided records that were written outside the ring.
+    pub(super) import: Import,
 }
 
 /// The reason why a store lacks records that it once had.
@@ -86,8 +89,8 @@ pub(super) enum Cause {
 
 impl Ledger {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The last six fields are zero if an older release has written it.
-        postcard::from_bytes(&[bytes, &[0; 6]].concat()).ok()
+        // The last fields are zero if an older release has written it.
+        postcard::from_bytes(&[bytes, &[0; 9]].concat()).ok()
     }
 
     pub(super) fn reports_loss(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::Integrity;
 use crate::board::context::{Context, DataLoad, LoadPurpose};
 use roundel_base::id::Id;
-use roundel_base::item::Key;
+use roundel_base::item::{Key, Record};
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -28,19 +28,36 @@ pub(super) enum Answer {
     Unknown,
     Nothing,
     Has(Version),
+    /// The board has a tombstone.
+    Removed(Version),
 }
 
 impl Answer {
     pub(super) fn local(result: Result<Loaded, StoreError>) -> Self {
         match result {
-            Ok(Loaded::Head(head)) => head.map_or(Answer::Nothing, |it| Answer::Has(it.version)),
+            Ok(Loaded::Head(head)) => {
+                head.map_or(Answer::Nothing, |it| Answer::of(&it.into_bare()))
+            }
             _ => Answer::Unknown,
         }
     }
 
+    fn of(record: &Record) -> Self {
+        match record.value {
+            Some(_) => Answer::Has(record.version),
+            None => Answer::Removed(record.version),
+        }
+    }
+
+    /// Returns the answer with the highest version.
+    pub(super) fn newest(answers: &[(Id, Answer)]) -> Self {
+        let newest = answers.iter().map(|it| it.1).max_by_key(|it| it.version());
+        newest.unwrap_or(Answer::Unknown)
+    }
+
     pub(super) fn version(self) -> Option<Version> {
         match self {
-            Answer::Has(version) => Some(version),
+            Answer::Has(version) | Answer::Removed(version) => Some(version),
             Answer::Unknown | Answer::Nothing => None,
         }
     }
@@ -121,7 +138,7 @@ impl Integrity {
         result: ReadResult,
     ) {
         let answer = match result {
-            ReadResult::Found(Some(it)) | ReadResult::Behind(Some(it)) => Answer::Has(it.version),
+            ReadResult::Found(Some(it)) | ReadResult::Behind(Some(it)) => Answer::of(&it),
             ReadResult::Found(None) => Answer::Nothing,
             _ => Answer::Unknown,
         };

@@ -8,6 +8,7 @@
 //! | `ledger` | the state that survives a restart |
 //! | `horizon` | which records of each other board this one has received |
 //! | `aside`, `verdict` | restores, keeps or releases the records that were set aside |
+//! | `import` | adds the records that were written outside the ring |
 //! | `kept` | the blocks of removed files that are kept for a recovery |
 //! | `takeover` | takes the blocks and records of a previous store |
 //! | `loss` | whether damage was repaired, or records are lost |
@@ -30,6 +31,7 @@ mod audit;
 mod evidence;
 mod hang;
 mod horizon;
+mod import;
 mod incomplete;
 mod kept;
 mod leave;
@@ -88,6 +90,7 @@ pub(super) struct Integrity {
     hang: hang::Hang,
     surveys: BTreeMap<u64, survey::Survey>,
     review: aside::Review,
+    stage: Option<import::Stage>,
     scrub: scrub::Scrub,
     audit: audit::Audit,
     kept: kept::KeptBlocks,
@@ -187,7 +190,12 @@ impl Integrity {
                 self.save(cx);
             }
             DataEvent::SettingAside(reason) => self.begin_aside(cx, reason),
-            DataEvent::TakenFrom(id, confirmed) => self.on_own_store(cx, id, confirmed),
+            DataEvent::TakenFrom(former) => self.on_own_store(cx, former),
+            DataEvent::Yielding(ring) => self.begin_stage(cx, ring),
+            DataEvent::Accepted(ring, label) => {
+                self.ledger.import.set_label(ring, label);
+                self.save(cx);
+            }
             DataEvent::SetAside(newest) => self.note_aside(cx, newest),
             DataEvent::BroughtBack(id, stamp) => {
                 // The ring may have received and removed what was written just before a partition.
@@ -265,6 +273,7 @@ impl Integrity {
             DataLoad::Kept => self.on_kept(cx, result),
             DataLoad::Takeover => self.on_takeover_step(cx, result),
             DataLoad::Shed => self.shed.on_page(cx, result),
+            DataLoad::Stage => self.on_stage_page(cx, result),
             DataLoad::Version(operation) => {
                 return self.on_version(cx, cx.me, operation, lookup::Answer::local(result));
             }
@@ -280,6 +289,7 @@ impl Integrity {
             DataStore::LostFiles => {}
             // If it is lost, the warning returns at the next start.
             DataStore::FileReplicas => {}
+            DataStore::Stage => self.on_staged(cx, is_stored),
             DataStore::Shed => self.probe(cx, Probe::Space),
         }
         self.advance(cx);
@@ -301,6 +311,7 @@ impl Integrity {
             }
             self.note_ring_size(cx);
             self.advance_takeover(cx);
+            self.advance_stage(cx);
             self.advance_review(cx);
             self.advance_kept(cx);
             self.shed.advance(cx, self.reports.disk.is_full);
@@ -329,6 +340,7 @@ impl Integrity {
             self.audit.due(),
             self.shed.lookup.due(),
             self.kept.retry.due,
+            self.stage.as_ref().and_then(|it| it.retry_at),
             self.takeover.as_ref().and_then(|it| it.retry.due),
             self.leave.as_ref().and_then(|it| it.poll.due),
         ];

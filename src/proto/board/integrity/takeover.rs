@@ -18,7 +18,9 @@ use super::aside::is_member;
 use super::horizon::IN_SYNC;
 use super::ledger::Ledger;
 use super::{Backoff, Integrity, has_reports};
-use crate::board::context::{AsideReason, Context, DataLoad, LoadPurpose, PartitionRecord, Phase};
+use crate::board::context::{
+    AsideReason, Context, DataLoad, FormerStore, LoadPurpose, PartitionRecord, Phase,
+};
 use crate::roster::Roster;
 use roundel_base::id::Id;
 use roundel_base::integrity::{
@@ -101,8 +103,11 @@ impl Integrity {
     }
 
     /// Makes the ledger that of a new board, which is a witness of nothing and has lost nothing.
-    pub(super) fn on_own_store(&mut self, cx: &mut Context, former: Id, confirmed: Stamp) {
-        self.ledger.taken_from = Some((former, confirmed));
+    pub(super) fn on_own_store(&mut self, cx: &mut Context, former: FormerStore) {
+        self.ledger.taken_from = Some((former.board, former.confirmed));
+        if let Some(origin) = &self.ledger.origin {
+            self.ledger.import.set_home(origin.ring, former.apart_since);
+        }
         self.ledger.horizons.clear();
         if self.ledger.unrepaired.take().is_some() {
             self.note_loss();

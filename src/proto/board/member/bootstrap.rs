@@ -5,12 +5,12 @@
 //! waits for a lower id, or founds a ring.
 //!
 //! Only the lowest id founds a ring. If every board did, thirty boards that start together would
-//! need thirty merges. When two rings do meet, the one with the lower cluster id survives.
+//! need thirty merges. `merge` handles two rings that do meet.
 
 use super::*;
 use crate::board::context::LinkedPeer;
 
-/// Prefix of a ring id that loses every merge, because the lower id survives.
+/// Prefix of a ring id that loses every merge in which the lower id survives.
 const YIELDING_ID_PREFIX: [u8; 8] = [0xff; 8];
 /// A board founds a ring after this long without a hint of a lower id.
 const FOUND_DELAY: Duration = Duration::from_millis(300);
@@ -139,6 +139,7 @@ impl Member {
     /// that have not said yet whether they are in a ring.
     pub(in crate::board) fn bootstrap(&mut self, cx: &mut Context, opening: usize) {
         self.advance_join_call(cx);
+        self.check_yielding(cx);
         if cx.phase == Phase::Joined && cx.is_rejoining() {
             self.apply_own_standing(cx);
         }
@@ -221,6 +222,7 @@ impl Member {
     /// Founds a ring if an existing one has had its time to appear.
     fn found_when_due(&mut self, cx: &mut Context, is_opening: bool) {
         let mut due = match cx.roster {
+            _ if self.membership.yielding.is_active() => return,
             _ if self.membership.has_new_disk && !self.membership.wants_own_ring => return,
             _ if cx.data.awaits_ring && !self.membership.wants_own_ring => {
                 self.membership.since + cx.settings.grace_time
@@ -259,8 +261,8 @@ impl Member {
     }
 
     /// Puts this board into a ring of one whose id is above all others, after another ring has
-    /// admitted it. In a merge the lower id survives. That must be the admitting ring, with its
-    /// owner, its key and its removals.
+    /// admitted it. The admitting ring must survive the merge, with its owner, its key and its
+    /// removals.
     pub(in crate::board) fn yield_cluster(&mut self, cx: &mut Context) {
         let is_member = cx.phase == Phase::Joined && cx.is_member(&cx.me);
         let Some(roster) = cx.roster.as_ref().filter(|_| is_member) else {
@@ -268,6 +270,7 @@ impl Member {
         };
         let mut state = roster.state();
         let mut changes = Changes::default();
+        let label = cx.ring_label();
         if !cx.is_alone() {
             let others = roster.holders().map(|it| it.id).filter(|id| *id != cx.me);
             cx.notify(Notice::RingAbandoned(others.collect()));
@@ -275,13 +278,15 @@ impl Member {
                 cx.detector.remove(cx.now.time, &id);
                 cx.unsynced.remove(&id);
             }
-            // The others may be admitted too, and must not take this ring for theirs.
-            state.cluster.id.0 = cx.rng.random();
             state.entries.retain(|it| it.id == cx.me);
             state.contacts.retain(|it| it.id == cx.me);
             changes.entries.clone_from(&state.entries);
         }
-        state.cluster.id.0[..YIELDING_ID_PREFIX.len()].copy_from_slice(&YIELDING_ID_PREFIX);
+        // The others may be admitted too, and must not take this ring for theirs. The last four
+        // bytes stay, by which `integrity/import` knows that they bring the same buckets.
+        let middle = cx.rng.random_range(0..u32::MAX >> 1).to_be_bytes();
+        state.cluster.id.0[..12].copy_from_slice(&[&YIELDING_ID_PREFIX[..], &middle].concat());
+        cx.notify(Notice::Data(DataEvent::Accepted(state.cluster.id, label)));
         cx.roster = Some(Roster::from_state(state).around(cx.me));
         cx.view = None;
         cx.pointers = None;

@@ -5,13 +5,12 @@
 //!
 //! Only its ring knows which of them were removed since, so the board waits for it. After the grace
 //! time, or at the owner's command, it founds a ring and restores them all. If it meets its former
-//! ring after that, it sets those records aside again before it joins.
+//! ring after that, it yields to it, and has those records judged again.
 //!
 //! A member with a new disk waits too, and only the owner can end that. An empty ring under the
 //! usual name would tell backup programs that their files do not exist.
 
 use super::*;
-use crate::board::context::Rule;
 use roundel_base::call::HealthProblem;
 
 impl Member {
@@ -43,23 +42,5 @@ impl Member {
         } else if self.awaited_ring(cx).is_some() && !self.membership.is_quarantined() {
             self.found_cluster(cx);
         }
-    }
-
-    /// Gives up the current ring and sets the old records aside, if `ring` is where they are from.
-    pub(super) fn prepare_return(&mut self, cx: &mut Context, ring: ClusterId) {
-        let former = cx.data.former_ring.filter(|(id, _)| *id == ring);
-        let Some((_, until)) = former.filter(|_| Rule::ReturnSetsAside.is_enforced()) else {
-            return;
-        };
-        if cx.is_leaving() || cx.is_rejoining() {
-            return;
-        }
-        cx.notify(Notice::HandoffAborted);
-        cx.phase = Phase::Alone;
-        cx.pointers = None;
-        self.membership.since = cx.now.time;
-        self.membership.joining = None;
-        self.reset_detector(cx, cx.detector.me().renewal + 1);
-        cx.discard(AsideReason::Returned(until));
     }
 }

@@ -64,12 +64,16 @@ impl Member {
         &self,
         cx: &Context,
         digest: RosterDigest,
-        theirs: Option<&Cluster>,
+        sender: Option<(&Id, &Cluster)>,
     ) -> RingReply {
+        // This board is about to yield to the sender's ring, or to compare their weights.
+        let merges = |mine: ClusterId| {
+            sender.is_some_and(|(id, theirs)| {
+                theirs.id < mine || (theirs.id != mine && cx.compares_weights(id))
+            })
+        };
         match &cx.roster {
-            // The lower ring id survives, so this board, in the higher ring, is about to join the
-            // other.
-            Some(roster) if theirs.is_some_and(|it| it.id < roster.cluster().id) => RingReply::Same,
+            Some(roster) if merges(roster.cluster().id) => RingReply::Same,
             Some(roster) if cx.phase == Phase::Joined && roster.knowledge() != digest => {
                 RingReply::Roster(roster.state())
             }
@@ -120,6 +124,7 @@ impl Member {
             return;
         }
         match cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined) {
+            None if self.is_left_ring(cx, state.cluster.id) => {}
             None => {
                 self.raise_boot_in_quarantine(cx, state);
                 self.request_join(cx, from);
@@ -163,26 +168,9 @@ impl Member {
             }
             Some(roster) => {
                 let (mine, theirs) = (roster.cluster().clone(), state.cluster.clone());
+                self.meet_full_member(cx, from, state);
                 self.handle_other_ring(cx, from, &mine, &theirs);
             }
-        }
-    }
-
-    /// Handles a board from another ring with the same cluster name, which may lead to a merge.
-    pub(in crate::board) fn handle_other_ring(
-        &mut self,
-        cx: &mut Context,
-        from: &Id,
-        mine: &Cluster,
-        theirs: &Cluster,
-    ) {
-        if theirs.mode != mine.mode || theirs.name != mine.name {
-            cx.counters.count("merges_refused");
-        } else if theirs.id < mine.id || cx.is_stranded() {
-            self.prepare_return(cx, theirs.id);
-            self.request_join(cx, from);
-        } else if !cx.is_diskless() {
-            cx.push_roster(from, CallPurpose::Exchange);
         }
     }
 

@@ -89,7 +89,8 @@ impl Member {
             return RingReply::Same;
         }
         // The joiner saw the id that this ring had before it yielded.
-        let has_yielded = !diskless && bootstrap::yields_to(roster.cluster().id, cluster);
+        let is_by_id = !diskless && !cx.compares_weights(&from);
+        let has_yielded = is_by_id && bootstrap::yields_to(roster.cluster().id, cluster);
         if has_yielded || self.is_position_busy(cx, &from) {
             return RingReply::Same;
         }
@@ -223,9 +224,18 @@ impl Member {
         if !admitted.has(&cx.me) || admitted.cluster().name != cx.settings.cluster_name {
             return;
         }
-        self.raise_boot_above(cx, admitted.contact(&cx.me));
-        let former = cx.roster.take().filter(|_| cx.phase == Phase::Joined);
         let cluster = admitted.cluster().id;
+        if !self.may_enter(cx, &sponsor, cluster) {
+            return;
+        }
+        self.raise_boot_above(cx, admitted.contact(&cx.me));
+        let has_yielded = self.end_yielding(cx);
+        let is_other = |roster: &Roster| roster.cluster().id != cluster;
+        if cx.imports_data() && (has_yielded || cx.roster.as_ref().is_some_and(is_other)) {
+            cx.notify(Notice::RingChanged);
+        }
+        let was_in_ring = has_yielded || cx.phase == Phase::Joined;
+        let former = cx.roster.take().filter(|_| was_in_ring);
         let ended = former
             .as_ref()
             .map(|roster| roster.cluster().id)

@@ -8,7 +8,7 @@
 //!   │ ──a member replies──────▶ join request ──admitted──▶ Joining ──has its ranges──▶ Member
 //!   ╰──no lower id within FOUND_DELAY──▶ founds ──durable──▶ Member
 //! Member ──leave──▶ Leaving ──everything handed off──▶ Left
-//! Member of the higher ring id ──meets the lower──▶ join request there (merge)
+//! Member ──meets a ring that stays──▶ join request there (`merge`)
 //! ```
 //!
 //! A joiner requests its items from every storage member, whose `repair` part sends them. It
@@ -25,6 +25,7 @@ mod gossip;
 mod join;
 mod leave;
 mod lineage;
+mod merge;
 mod partition;
 mod quarantine;
 mod removal;
@@ -127,6 +128,7 @@ pub(in crate::board) struct Membership {
     join_retry: Option<(Id, Time)>,
     partition: partition::PartitionState,
     quarantine: quarantine::Quarantine,
+    yielding: merge::Yielding,
     /// The ring has other storage members, even if the roster in a damaged store lists none.
     pub(super) had_others: bool,
     /// The number of this start according to this board's own records.
@@ -184,6 +186,7 @@ impl Default for Membership {
             join_retry: None,
             partition: partition::PartitionState::default(),
             quarantine: quarantine::Quarantine::default(),
+            yielding: merge::Yielding::default(),
             had_others: false,
             own_boot: 0,
             seen_elsewhere: None,
@@ -236,6 +239,7 @@ impl Member {
     ) {
         self.membership.since = cx.now.time;
         cx.phase = Phase::Alone;
+        cx.data.has_records = cx.clock.high_water() > Stamp(0);
         let has_lost_roster = roster.is_none() && damage.is_some() && self.membership.had_others;
         let known = roster.filter(|roster| roster.cluster().name == cx.settings.cluster_name);
         if let Some(mut roster) = known {
@@ -264,7 +268,7 @@ impl Member {
             }
         }
         let mine = cx.roster_entry(&cx.me);
-        self.membership.brings_items = mine.is_none() && cx.clock.high_water().0 > 0;
+        self.membership.brings_items = mine.is_none() && cx.data.has_records;
         if has_lost_roster {
             self.membership.quarantine = quarantine::Quarantine::Discarding;
             cx.discard(AsideReason::Damaged);
@@ -357,6 +361,7 @@ impl Member {
             with_port(remote, hello.contact.endpoint.port()),
         );
         match (cx.phase.clone(), &hello.cluster) {
+            (Phase::Alone, Some(theirs)) if self.is_left_ring(cx, theirs.id) => {}
             (Phase::Alone, Some(_)) => self.request_join(cx, &peer),
             (Phase::Alone, None) => {
                 if hello.doubtful {
@@ -389,7 +394,7 @@ impl Member {
                 }
                 match theirs {
                     Some(theirs) if theirs.id != mine.id => {
-                        self.handle_other_ring(cx, &peer, &mine, theirs);
+                        self.on_other_ring_up(cx, &hello, &mine);
                     }
                     Some(_) if hello.knowledge != cx.gossip_digest() => cx.compare_rosters(&peer),
                     Some(_) => {}

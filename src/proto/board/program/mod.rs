@@ -28,7 +28,10 @@ use crate::session::{VERSION_FLOORS, VERSION_HISTORY};
 use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{CERTIFICATE, Definition, Namespace, Program, Slot};
+use roundel_base::program::{
+    CERTIFICATE, Definition, Namespace, PUBLIC_BUCKETS, Program, SHARE_SALT, Slot,
+};
+use roundel_base::remark::PREFIX as REMARKS;
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
@@ -38,6 +41,9 @@ use roundel_wire::peer::program::Entry;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a failed store of the program is retried.
 const RETRY_TIME: Duration = Duration::from_secs(10);
+
+/// The prefix of the settings that a ring has only once.
+const RING_SETTINGS: &str = "token//";
 
 /// A requested change of the program.
 #[derive(Debug)]
@@ -161,21 +167,46 @@ impl ProgramReplica {
     }
 
     /// Drops the program, which belongs to the old ring, when this board adopts another ring's key.
+    /// Remarks stay, because the files do.
     pub(super) fn drop_all(&mut self, cx: &mut Context) {
-        let is_storing = self
-            .storing
-            .as_ref()
-            .is_some_and(|it| !it.entries.is_empty());
-        if self.definitions.is_empty() && !is_storing {
+        self.retain(cx, &|slot| slot.name.starts_with(REMARKS));
+    }
+
+    /// Drops what would take something from the ring that this board enters: all removals, the
+    /// settings that a ring has only once, and the marks of public buckets, whose names may mean
+    /// other buckets there. Share links that were ended stay so.
+    pub(super) fn prepare_for_ring(&mut self, cx: &mut Context) {
+        self.retain(
+            cx,
+            &|Slot { name, .. }| match name.starts_with(RING_SETTINGS) {
+                true => name == SHARE_SALT || name.starts_with(REMARKS),
+                false => !name.starts_with(PUBLIC_BUCKETS),
+            },
+        );
+    }
+
+    fn retain(&mut self, cx: &mut Context, is_wanted: &dyn Fn(&Slot) -> bool) {
+        let before = self.definitions.digest();
+        self.definitions.retain(is_wanted);
+        let storing = self.storing.as_mut().filter(|it| !it.entries.is_empty());
+        if let Some(storing) = storing {
+            let mut pending = Definitions::default();
+            pending.merge(std::mem::take(&mut storing.entries));
+            pending.retain(is_wanted);
+            self.definitions.merge(pending.compare(Vec::new()).0);
+        } else if self.definitions.digest() == before {
             return;
         }
-        self.definitions = Definitions::default();
         self.members.clear();
-        if let Some(storing) = &mut self.storing {
-            storing.entries.clear();
-        }
         (self.is_dirty, self.has_changed) = (true, true);
         self.store_pending(cx);
+    }
+
+    /// Returns the bytes of the definitions, without the settings that boards make by themselves.
+    pub(super) fn owner_bytes(&self) -> usize {
+        let program = self.definitions.program(Vec::new());
+        let own = (program.definitions()).filter(|it| !it.0.name.starts_with(RING_SETTINGS));
+        own.map(|it| it.1.text.len()).sum()
     }
 
     pub(super) fn handle_timeout(&mut self, cx: &mut Context) {

@@ -11,7 +11,6 @@ use super::*;
 /// Progress of emptying the store.
 #[derive(Debug)]
 pub(in crate::board) struct Discard {
-    reason: AsideReason,
     after: Option<Key>,
     /// The current walk has found an item.
     found: bool,
@@ -19,10 +18,9 @@ pub(in crate::board) struct Discard {
 
 impl Repair {
     /// Starts the discard unless it is running. [`Context::is_discarding`] is cleared when it ends.
-    pub(in crate::board) fn discard_items(&mut self, cx: &mut Context, reason: AsideReason) {
+    pub(in crate::board) fn discard_items(&mut self, cx: &mut Context) {
         if self.handoff.discard.is_none() {
             self.handoff.discard = Some(Discard {
-                reason,
                 after: None,
                 found: false,
             });
@@ -58,10 +56,7 @@ impl Repair {
         };
         // Blocks sort last.
         discard.after = next.filter(|next| !is_block(next));
-        heads.retain(|(key, head)| match discard.reason {
-            AsideReason::Returned(until) if head.version.stamp > until => false,
-            _ => !is_block(key),
-        });
+        heads.retain(|(key, _)| !is_block(key));
         let mut bytes = 0;
         let last = heads.iter().position(|(_, head)| {
             bytes += head.size.unwrap_or(0);
@@ -102,7 +97,7 @@ impl Repair {
             self.load_discard_page(cx);
         } else {
             self.handoff.discard = None;
-            cx.is_discarding = false;
+            (cx.is_discarding, cx.data.has_records) = (false, false);
             cx.rearm(cx.now.time, Timer::Bootstrap);
         }
     }

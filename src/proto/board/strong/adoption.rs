@@ -17,21 +17,14 @@ use crate::board::context::Context;
 impl Strong {
     /// Handles the pages that have arrived for this part's scans of ordinary items.
     pub(in crate::board) fn poll_scans(&mut self, cx: &mut Context) {
-        if let Some(result) = self
-            .strays
-            .scan()
-            .and_then(|call| scan::take_page(cx, call))
-        {
+        if let Some(result) = self.strays.scan().and_then(|call| cx.out.take_answer(call)) {
             let next = self
                 .strays
                 .handle_page(cx, result, self.storage.meta.is_founded);
             self.submit_stray_op(cx, next);
             self.process(cx);
         }
-        if let Some(result) = self
-            .adoption_scan
-            .and_then(|call| scan::take_page(cx, call))
-        {
+        if let Some(result) = self.adoption_scan.and_then(|call| cx.out.take_answer(call)) {
             self.adoption_scan = None;
             self.adopt_page(cx, result);
             self.process(cx);

@@ -312,6 +312,11 @@ impl Strong {
         self.storage.meta.is_founded
     }
 
+    /// Returns the bytes of the strong keys, if this board is a voter.
+    pub(super) fn stored_bytes(&self) -> usize {
+        self.voter.as_ref().map_or(0, |voter| voter.state.size().1)
+    }
+
     fn is_unused(&self) -> bool {
         self.voter.is_none()
             && self.client.is_idle()

@@ -61,6 +61,19 @@ pub(super) fn message() -> impl Strategy<Value = IntegrityMessage> {
         checkpoint().prop_map(IntegrityMessage::Reached),
         checkpoint().prop_map(IntegrityMessage::Seen),
         Just(IntegrityMessage::CarryOn),
+        (
+            any::<([u8; 16], u64, bool)>(),
+            option::of((id(), any::<bool>()))
+        )
+            .prop_map(|((ring, bytes, flag), creator)| {
+                IntegrityMessage::Weight(Box::new(crate::peer::integrity::Weight {
+                    ring: ClusterId(ring),
+                    may_stay: flag,
+                    creator,
+                    bytes,
+                    is_reply: !flag,
+                }))
+            }),
         (any::<[u8; 16]>(), any::<u64>(), status).prop_map(|(life, number, status)| {
             IntegrityMessage::Pair(IncarnationId(life), number, Box::new(status))
         }),
